@@ -1,8 +1,15 @@
-#!/usr/bin/env bash
+#!/bin/sh
+# shellcheck shell=bash
 # Makes the certificates of a cluster: a private authority, and under it one
 # certificate for the proxy, one for each node, one for clients and one for
 # administrators. Needs openssl only. What is there and good is kept, so that it
 # may be run at any time; nodes and proxy take new files without a restart.
+case ${BASH:-} in */bash) ;; *)
+    command -v bash >/dev/null && exec bash "$0" "$@"
+    echo "error: bash is missing; install the package bash" >&2
+    exit 1
+    ;;
+esac
 set -euo pipefail
 umask 077
 
@@ -90,6 +97,7 @@ wait_turn() {
     if command -v flock >/dev/null; then
         flock 9
     else
+        command -v perl >/dev/null || fail "flock is missing; install the package util-linux"
         perl -e 'use Fcntl ":flock"; open(F, ">&=9"); flock(F, LOCK_EX) or die "$!\n"'
     fi || fail "cannot lock $certs/.lock"
 }
@@ -252,7 +260,7 @@ fill_containers() {
 put_into() {
     local directory=containers/$1 file=$2 name=$3
     mkdir -p "$directory"
-    if ! cmp -s "$file" "$directory/$name"; then
+    if [ "$(cat "$file")" != "$(cat "$directory/$name" 2>/dev/null)" ]; then
         cp "$file" "$work/copy"
         give_away "$work/copy"
         place "$work/copy" "$directory/$name" "$4"

@@ -1,6 +1,13 @@
-#!/usr/bin/env bash
+#!/bin/sh
+# shellcheck shell=bash
 # Starts a cluster of five containers and a proxy on this machine, and waits until
 # it serves. May be run again at any time: what runs and fits goes on running.
+case ${BASH:-} in */bash) ;; *)
+    command -v bash >/dev/null && exec bash "$0" "$@"
+    echo "error: bash is missing; install the package bash" >&2
+    exit 1
+    ;;
+esac
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=deploy/lib.sh
@@ -22,6 +29,9 @@ Settings, as environment variables:
   RDB_HTTPS_PORT    the proxy's port on 127.0.0.1               [default: 443]
   RDB_GROUPS        data groups of a new cluster                [default: 2]
   RDB_DISK_RESERVE  free disk below which a node has no room    [default: 512MiB]
+  RDB_VOLUMES       named: data in volumes of the engine        [default: on Docker Desktop]
+  RDB_PROFILE       dist: the fastest build, slow to repeat     [default: incremental]
+Other settings of the nodes go into $RDB_HOME/rdb/node.env.
 TEXT
 }
 
@@ -42,6 +52,7 @@ main() {
         esac
         shift
     done
+    command -v curl >/dev/null || fail "curl is missing" "install the package curl"
     choose_home
     choose_volumes
     choose_compose
@@ -59,24 +70,17 @@ main() {
     report
 }
 
-# Folders of this machine that Docker Desktop shares with its virtual machine lack what LMDB
-# needs of a file system: locks, and writes that every mapping of a file sees.
+# Data stays where it is. A new cluster on Docker Desktop gets named volumes: shared folders
+# lack the locks and the coherent mappings that LMDB needs.
 choose_volumes() {
-    if [ ! -e "$RDB_HOME/rdb_replica_0/identity" ] &&
-        docker info --format '{{.OperatingSystem}}' 2>/dev/null | grep -q 'Docker Desktop'; then
+    if ls "$RDB_HOME"/rdb_replica_*/identity >/dev/null 2>&1; then
+        [ "${RDB_VOLUMES:-}" != named ] ||
+            fail "there is data in $RDB_HOME/rdb_replica_*, and named volumes would be empty" \
+                "unset RDB_VOLUMES, or remove the data: ./stopDev.sh --volumes"
+    elif grep -qsx RDB_VOLUMES=named "$RDB_HOME/rdb/compose.env" ||
+        [[ $(docker info --format '{{.OperatingSystem}}' 2>/dev/null) == *'Docker Desktop'* ]]; then
         export RDB_VOLUMES=${RDB_VOLUMES:-named}
     fi
-}
-
-# A cluster of the same names whose files are elsewhere goes on running.
-check_home() {
-    local mounted='{{range .Mounts}}{{if eq .Destination "/etc/rdb/certs"}}{{.Source}}{{end}}{{end}}' home
-    home=$(docker inspect --format "$mounted" "${RDB_PREFIX:-}rdbproxy" 2>/dev/null) || return 0
-    home=${home%/rdb/certs/containers/rdbproxy}
-    # Docker Desktop puts something before the path.
-    [ "$home" -ef "$RDB_HOME" ] || [[ $home == *"$RDB_HOME" ]] ||
-        fail "there is a cluster already, with its files in $home" \
-            "stop it first: RDB_HOME=$(printf %q "$home") ./stopDev.sh"
 }
 
 # Whoever listens there, unless it is our own proxy.
@@ -94,6 +98,7 @@ running() {
 
 make_volumes() {
     local n volume
+    [ "${RDB_VOLUMES:-}" != named ] || return 0
     for ((n = 0; n < replicas; n++)); do
         volume=$RDB_HOME/rdb_replica_$n
         mkdir -p "$volume"
@@ -105,7 +110,15 @@ make_volumes() {
 # So that stopDev.sh, and whoever calls Compose later, need no variables.
 write_variables() {
     local name
-    for name in RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME; do
+    RDB_SETTINGS=$RDB_HOME/rdb/node.env
+    [ -e "$RDB_SETTINGS" ] || cp deploy/node.env "$RDB_SETTINGS"
+    # All that the proxy is made of, except rdb itself.
+    RDB_PROXY_CHECKSUM=$(cat - deploy/*haproxy* deploy/errors/* deploy/docker-compose.yml \
+        <<<"$port $RDB_UID:$RDB_GID" | cksum | tr ' ' -)
+    export RDB_SETTINGS RDB_PROXY_CHECKSUM
+    for name in RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE \
+        RDB_LOG_FORMAT RDB_NODE_MEMORY RDB_SETTINGS RDB_PROXY_CHECKSUM \
+        RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME; do
         if [ -n "${!name:-}" ]; then printf '%s=%s\n' "$name" "${!name}"; fi
     done >"$RDB_HOME/rdb/compose.env"
 }
@@ -122,11 +135,28 @@ build() {
         docker build -q -t "${RDB_IMAGE:-rdb:dev}" -f deploy/Dockerfile.prebuilt "$context" >/dev/null
     else
         base_images rust:1.95-slim-bookworm debian:bookworm-slim
-        say "building rdb in a container; the first time takes some minutes"
-        docker build -q -t "${RDB_IMAGE:-rdb:dev}" -f deploy/Dockerfile . >/dev/null
+        compile
     fi
     docker build -q -t "${RDB_PROXY_IMAGE:-rdb-proxy:dev}" -f deploy/Dockerfile.haproxy \
         --build-arg "RDB_IMAGE=${RDB_IMAGE:-rdb:dev}" . >/dev/null
+}
+
+# The first build with these dependencies stays as an image; later ones start from its cache.
+compile() {
+    local build=(docker build -q -f deploy/Dockerfile --build-arg "PROFILE=${RDB_PROFILE:-incremental}")
+    local layers cache old
+    say "building the dependencies in a container; the first time takes some minutes"
+    "${build[@]}" --target dependencies -t rdb-dependencies . >/dev/null
+    layers=$(docker image inspect --format '{{.RootFS.Layers}}' rdb-dependencies | cksum)
+    cache=rdb-cache:${layers%% *}
+    say "building rdb"
+    if ! docker image inspect "$cache" >/dev/null 2>&1; then
+        for old in $(docker images --format '{{.Tag}}' rdb-cache); do
+            docker rmi "rdb-cache:$old" >/dev/null || true
+        done
+        "${build[@]}" --target build -t "$cache" . >/dev/null
+    fi
+    "${build[@]}" --build-arg "CACHE=$cache" -t "${RDB_IMAGE:-rdb:dev}" . >/dev/null
 }
 
 # From a registry, or made here where there is none.
@@ -142,28 +172,49 @@ base_images() {
 }
 
 start() {
-    local n name was
-    if [ -n "$(running 'rdb_replica_.')" ]; then
-        for ((n = 0; n < replicas; n++)); do
-            name=rdb_replica_$n
-            was=$(health "$name")
-            say "node by node: $name"
-            "${compose[@]}" up -d --no-build --no-deps "$name" >&2
-            # One that did not serve before keeps nobody waiting.
-            [ "$was" != healthy ] || wait_healthy "$name"
-        done
+    local n name serving=''
+    export COMPOSE_IGNORE_ORPHANS=true
+    if [ -z "$(running 'rdb_replica_.')" ]; then
+        say "starting"
+        up
+        return
     fi
-    say "starting"
-    "${compose[@]}" up -d --no-build >&2
+    # Nodes that do not serve go first: the others may need them for a majority.
+    for ((n = 0; n < replicas; n++)); do
+        name=rdb_replica_$n
+        if serves "$name"; then serving+=" $name"; else up "$name"; fi
+    done
+    for name in $serving; do
+        up "$name"
+        wait_for "$name"
+    done
+    start_proxy
 }
 
-health() {
-    docker inspect --format '{{.State.Health.Status}}' "${RDB_PREFIX:-}$1" 2>/dev/null || true
+up() {
+    "${compose[@]}" up -d --no-build "$@" >&2
 }
 
-wait_healthy() {
+# Replacing the proxy closes its port for a moment, and its gateway works with newer nodes.
+# So a new rdb alone does not replace it.
+start_proxy() {
+    if [ "$(inspect rdbproxy '{{.State.Running}} {{index .Config.Labels "rdb.settings"}}')" != \
+        "true $RDB_PROXY_CHECKSUM" ]; then
+        up rdbproxy
+    elif [ "$(inspect rdbproxy '{{.Image}}')" != \
+        "$(docker image inspect --format '{{.Id}}' "${RDB_PROXY_IMAGE:-rdb-proxy:dev}")" ]; then
+        say "note: the proxy still runs the rdb that it started with. Replace it when its port"
+        say "      may close for a moment: deploy/compose.sh up -d rdbproxy"
+    fi
+}
+
+serves() {
+    docker exec "${RDB_PREFIX:-}$1" rdbctl health --quiet --timeout 2s >/dev/null 2>&1
+}
+
+wait_for() {
     local end=$((SECONDS + 120))
-    until [ "$(health "$1")" = healthy ]; do
+    until serves "$1"; do
         [ $SECONDS -lt $end ] ||
             fail "$1 does not serve again; the nodes after it are as they were" \
                 "docker logs --tail 20 ${RDB_PREFIX:-}$1"
@@ -171,24 +222,24 @@ wait_healthy() {
     done
 }
 
-# Until all nodes serve; if some do not for half a minute longer than the cluster, it goes
+# Until all nodes serve; if some do not for ten seconds longer than the cluster, it goes
 # without them.
 wait_until_it_serves() {
     local end=$((SECONDS + 120)) patience='' n=0 name
     until reason=$(ready "$n" "$replicas"); do
         n=$(((n + 1) % replicas))
         if reason=$(ready "$n" $((replicas / 2 + 1))); then
-            patience=${patience:-$((SECONDS + 30))}
+            patience=${patience:-$((SECONDS + 10))}
             [ $SECONDS -lt "$patience" ] || break
         elif [ $SECONDS -ge $end ]; then
             "${compose[@]}" ps >&2
-            fail "the cluster does not serve: $reason" "${compose[*]} logs --tail 20"
+            fail "the cluster does not serve: $reason" "deploy/compose.sh logs --tail 20"
         fi
         sleep 0.5
     done
     for ((n = 0; n < replicas; n++)); do
         name=rdb_replica_$n
-        [ "$(health "$name")" = healthy ] || [ -z "$patience" ] ||
+        [ -z "$patience" ] || serves "$name" ||
             say "warning: $name does not serve; docker logs --tail 20 ${RDB_PREFIX:-}$name says why"
     done
 }
@@ -207,7 +258,7 @@ report() {
     local base=https://localhost
     [ "$port" = 443 ] || base+=:$port
     cat <<TEXT
-rdb serves at $base (five nodes; data in $RDB_HOME/rdb_replica_0..$((replicas - 1)))
+rdb serves at $base (five nodes; data in $(data_place))
 
 Try it:
   curl --cacert $(printf %q "$ca") $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'

@@ -1,6 +1,13 @@
-#!/usr/bin/env bash
+#!/bin/sh
+# shellcheck shell=bash
 # Stops the cluster that startupDev.sh started. Data and certificates stay, unless
 # it is told otherwise.
+case ${BASH:-} in */bash) ;; *)
+    command -v bash >/dev/null && exec bash "$0" "$@"
+    echo "error: bash is missing; install the package bash" >&2
+    exit 1
+    ;;
+esac
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=deploy/lib.sh
@@ -36,7 +43,8 @@ main() {
     read_variables
     choose_compose
     choose_owner
-    "${compose[@]}" down >&2
+    [ "$volumes" = no ] || check_home
+    "${compose[@]}" down --remove-orphans >&2
     [ "$volumes" = yes ] && remove_volumes "$yes"
     return 0
 }
@@ -45,7 +53,7 @@ remove_volumes() {
     local answer n
     if [ "$1" = no ]; then
         [ -t 0 ] || fail "not removing data without being asked to" "add --yes"
-        read -r -p "Remove all data in $RDB_HOME/rdb_replica_0..$((replicas - 1))? [y/N] " answer
+        read -r -p "Remove all data in $(data_place)? [y/N] " answer
         [[ $answer =~ ^[yY]$ ]] || { say "kept"; return; }
     fi
     "${compose[@]}" down --volumes >&2

@@ -3,30 +3,36 @@
 # Build from the repository's root: docker build -f deploy/Dockerfile .
 # Without an image registry, deploy/offline/make-base-images.sh makes the base.
 #
-# Each stage takes from the one before only the files that matter to it, so that an engine
-# that has built once builds again what changed: other people's crates with Cargo.lock and
-# the manifests, ours with the code that is in the programs.
+# Each stage takes only the files that matter to it, so a change builds only what it touches:
+# dependencies follow the manifests, and the programs follow their own crates.
+
+# Where compiling starts. An image of the stage `build` with the same dependencies has the
+# compiler's incremental cache; startupDev.sh keeps one.
+ARG CACHE=dependencies
 
 FROM rust:1.95-slim-bookworm AS manifests
 COPY . /all
 RUN /all/deploy/sources.sh manifests /all /manifests
 
 FROM rust:1.95-slim-bookworm AS dependencies
+# `dist` is the fastest, and optimizes the whole program again after any change.
+ARG PROFILE=dist
+ENV PROFILE=$PROFILE CARGO_PROFILE_RELEASE_DEBUG=false
 WORKDIR /src
 COPY --from=manifests /manifests .
-RUN cargo build --profile dist --locked --bin rdb --bin rdbctl
+RUN cargo build --profile $PROFILE --locked -p rdb -p rdbctl
 
 FROM dependencies AS used
 COPY . /all
 RUN /all/deploy/sources.sh used /all /used
 
-FROM dependencies AS build
-COPY --from=used /used .
-COPY deploy/rootfs.sh /usr/local/bin/
-# Cargo builds what is younger than what it has built.
-RUN find . -path ./target -prune -o -name '*.rs' -exec touch {} + \
-    && cargo build --profile dist --locked --bin rdb --bin rdbctl \
-    && rootfs.sh /rootfs target/dist/rdb target/dist/rdbctl
+FROM ${CACHE} AS build
+COPY --from=used /used /used
+COPY deploy/rootfs.sh deploy/sources.sh /usr/local/bin/
+RUN sources.sh changed /used /src \
+    && rm -r /used \
+    && cargo build --profile $PROFILE --locked -p rdb -p rdbctl \
+    && rootfs.sh /rootfs target/$PROFILE/rdb target/$PROFILE/rdbctl
 
 FROM scratch
 COPY --from=build /rootfs /

@@ -1,5 +1,12 @@
-#!/usr/bin/env bash
+#!/bin/sh
+# shellcheck shell=bash
 # Runs Compose on the cluster that startupDev.sh started: deploy/compose.sh ps
+case ${BASH:-} in */bash) ;; *)
+    command -v bash >/dev/null && exec bash "$0" "$@"
+    echo "error: bash is missing; install the package bash" >&2
+    exit 1
+    ;;
+esac
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/lib.sh

@@ -4,6 +4,8 @@
 
 x-node: &node
   image: ${RDB_IMAGE:-rdb:dev}
+  env_file: ${RDB_SETTINGS:-node.env}
+  labels: {rdb.home: "${RDB_HOME:-}"}
   init: false
   restart: unless-stopped
   user: ${RDB_UID:?run ./startupDev.sh, or set RDB_UID and RDB_GID to the owner of the volumes}:${RDB_GID:?run ./startupDev.sh}
@@ -57,6 +59,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile.haproxy
       args: {RDB_IMAGE: "${RDB_IMAGE:-rdb:dev}"}
+    labels: {rdb.home: "${RDB_HOME:-}", rdb.settings: "${RDB_PROXY_CHECKSUM:-}"}
     restart: unless-stopped
     user: ${RDB_UID:?run ./startupDev.sh}:${RDB_GID:?run ./startupDev.sh}
     read_only: true
@@ -68,7 +71,7 @@ services:
       - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro
     stop_grace_period: 25s
     mem_limit: 1g
-    # Threads of two processes while certificates are renewed, each with one for each processor.
+    # Counts threads: up to 64 for each process of HAProxy, and a renewal starts another one.
     pids_limit: 1024
     logging: *logging
     healthcheck:

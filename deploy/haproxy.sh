@@ -10,6 +10,7 @@ readonly certs=/etc/rdb/certs
 readonly look_every=5
 # Longer than a request takes, and shorter than the engine waits before it kills.
 readonly finish_max=15
+export RDB_STATS_PORT=8405
 # As in the configuration's backend nodes.
 nodes=$(printf 'rdb_replica_%d=rdb_replica_%d:8080,' 0 0 1 1 2 2 3 3 4 4)
 readonly nodes=${nodes%,}
@@ -25,6 +26,26 @@ looks() {
     stat -c '%i %s %y' "$certs/haproxy.pem" "$certs/ca.crt" 2>/dev/null
 }
 
+# stop MASTER: finishes the requests at hand. Idle clients and streams are not waited for.
+stop() {
+    local end=$((SECONDS + finish_max))
+    # Before the signal, which closes every listener.
+    exec 3<>/dev/tcp/127.0.0.1/$RDB_STATS_PORT && echo prompt >&3 && read -r -t 2 -d '>' _ <&3
+    kill -USR1 "$1"
+    trap '' PIPE
+    while sleep 0.2 && [ $SECONDS -lt $end ] && [ "$(requests_at_hand)" != 0 ]; do :; done
+    exec 3>&-
+    # For the last answers to leave. Without idle clients it ends by itself meanwhile.
+    sleep 0.5
+    kill -TERM "$1"
+}
+
+requests_at_hand() {
+    local backends
+    echo 'show stat -1 2 -1' >&3 && read -r -t 2 -d '>' backends <&3 &&
+        awk -F, '$1 == "gateway" || $1 == "calls" { n += $5 } END { print n }' <<<"$backends"
+}
+
 run() {
     local gateway master seen now ended
     rdb gateway --listen gateway --nodes "$nodes" \
@@ -32,8 +53,7 @@ run() {
     gateway=$!
     haproxy -W -db -f "$config" &
     master=$!
-    # Requests at hand are finished, and clients that are idle then are not waited for.
-    trap 'kill -USR1 $master; { sleep $finish_max; kill -TERM $master; } &' TERM INT
+    trap 'stop $master &' TERM INT
     seen=$(looks)
     while kill -0 $master 2>/dev/null; do
         sleep $look_every &
@@ -57,6 +77,8 @@ run() {
     done
     wait $master
     ended=$?
+    # It ends so on the SIGTERM of stop.
+    [ $ended -ne 143 ] || ended=0
     # Until now it may have had requests.
     kill $gateway
     wait $gateway

@@ -35,7 +35,7 @@ read_variables() {
 choose_owner() {
     local uid gid
     uid=$(id -u) gid=$(id -g)
-    if docker info 2>/dev/null | grep -qiE '^ *rootless(: true)?$'; then
+    if grep -qiE '^ *rootless(: true)?$' <<<"$(docker info 2>/dev/null)"; then
         uid=0 gid=0
     elif [ "$uid" -eq 0 ]; then
         uid=10001 gid=10001
@@ -60,6 +60,34 @@ choose_compose() {
     fi
     compose+=(--project-name "${COMPOSE_PROJECT_NAME:-rdb}" --file "$deploy_dir/docker-compose.yml")
     if [ "${RDB_VOLUMES:-}" = named ]; then compose+=(--file "$deploy_dir/named-volumes.yml"); fi
+}
+
+# inspect CONTAINER FORMAT: prints nothing if there is no such container.
+inspect() {
+    docker container inspect --format "$2" "${RDB_PREFIX:-}$1" 2>/dev/null || true
+}
+
+# Leaves alone a cluster of the same names whose files are elsewhere.
+check_home() {
+    local mounted='{{range .Mounts}}{{if eq .Destination "/etc/rdb/certs"}}{{.Source}}{{end}}{{end}}'
+    local name home
+    for name in rdbproxy rdb_replica_0; do
+        home=$(inspect $name '{{index .Config.Labels "rdb.home"}}')
+        if [ -z "$home" ]; then
+            # Containers of 0.1.0 have no label. Docker Desktop puts a prefix before mounts.
+            home=$(inspect $name "$mounted")
+            home=${home%/rdb/certs/containers/*} home=${home#/host_mnt}
+        fi
+        [ -z "$home" ] || [ "$home" = "$RDB_HOME" ] || [ "$home" -ef "$RDB_HOME" ] ||
+            fail "there is a cluster already, with its files in $home" \
+                "stop it first: RDB_HOME=$(printf %q "$home") ./stopDev.sh"
+    done
+}
+
+data_place() {
+    local before=$RDB_HOME/
+    [ "${RDB_VOLUMES:-}" != named ] || before="the volumes ${COMPOSE_PROJECT_NAME:-rdb}_"
+    printf '%srdb_replica_0..%s' "$before" $((replicas - 1))
 }
 
 # at_most SECONDS COMMAND...

@@ -1,9 +1,10 @@
 #!/bin/sh
 # Lays out what an image is built from, so that an engine that compares files builds only
-# what has changed. Usage: sources.sh manifests|used FROM TO
+# what has changed. Usage: sources.sh manifests|used|changed FROM TO
 #
 # manifests  the workspace without its code: what decides which crates of others are built
 # used       the members that rdb and rdbctl are made of
+# changed    the files that differ from those of the last call; cargo goes by their times
 set -eu
 what=$1 from=$2 to=$3
 
@@ -30,6 +31,16 @@ used)
         while read -r member; do
             mkdir -p "$to/$member"
             cp -R "$member/." "$to/$member"
+            rm -rf "${to:?}/$member/tests"
         done
+    ;;
+changed)
+    touch "$to/.files"
+    while read -r file; do
+        [ -e "$file" ] || rm "$to/$file"
+    done <"$to/.files"
+    find . -type f | tee "$to/.files" | while read -r file; do
+        cmp -s "$file" "$to/$file" || install -D -m 644 "$file" "$to/$file"
+    done
     ;;
 esac
