@@ -86,6 +86,13 @@ pub struct Call {
 pub enum OutsideId {
     /// By a client, as its `Idempotency-Key`.
     Client(RequestId),
+    /// The same, from a key in quotes.
+    Quoted {
+        /// Of the key between the quotes.
+        id: RequestId,
+        /// Of the header as it was sent, which is how release 0.1.0 reads it.
+        verbatim: RequestId,
+    },
     /// By the proxy or a stream's client, when it sent the request first. It may send
     /// the same request to another node soon after, and never later than that.
     Dated {

@@ -418,13 +418,16 @@ async fn meet(
     }
     greeting.clock.heard(founder.node_id, hello.wall_ms);
     greeting.space.disks.heard(founder.node_id, disk_of(hello));
+    if disk_of(hello).is_none() {
+        greeting.seeds.upgrade.heard();
+    }
     if hello.state() == peer::hello_response::State::Empty {
         invite(adopted, founder, peer).await;
     }
     true
 }
 
-/// Absent if the node says nothing of its disk.
+/// Absent if the node runs release 0.1.0.
 fn disk_of(hello: &peer::HelloResponse) -> Option<SpaceFigures> {
     let peer::HelloResponse { free_bytes, reserve_bytes, .. } = *hello;
     (reserve_bytes > 0).then_some(SpaceFigures { free_bytes, reserve_bytes })

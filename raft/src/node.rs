@@ -113,7 +113,7 @@ pub struct Node {
     options: Options,
     world: World,
     registry: Arc<Registry>,
-    seeds: Arc<Seeds>,
+    pub(crate) seeds: Arc<Seeds>,
     clock: Arc<ClusterClock>,
     space: Arc<Space>,
     sizes: Arc<Sizes>,

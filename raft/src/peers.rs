@@ -19,6 +19,7 @@ use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
 use api::wire::peer;
 use api::{ClusterId, GroupId, Member, NodeId};
 
+use crate::request::upgrade::Upgrade;
 use crate::transport::{BoxStream, Transport, is_refusal};
 
 /// The largest message a node takes from a peer: a full append message whose
@@ -146,6 +147,8 @@ pub struct Seeds {
     peers: BTreeMap<String, Arc<Peer>>,
     /// Every expected node and its peer address, this one included.
     pub addresses: BTreeMap<String, String>,
+    /// Whether one of them runs an older release.
+    pub(crate) upgrade: Arc<Upgrade>,
 }
 
 impl Seeds {
@@ -160,7 +163,7 @@ impl Seeds {
         let peers = others
             .map(|(name, address)| (name.clone(), Arc::new(Peer::new(transport, name, address))))
             .collect();
-        Self { peers, addresses }
+        Self { peers, addresses, upgrade: Arc::new(Upgrade::new()) }
     }
 
     /// All other expected nodes.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::RequestId;
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
-use api::service::Route;
+use api::service::{OutsideId, Route};
 use axum::http::header::{ACCEPT, CONTENT_ENCODING};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -64,11 +64,30 @@ pub(crate) fn place(headers: &mut HeaderMap, route: &Route) {
     }
 }
 
-/// The request id behind `Idempotency-Key`, if there is one.
-pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<RequestId>, Refused> {
-    let Some(key) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
-    let key = name(key, IDEMPOTENCY_KEY_BYTES_MAX, "Idempotency-Key")?;
-    Ok(Some(RequestId::from_idempotency_key(key)))
+/// The request id behind `Idempotency-Key`, if there is one. `k1` and `"k1"` are one key.
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
+    let Some(sent) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
+    let id = RequestId::from_idempotency_key;
+    Ok(Some(match unquoted(sent.as_bytes()) {
+        Some(key) if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => {
+            OutsideId::Quoted { id: id(&key), verbatim: id(sent.as_bytes()) }
+        }
+        _ => OutsideId::Client(id(name(sent, IDEMPOTENCY_KEY_BYTES_MAX, "Idempotency-Key")?)),
+    }))
+}
+
+/// The text of a structured field's string (RFC 9651, 3.3.3), if `value` is one.
+fn unquoted(value: &[u8]) -> Option<Vec<u8>> {
+    let mut rest = value.strip_prefix(b"\"")?.strip_suffix(b"\"")?.iter().copied();
+    let mut text = Vec::new();
+    while let Some(byte) = rest.next() {
+        text.push(match byte {
+            b'\\' => rest.next().filter(|escaped| matches!(escaped, b'"' | b'\\'))?,
+            b' '..=b'~' if byte != b'"' => byte,
+            _ => return None,
+        });
+    }
+    Some(text)
 }
 
 /// A name in `header`: visible ASCII, `most` characters at most.
@@ -169,7 +188,13 @@ mod tests {
     fn idempotency_keys_are_short_visible_and_single() {
         let read = |value: &str| idempotency_key(&headers(&[(&IDEMPOTENCY_KEY, value)]));
         let id = RequestId::from_idempotency_key(b"order-1");
-        assert_eq!(read("order-1").unwrap(), Some(id));
+        assert_eq!(read("order-1").unwrap(), Some(OutsideId::Client(id)));
+        let verbatim = RequestId::from_idempotency_key(br#""order-1""#);
+        assert_eq!(read(r#""order-1""#).unwrap(), Some(OutsideId::Quoted { id, verbatim }));
+        assert_eq!(unquoted(br#""a \"b\\""#).unwrap(), br#"a "b\"#);
+        for plain in [r#"""#, r#""""#, r#""a"b""#, r#""a\""#, r#""\n""#] {
+            assert!(matches!(read(plain), Ok(Some(OutsideId::Client(_)))), "{plain}");
+        }
         assert!(read("").is_err());
         assert!(read("a b").is_err());
         assert!(read("\u{fc}").is_err());

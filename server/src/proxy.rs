@@ -48,7 +48,7 @@ impl Caller {
     /// The client's own id for the request, or else the proxy's.
     pub(crate) fn outside_id(self, headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
         if let Some(id) = header::idempotency_key(headers)? {
-            return Ok(Some(OutsideId::Client(id)));
+            return Ok(Some(id));
         }
         self.request_id(headers)
     }

@@ -47,6 +47,14 @@ async fn several_of_everything(node: &Node, turn: usize) {
     ask.ok(&Command::drop_collection(&gone)).await;
 }
 
+/// A key in quotes, which the releases read differently, is retried at every node.
+async fn quoted_keys_run_once(cluster: &Cluster, key: &str, first: usize) {
+    let append = Command::append("quoted", key, "x").id(format!("\"{key}\""));
+    for node in cluster.nodes.iter().cycle().skip(first).take(cluster.nodes.len()) {
+        assert_eq!(node.client.ok(&append).await.triple().value, "x", "at {}", node.name);
+    }
+}
+
 /// Replicas of all nodes are equal at equal index, whichever build applied the entries.
 async fn compare(cluster: &Cluster) {
     tests::deadline::until("replicas at one index", EQUAL_MAX, async || {
@@ -91,6 +99,8 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         let ledger = load.finish().await;
         ledger.judge(&cluster.clients()).await;
+        quoted_keys_run_once(&cluster, "new-first", 0).await;
+        quoted_keys_run_once(&cluster, "old-first", 4).await;
         cluster.wait_caught_up(READY_MAX).await;
         compare(&cluster).await;
     }
@@ -104,6 +114,7 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     several_of_everything(cluster.node(2), 1).await;
     let once = Command::append("kept-1", "once", "x").id("the-only-time");
     cluster.node(1).client.ok(&once).await;
+    quoted_keys_run_once(&cluster, "before", 0).await;
     let all = Command::range("kept-1", "").with("limit", 1000);
     let before: Value = cluster.node(0).client.ok(&all).await.json();
     // Half of the nodes are stopped in order, and half are not.
@@ -116,6 +127,10 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     let again = cluster.node(4).client.ok(&once).await;
     assert!(again.is_replay(), "{again:?}");
     assert_eq!(again.triple().value, "x");
+    quoted_keys_run_once(&cluster, "before", 0).await;
+    quoted_keys_run_once(&cluster, "after", 0).await;
+    let bare = Command::append("quoted", "after", "x").id("after");
+    assert!(cluster.node(0).client.ok(&bare).await.is_replay());
     cluster.wait_caught_up(READY_MAX).await;
     compare(&cluster).await;
 }

@@ -46,6 +46,28 @@ async fn an_index_that_is_made_while_rows_change_and_a_leader_dies_has_every_row
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_that_ends_before_its_index_is_made_says_so() {
+    let cluster = Cluster::start_with(Options::default().groups(1)).await;
+    put(&cluster.clients(), 0..2 * ROWS, "old").await;
+    let find = Command::find("rows", "old-00001").within(Duration::from_millis(25));
+    let mut refusals = Vec::new();
+    let client = &cluster.node(1).client;
+    while refusals.len() < 1_000 {
+        let answer = client.ask(&find).await;
+        if answer.status == 200 {
+            break;
+        }
+        refusals.push(answer.header("rdb-error").to_owned());
+    }
+    // Before the index is ordered and after it is made, such a hurry may fail otherwise.
+    let first = refusals.iter().position(|code| code == "indexing").unwrap_or(0);
+    let last = refusals.iter().rposition(|code| code == "indexing").unwrap_or(0);
+    assert!(refusals[first..last].iter().all(|code| code == "indexing"), "{refusals:?}");
+    let found = answered(client, Command::find("rows", "old-00001")).await;
+    assert_eq!(found["entries"][0]["key"], key(1));
+}
+
 /// Their cursors do not hold the whole value.
 #[tokio::test(flavor = "multi_thread")]
 async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {

@@ -29,6 +29,7 @@ use api::{
 
 use crate::group::{Group, Leadership};
 use crate::group_time::UNKNOWN_MS;
+use crate::request::upgrade::Upgrade;
 use crate::request::writer::Origin;
 
 /// Pauses between attempts: long enough not to burn the CPU during an
@@ -39,12 +40,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct RequestIds {
     nonce: u64,
     counter: AtomicU64,
+    upgrade: Arc<Upgrade>,
 }
 
 impl RequestIds {
     /// `nonce` is random per process start.
-    pub(super) fn new(nonce: u64) -> Self {
-        Self { nonce, counter: AtomicU64::new(0) }
+    pub(super) fn new(nonce: u64, upgrade: Arc<Upgrade>) -> Self {
+        Self { nonce, counter: AtomicU64::new(0), upgrade }
     }
 
     fn next(&self) -> RequestId {
@@ -56,6 +58,8 @@ impl RequestIds {
 #[derive(Clone)]
 pub(super) struct Attempts {
     id: RequestId,
+    /// Another id that it may have run under. Attempts only look that up, until it is known.
+    alias: Option<RequestId>,
     class: RequestClass,
     /// Its id came with it, so that other nodes may have had it before.
     is_from_outside: bool,
@@ -74,7 +78,12 @@ impl Attempts {
     /// A request that begins now.
     pub(super) fn new(call: Call, ids: &RequestIds) -> Self {
         let is_from_outside = call.request_id.is_some();
+        let mut alias = None;
         let (id, class, sent_at_ms) = match call.request_id {
+            Some(OutsideId::Quoted { mut id, verbatim }) => {
+                (id, alias) = ids.upgrade.ids(id, verbatim);
+                (id, RequestClass::Client, None)
+            }
             Some(OutsideId::Client(id)) => (id, RequestClass::Client, None),
             Some(OutsideId::Dated { id, sent_at_ms }) => {
                 (id, RequestClass::Internal, Some(sent_at_ms))
@@ -84,7 +93,7 @@ impl Attempts {
         let started = Instant::now();
         let deadline = started + call.timeout;
         let (ambiguous, last) = (false, None);
-        Self { id, class, is_from_outside, sent_at_ms, started, deadline, ambiguous, last }
+        Self { id, alias, class, is_from_outside, sent_at_ms, started, deadline, ambiguous, last }
     }
 
     /// The time that is left.
@@ -191,6 +200,8 @@ pub(super) enum Tried {
         outcome: Outcome,
         replay: bool,
     },
+    /// It has not run under its alias: try it under its id, at once.
+    New,
     /// Certainly or possibly not executed: try again with the same id.
     Again,
     /// Certainly not executed, because the issue time was out of bounds.
@@ -209,7 +220,7 @@ pub(super) async fn attempt(
 ) -> Result<Tried, Failure> {
     attempts.in_time(group.gid, wall_ms)?;
     // One without an issue time is too old everywhere: it asks for the time, and runs nowhere.
-    let may_run = issued_at_ms != UNKNOWN_MS;
+    let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
     let result = group.writer.write(vec![command], Origin::Here, attempts.left()).await;
     let answer = match result {
         Ok(answers) => answers.into_iter().next(),
@@ -227,6 +238,9 @@ pub(super) async fn attempt(
                 rejection
             {
                 group.time.told(group_time_ms);
+                if attempts.alias.take().is_some() {
+                    return Ok(Tried::New);
+                }
             }
             rejected(rejection, may_run, attempts)
         }
@@ -264,7 +278,9 @@ pub(super) fn header(
     shard: ShardId,
     collection: CollectionId,
 ) -> Header {
-    Header { id: attempts.id, class: attempts.class, issued_at_ms, fingerprint, shard, collection }
+    let (id, issued_at_ms) =
+        attempts.alias.map_or((attempts.id, issued_at_ms), |id| (id, UNKNOWN_MS));
+    Header { id, class: attempts.class, issued_at_ms, fingerprint, shard, collection }
 }
 
 #[cfg(test)]
@@ -275,7 +291,7 @@ mod tests {
 
     fn begun() -> Attempts {
         let call = Call { request_id: None, timeout: Duration::from_secs(5) };
-        Attempts::new(call, &RequestIds::new(1))
+        Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
     }
 
     /// One of which an earlier attempt may have run.
@@ -355,7 +371,7 @@ mod tests {
             let id = RequestId::from_proxy(b"r");
             let request_id = Some(OutsideId::Dated { id, sent_at_ms });
             let call = Call { request_id, timeout: Duration::from_secs(5) };
-            Attempts::new(call, &RequestIds::new(1))
+            Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
         };
         for taken in [now_ms, now_ms - 30_000, now_ms + 5_000] {
             assert_eq!(sent(taken).in_time(GROUP, now_ms), Ok(()));
@@ -375,7 +391,7 @@ mod tests {
         let request_id =
             Some(OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 });
         let call = Call { request_id, timeout: Duration::from_secs(5) };
-        let attempts = Attempts::new(call, &RequestIds::new(1));
+        let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
         assert_eq!(attempts.issue_time(70_000, 1_000), 69_900);
         assert_eq!(attempts.issue_time(70_000, 800), 70_000);
         assert_eq!(begun().issue_time(70_000, 1_000), 70_000);
@@ -388,7 +404,7 @@ mod tests {
         let dated = OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 };
         for id in [dated, OutsideId::Client(RequestId::from_idempotency_key(b"r"))] {
             let call = Call { request_id: Some(id), timeout: Duration::from_secs(5) };
-            let attempts = Attempts::new(call, &RequestIds::new(1));
+            let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
             let stale = || Rejection::Stale { group_time_ms: 3_600_000 };
             assert!(matches!(rejected(stale(), true, &attempts), Err(Failure::IdExpired)));
             // It had no issue time: this node has only asked for the group's time.
@@ -399,7 +415,7 @@ mod tests {
     #[test]
     fn u4_a_request_whose_time_is_up_is_not_tried() {
         let call = Call { request_id: None, timeout: Duration::ZERO };
-        let late = Attempts::new(call, &RequestIds::new(1));
+        let late = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
         assert!(late.in_time(GROUP, 0).is_err());
     }
 

@@ -19,6 +19,7 @@ pub mod read_index;
 pub mod reader;
 pub mod router;
 pub mod scan;
+pub(crate) mod upgrade;
 pub mod writer;
 
 use std::sync::Arc;

@@ -65,7 +65,7 @@ impl Router {
     /// Routes for `node`. `nonce` is random per process start.
     #[must_use]
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
-        Self { node, ids: RequestIds::new(nonce) }
+        Self { ids: RequestIds::new(nonce, Arc::clone(&node.seeds.upgrade)), node }
     }
 
     fn attempts(&self, call: Call) -> Attempts {
@@ -215,6 +215,7 @@ impl Router {
                     return Ok(Written { outcome, replay, route: Some(route) });
                 }
                 Tried::Again => {}
+                Tried::New => continue,
                 Tried::Restamp(now_ms) => {
                     issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
                 }
@@ -246,6 +247,7 @@ impl Router {
             };
             match attempt(meta, command.encode(), (issued, wall_ms), &mut attempts).await? {
                 Tried::Executed { outcome, replay } => return Ok((outcome, replay)),
+                Tried::New => continue,
                 Tried::Restamp(now_ms) => {
                     issued = attempts.issue_time(now_ms, self.node.wall_ms());
                 }
@@ -372,9 +374,10 @@ impl Service for Router {
                 Ok(Some(page)) => return Ok(page),
                 Ok(None) => attempts.pause(meta_group(&running)?).await?,
                 Err(Failure::Indexing) => self.indexed(&running, collection, &attempts).await?,
-                // While its index is made, groups are slow to answer, and that is why.
+                // Groups that have a leader are slow because they make the index.
                 Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
                     if scan.range.is_by_value()
+                        && data_groups(&running).all(|group| group.leader().is_some())
                         && scan::is_indexed(&running, collection).is_ok_and(|done| !done) =>
                 {
                     return Err(Failure::Indexing);
