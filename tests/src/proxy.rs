@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
+
 use crate::NODES;
 use crate::authority::{Authority, Leaf, Pair};
 use crate::binary;
@@ -131,6 +133,19 @@ impl Proxy {
     #[must_use]
     pub fn client(&self, protocol: Protocol) -> Client {
         Client::new(&self.base, &self.ca, protocol)
+    }
+
+    /// A connection for calls over gRPC.
+    ///
+    /// # Panics
+    ///
+    /// If it takes none.
+    pub async fn channel(&self) -> Channel {
+        let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the authority"));
+        let door = Endpoint::from_shared(self.base.clone()).expect("an address of ours");
+        let door =
+            door.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("an authority");
+        door.connect().await.expect("connect to the proxy")
     }
 
     /// What it has logged.

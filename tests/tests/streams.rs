@@ -11,7 +11,6 @@ use futures::channel::mpsc::unbounded;
 use futures::future::join_all;
 use tests::Cluster;
 use tests::proxy::Proxy;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 const ROWS: usize = 64;
 const START_MAX: Duration = Duration::from_secs(30);
@@ -74,10 +73,7 @@ async fn so_do_those_of_one_through_the_proxy() {
 async fn who_gives_no_name_speaks_and_hears_in_turn_through_the_proxy() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::before(&cluster).await;
-    let ca = Certificate::from_pem(std::fs::read(&proxy.ca).unwrap());
-    let door = Endpoint::from_shared(proxy.base.clone()).unwrap();
-    let door = door.tls_config(ClientTlsConfig::new().ca_certificate(ca)).unwrap();
-    let mut client = KvClient::new(door.connect().await.unwrap());
+    let mut client = KvClient::new(proxy.channel().await);
     let (outbox, requests) = unbounded();
     let mut inbox = client.stream(requests).await.unwrap().into_inner();
     let greeting = inbox.message().await.unwrap().unwrap();

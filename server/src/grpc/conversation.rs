@@ -41,7 +41,7 @@ const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// How long a stream is quiet before it gets a message without answers, so that nobody between
 /// node and client takes it for dead.
-const QUIET_MAX: Duration = Duration::from_secs(5);
+pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 
 /// One stream, from its first request to its last answer.
 pub(super) struct Conversation<S> {

@@ -11,6 +11,7 @@ use api::wire::kv;
 use api::wire::kv::kv_server::SERVICE_NAME;
 use axum::Router;
 use futures::stream::{self, BoxStream};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -18,6 +19,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
 use crate::door::Door;
+use crate::grpc::conversation::QUIET_MAX;
 use crate::health;
 
 /// How soon who watches hears of a change.
@@ -88,10 +90,15 @@ impl<S: Service> Health for Readiness<S> {
         let known = is_known(&request.get_ref().service);
         let readiness = Self(Arc::clone(&self.0));
         let changes = stream::unfold((readiness, None), move |(readiness, told)| async move {
+            let again = Instant::now() + QUIET_MAX;
             loop {
+                let stops = readiness.0.draining.is_cancelled();
                 let status = if known { readiness.status() } else { ServingStatus::ServiceUnknown };
-                if told != Some(status) {
+                if told != Some(status) || Instant::now() >= again {
                     return Some((Ok(response(status)), (readiness, Some(status))));
+                }
+                if stops {
+                    return None;
                 }
                 tokio::time::sleep(LOOK_EVERY).await;
             }
