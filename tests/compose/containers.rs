@@ -1,9 +1,11 @@
 //! Containers: what do they show, run as and leave behind?
 
 use std::process::Command;
+use std::time::Duration;
 
 use tests::NODES;
 use tests::compose::{Compose, printed};
+use tests::raw::{Raw, request};
 
 pub fn nothing_is_exposed(compose: &Compose) {
     for name in (0..NODES).map(|n| compose.node(n)).chain([compose.proxy()]) {
@@ -15,6 +17,9 @@ pub fn nothing_is_exposed(compose: &Compose) {
         assert!(ports.lines().all(|line| line.contains("-> 127.0.0.1:")), "{name}: {ports}");
         let read_only = "{{.HostConfig.ReadonlyRootfs}}";
         assert_eq!(compose.docker(&["inspect", "--format", read_only, &name]).trim(), "true");
+        // Three processes of HAProxy and the gateway, on 256 processors.
+        let threads = compose.docker(&["inspect", "--format", "{{.HostConfig.PidsLimit}}", &name]);
+        assert!(threads.trim().parse::<u32>().unwrap() > 3 * 64 + 128, "{name}: {threads}");
         let log = compose.docker_logs(&name);
         assert!(!log.contains("PRIVATE KEY") && !log.contains("test1"), "{name} logs a secret");
     }
@@ -29,6 +34,35 @@ pub fn running_files_can_be_inspected(compose: &Compose) {
     for heading in ["identity", "log", "state"] {
         assert!(shown.lines().any(|line| line == heading), "{shown}");
     }
+}
+
+pub fn another_home_replaces_nothing(compose: &Compose) {
+    let mut script = compose.script("startupDev.sh");
+    let refused = script.env("RDB_HOME", compose.home().join("other")).output().unwrap();
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && said.contains("there is a cluster already"), "{said}");
+}
+
+/// It finishes a request that is on its way, and is not killed because of an idle client.
+pub async fn the_proxy_stops_for_requests_only(compose: &Compose) {
+    let base = format!("https://localhost:{}", compose.port());
+    let (asked, patience) = (request(br#"{"action":"list collections"}"#), Duration::from_secs(15));
+    let connect = async || {
+        let mut raw = Raw::connect(&base, &compose.certificate("ca.crt")).await.unwrap();
+        raw.send(&asked).await.unwrap();
+        assert_eq!(raw.answer(patience).await.unwrap().status, 200);
+        raw
+    };
+    let (_idle, mut slow) = (connect().await, connect().await);
+    let (most, rest) = asked.split_at(asked.len() - 1);
+    slow.send(most).await.unwrap();
+    let mut stop = Command::new("docker").args(["stop", &compose.proxy()]).spawn().unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    slow.send(rest).await.unwrap();
+    assert_eq!(slow.answer(patience).await.unwrap().status, 200);
+    assert!(stop.wait().unwrap().success());
+    let exit = compose.docker(&["inspect", "--format", "{{.State.ExitCode}}", &compose.proxy()]);
+    assert_ne!(exit.trim(), "137", "the engine killed it");
 }
 
 pub fn stopped_files_can_be_inspected(compose: Compose) {

@@ -9,7 +9,7 @@ use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values,
 };
 use tests::raw::{Raw, request};
-use tests::{Command as Request, Protocol, readme};
+use tests::{Command as Request, Protocol, binary, readme};
 
 /// Well-known libraries of HTTP keep a connection for so long and then send on it.
 const KEPT_IDLE: Duration = Duration::from_secs(91);
@@ -30,11 +30,22 @@ pub fn the_page_is_true(compose: &Compose) {
     let _printed = compose.start_again();
 }
 
-/// What the manual has for containers, line by line.
+/// Every block that the manual has for containers, line by line.
 pub async fn the_manual_is_true(compose: &Compose) {
-    let lines = readme::lines_of("docs/operations.md", "## Containers", "### What the gateway");
-    assert!(lines.len() >= 10, "{lines:?}");
+    // The machine's own Prometheus, since there may be no registry.
+    let image = "deploy/rootfs.sh ~/image $(command -v prometheus) && tar -C ~/image -c . | docker \
+                 import -c 'ENTRYPOINT [\"prometheus\"]' - rdb-prometheus:test";
+    printed(compose.shell().args(["-c", image]));
+    let port = (compose.port() + 100).to_string();
+    let binaries = binary::path().with_file_name("");
+    let places = [
+        ("./startupDev.sh".to_owned(), format!("./startupDev.sh --binaries {binaries:?}")),
+        ("localhost:9090".to_owned(), format!("localhost:{port}")),
+    ];
+    let lines = readme::manual("```sh containers", &places);
+    assert!(lines.len() >= 30, "{lines:?}");
     let mut shell = compose.shell();
+    shell.env("RDB_PROMETHEUS_IMAGE", "rdb-prometheus:test").env("RDB_PROMETHEUS_PORT", port);
     let check = || readme::check(&lines, &mut shell, compose.home(), &names());
     tokio::task::block_in_place(check);
     compose.wait_whole().await;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tests::compose::Compose;
+use tests::compose::{Compose, printed};
 use tests::deadline::until;
 use tests::halt::HaltWatch;
 use tests::workload::{Size, Workload};
-use tests::{Client, Command, NODES, Protocol};
+use tests::{Client, Command, NODES, Protocol, binary};
 
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
 /// With what is around it, a value of so many bytes is longer than what the gateway keeps.
@@ -155,16 +155,15 @@ pub async fn all_die_and_come_back(compose: &Compose) {
     let ended = |line: &&str| line.contains("Current worker") && line.contains("exited with code");
     let ends: Vec<_> = log.lines().filter(ended).collect();
     // One restart, one end: another would be a crash while it served. HAProxy 2.6 may crash
-    // when all is done (docs/operations.md).
-    let known = |end: &str| end.contains("code 0") || end.contains("code 139");
+    // when all is done (docs/operations.md), and gets SIGTERM if only idle clients are left.
+    let known = |end: &str| ["code 0", "code 139", "code 143"].iter().any(|c| end.contains(c));
     assert!(matches!(ends[..], [end] if known(end)), "{ends:?}");
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     judged(compose, load, usize::MAX).await;
 }
 
 /// A node that a person has to look at stays down, where the engine would start it again for
-/// ever. Meanwhile the others get new settings, as they would a new image, and no client
-/// notices.
+/// ever. Meanwhile the others get a new image, and no client notices.
 pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compose) {
     let node = compose.node(4);
     let log = compose.home().join("rdb_replica_4/replication/data.mdb");
@@ -184,7 +183,13 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
     let started =
         |n| compose.docker(&["inspect", "--format", "{{.State.StartedAt}}", &compose.node(n)]);
     let before: Vec<_> = (0..NODES).map(started).collect();
-    let _said = tokio::task::block_in_place(|| compose.start_again_with("RDB_LOG_FORMAT", "json"));
+    let start = "objcopy --add-section .other=LICENSE \"$0\" ~/other/rdb && cp \"$0\"ctl ~/other && \
+                 ./startupDev.sh --binaries ~/other 2>&1";
+    fs::create_dir_all(compose.home().join("other")).expect("the home is ours");
+    let start = || printed(compose.shell().args(["-c", start]).arg(binary::path()));
+    let said = tokio::task::block_in_place(start);
+    assert!(said.contains("warning: rdb_replica_4 does not serve"), "{said}");
+    assert!(said.contains("the proxy still runs the rdb that it started with"), "{said}");
     assert!((0..NODES).map(started).zip(&before).all(|(now, before)| now != *before));
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     compose.docker(&["stop", &node]);

@@ -47,15 +47,16 @@ mod tests {
         let (compose, printed) = Compose::start();
         said("serves");
         doors::the_printed_line_works(&printed);
-        doors::the_page_is_true(&compose);
-        said("readme");
         doors::the_manual_is_true(&compose).await;
         said("manual");
+        doors::the_page_is_true(&compose);
+        said("readme");
         doors::the_dialect_is_the_nodes(&compose).await;
         doors::wrong_trust_is_refused_with_a_reason(&compose);
         said("doors");
         containers::nothing_is_exposed(&compose);
         containers::running_files_can_be_inspected(&compose);
+        containers::another_home_replaces_nothing(&compose);
         said("containers");
         let base = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
@@ -76,6 +77,7 @@ mod tests {
         said("changes");
         faults::full_disks_leave_reads_and_deletes(&compose).await;
         said("full disks");
+        containers::the_proxy_stops_for_requests_only(&compose).await;
         containers::stopped_files_can_be_inspected(compose);
         said("stopped");
     }

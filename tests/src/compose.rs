@@ -25,8 +25,6 @@ pub const PREFIX: &str = "rdbtest_";
 /// The environment variable that says: build the image from source.
 pub const FROM_SOURCE: &str = "RDB_TEST_IMAGE_FROM_SOURCE";
 
-/// Whichever Compose the scripts at the repository's root would run.
-const COMPOSE: &str = r#". deploy/lib.sh; choose_compose; "${compose[@]}" "$@""#;
 const PORTS: std::ops::Range<u16> = 25_100..25_200;
 const LOG_LINES_SHOWN: usize = 100;
 const SERVES_MAX: Duration = Duration::from_secs(60);
@@ -56,7 +54,7 @@ impl Compose {
     pub fn start() -> (Self, String) {
         let mut ports = PORTS.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let port = ports.next().expect("a free port for the proxy");
-        let home = tempfile::Builder::new().prefix("rdb-compose-").tempdir();
+        let home = tempfile::Builder::new().prefix("rdb compose-").tempdir();
         let compose = Self { home: home.expect("make a directory"), port };
         let printed = compose.start_again();
         (compose, printed)
@@ -69,18 +67,7 @@ impl Compose {
     /// If it fails.
     #[must_use]
     pub fn start_again(&self) -> String {
-        self.start_again_with("COMPOSE_ANSI", "never")
-    }
-
-    /// The same with one more variable.
-    ///
-    /// # Panics
-    ///
-    /// If it fails.
-    #[must_use]
-    pub fn start_again_with(&self, variable: &str, value: &str) -> String {
         let mut script = self.script("startupDev.sh");
-        script.env(variable, value);
         if env::var_os(FROM_SOURCE).is_none() {
             let binaries = binary::path();
             let binaries = binaries.parent().expect("a binary lies in a directory");
@@ -102,9 +89,7 @@ impl Compose {
     ///
     /// If it fails.
     pub fn compose_with(&self, variable: &str, value: &str, words: &[&str]) {
-        let mut compose = self.beside("bash");
-        compose.args(["-c", COMPOSE, "compose", "--env-file"]);
-        compose.arg(self.home().join("rdb/compose.env"));
+        let mut compose = self.script("deploy/compose.sh");
         printed(compose.args(words).env(variable, value));
     }
 

@@ -47,9 +47,10 @@ pub fn is_of(pid: u32, directory: &Path) -> bool {
     let names = |argument: &[u8]| String::from_utf8_lossy(argument).contains(&*directory);
     // The first argument is the program.
     line.split(|&byte| byte == 0).skip(1).any(names)
+        || fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(&*directory))
 }
 
-/// Every running process that has `directory` in its command line.
+/// Every running process that has `directory` in its command line, or works in it.
 #[must_use]
 pub fn all_of(directory: &Path) -> Vec<u32> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };

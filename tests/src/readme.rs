@@ -6,7 +6,7 @@
 //! * `# {"key":...}` or `# some words: {...}`: the answer, with `...` for what differs;
 //! * `# the same answer`: as the command before;
 //! * `# 409, ...`: this HTTP status; without braces, the words are the body's;
-//! * a header in backticks.
+//! * a header, or other words of the output, in backticks.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -31,20 +31,28 @@ pub struct Line {
 /// If the headings are not there.
 #[must_use]
 pub fn lines(from: &str, to: &str) -> Vec<Line> {
-    lines_of("README.md", from, to)
+    let page = page("README.md");
+    let (_, after) = page.split_once(from).unwrap_or_else(|| panic!("no '{from}' in the page"));
+    let (section, _) = after.split_once(to).unwrap_or_else(|| panic!("no '{to}' behind '{from}'"));
+    parse(section, "```sh")
 }
 
-/// The same of another page.
+/// The commands in all blocks of docs/operations.md that open with `fence`, after `places`
+/// were replaced in them: ports and paths, which a test has its own of.
+#[must_use]
+pub fn manual(fence: &str, places: &[(String, String)]) -> Vec<Line> {
+    let page = page("docs/operations.md");
+    parse(&places.iter().fold(page, |page, (theirs, ours)| page.replace(theirs, ours)), fence)
+}
+
+/// A page of the repository.
 ///
 /// # Panics
 ///
-/// If the headings are not there.
+/// If it is not there.
 #[must_use]
-pub fn lines_of(page: &str, from: &str, to: &str) -> Vec<Line> {
-    let page = fs::read_to_string(root().join(page)).expect("the page is in the repository");
-    let (_, after) = page.split_once(from).unwrap_or_else(|| panic!("no '{from}' in the page"));
-    let (section, _) = after.split_once(to).unwrap_or_else(|| panic!("no '{to}' behind '{from}'"));
-    parse(section)
+pub fn page(path: &str) -> String {
+    fs::read_to_string(root().join(path)).expect("the page is in the repository")
 }
 
 /// Runs the commands in one shell, one after the other, and checks every claim.
@@ -134,13 +142,13 @@ fn result(output: &str, n: usize) -> (&str, &str) {
     (said, rest.lines().next().unwrap_or_default())
 }
 
-fn parse(section: &str) -> Vec<Line> {
+fn parse(section: &str, fence: &str) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
     let mut in_block = false;
     let mut goes_on = false;
     for line in section.lines().map(str::trim) {
         if line.starts_with("```") {
-            in_block = line == "```sh";
+            in_block = line == fence;
         } else if !in_block || line.is_empty() {
         } else if let Some(claim) = line.strip_prefix("# ") {
             let last = lines.last_mut().expect("a claim stands below a command");
@@ -174,7 +182,7 @@ mod tests {
         let section =
             "words\n```sh\na \\\n  b\n# {1}\nc  # 400, no\n```\n1. x\n\n   ```sh\n   d\n   ```\n";
         let expected = [line("a \\\nb", &["{1}"]), line("c", &["400, no"]), line("d", &[])];
-        assert_eq!(parse(section), expected);
+        assert_eq!(parse(section, "```sh"), expected);
     }
 
     #[test]

@@ -29,11 +29,15 @@ mod logs;
 #[cfg(test)]
 mod losses;
 #[cfg(test)]
+mod manual;
+#[cfg(test)]
 mod memory;
 #[cfg(test)]
 mod metrics;
 #[cfg(test)]
 mod pause;
+#[cfg(test)]
+mod proxy;
 #[cfg(test)]
 mod readme;
 #[cfg(test)]

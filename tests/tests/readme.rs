@@ -14,7 +14,7 @@ const PORT: usize = 8443;
 async fn the_page_is_true_from_every_action_to_the_end_of_the_tour() {
     let cluster = Cluster::start().await;
     // The reader's place: the cluster, the binary and the ports as the page names them.
-    let place = cluster.root().join("place");
+    let place = cluster.directory().join("place");
     fs::create_dir_all(place.join("target/release")).unwrap();
     symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
     symlink(binary::path(), place.join("target/release/rdb")).unwrap();

@@ -1,9 +1,12 @@
 //! Scripts: do they do what they say, whatever they are given?
 
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{env, fs};
 
+use tempfile::TempDir;
 use tests::compose::{printed, root};
 
 /// Of the certificates, which are valid from an hour before they are made.
@@ -30,4 +33,84 @@ fn certificates_are_for_names_that_are_names_and_for_clocks_that_are_behind() {
     verify.args(["-attime", &(now - BEHIND_SECONDS).to_string()]);
     verify.args(["-verify_hostname", "db.example.org", "haproxy/haproxy.crt"]);
     assert_eq!(printed(&mut verify).trim(), "haproxy/haproxy.crt: OK");
+}
+
+/// What macOS has, too: neither `flock` nor `timeout`.
+const PROGRAMS: &str = "bash cat chmod chown cksum cp cut date dirname grep id ls mkdir mktemp mv \
+                        openssl perl rm sleep tail touch tr uname";
+
+/// Writes down what it is asked. It has no images, and says `$INFO` of itself.
+const DOCKER: &str = r#"#!/bin/sh
+echo "$RDB_UID $*" >>"$RDB_HOME/asked"
+case "$*" in
+info*) echo "$INFO" ;;
+"image inspect "[dr]*) exit 1 ;;
+ps*rdbproxy*) echo running ;;
+esac
+"#;
+
+/// A machine with only [`PROGRAMS`], and with stand-ins for the engine and for curl.
+struct Machine(TempDir);
+
+impl Machine {
+    fn new() -> Self {
+        let home = tempfile::Builder::new().prefix("rdb with space ").tempdir().unwrap();
+        let path = env::var_os("PATH").unwrap();
+        for name in PROGRAMS.split(' ') {
+            let found = env::split_paths(&path).map(|dir| dir.join(name)).find(|at| at.is_file());
+            symlink(found.unwrap(), home.path().join(name)).unwrap();
+        }
+        for (name, text) in [("docker", DOCKER), ("curl", "#!/bin/sh\n")] {
+            fs::write(home.path().join(name), text).unwrap();
+            fs::set_permissions(home.path().join(name), PermissionsExt::from_mode(0o755)).unwrap();
+        }
+        Self(home)
+    }
+
+    fn script(&self, name: &str, info: &str) -> Command {
+        let mut script = Command::new(root().join(name));
+        script.env_clear().env("PATH", self.0.path()).env("RDB_HOME", self.0.path());
+        script.env("INFO", info);
+        script
+    }
+
+    /// Runs a script, and returns the user id and the words of its last call of Compose.
+    fn compose_of(&self, name: &str, info: &str) -> String {
+        printed(&mut self.script(name, info));
+        let asked = fs::read_to_string(self.0.path().join("asked")).unwrap();
+        asked.lines().rfind(|line| line.contains("--project-name")).unwrap().to_owned()
+    }
+}
+
+#[test]
+fn docker_desktop_gets_named_volumes_and_data_stays_where_it_is() {
+    let machine = Machine::new();
+    let is_named = |script, info| machine.compose_of(script, info).contains("named-volumes.yml");
+    assert!(!is_named("startupDev.sh", "Debian"));
+    assert!(is_named("startupDev.sh", "Docker Desktop"));
+    assert!(is_named("stopDev.sh", "Debian") && is_named("startupDev.sh", "Debian"));
+    fs::write(machine.0.path().join("rdb_replica_3/identity"), "").unwrap();
+    assert!(!is_named("startupDev.sh", "Docker Desktop"));
+}
+
+#[test]
+fn containers_run_as_0_only_where_that_is_the_caller() {
+    let machine = Machine::new();
+    assert!(machine.compose_of("stopDev.sh", " Security Options:\n  rootless").starts_with("0 "));
+    assert!(machine.compose_of("stopDev.sh", "  security:\n    rootless: true").starts_with("0 "));
+    assert!(!machine.compose_of("stopDev.sh", "    rootless: false").starts_with("0 "));
+}
+
+#[test]
+fn a_program_that_is_missing_is_named() {
+    let machine = Machine::new();
+    for name in ["openssl", "docker", "curl", "bash"] {
+        fs::remove_file(machine.0.path().join(name)).unwrap();
+        let refused = machine.script("startupDev.sh", "").output().unwrap();
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(
+            !refused.status.success() && said.contains(&format!("{name} is missing")),
+            "{said}"
+        );
+    }
 }

@@ -49,7 +49,8 @@ pub(crate) fn near_level(word: &str) -> Option<&'static str> {
     let meant = match word.as_str() {
         "" | "0" | "1" | "2" | "3" | "4" | "5" => None,
         "err" | "fatal" | "critical" => Some("error"),
-        "verbose" => Some("debug"),
+        "notice" => Some("info"),
+        "verbose" | "all" => Some("debug"),
         _ => longer().or_else(|| nearest(&word, LEVELS.into_iter())),
     };
     meant.filter(|level| *level != word)

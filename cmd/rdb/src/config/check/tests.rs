@@ -124,3 +124,13 @@ fn keys_that_everyone_can_read_are_refused() {
     fs::remove_file(key).unwrap();
     assert!(files(&config).unwrap_err().to_string().contains("https.key: cannot open"));
 }
+
+#[test]
+fn names_that_no_certificate_can_have_and_words_that_are_no_level_are_refused() {
+    for name in ["1", "db.1"] {
+        let text = GOOD.replace("\"a\"", &format!("\"{name}\"")).replace("a=", &format!("{name}="));
+        let problems = checked(&text).unwrap_err().to_string();
+        assert!(problems.contains("no name that certificates can have"), "{problems}");
+    }
+    assert!(refusal("[log]\nlevel = \"warning\"").contains("`warning` is no level: use warn"));
+}

@@ -1,0 +1,51 @@
+//! Manual: does every block of docs/operations.md do what the page says?
+//!
+//! Those for containers run in `tests/compose`.
+
+use std::os::unix::fs::symlink;
+use std::process::Command;
+use std::{env, fs};
+
+use tests::compose::root;
+use tests::{Cluster, binary, readme};
+
+#[test]
+fn every_procedure_is_there_for_machines_and_for_containers() {
+    for section in readme::page("docs/operations.md").split("\n## ") {
+        let both = ["```sh\n", "```sh containers\n"].map(|fence| section.contains(fence));
+        assert_eq!(both[0], both[1], "{section}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_block_for_machines_works() {
+    let cluster = Cluster::start().await;
+    let place = cluster.directory().join("place");
+    fs::create_dir(&place).unwrap();
+    symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
+    symlink(root().join("deploy"), place.join("deploy")).unwrap();
+    let [https, peer] = cluster.spare_addresses();
+    let mut places =
+        vec![("127.0.0.1:8080".to_owned(), https), ("127.0.0.1:7402".to_owned(), peer)];
+    for node in &cluster.nodes {
+        let ours = node.client.base().replace("https://", "");
+        places.push((format!("localhost:{}", 8443 + node.index), ours));
+    }
+    let lines = readme::manual("```sh", &places);
+    assert!(lines.len() > 50, "{lines:?}");
+    let binaries = binary::path().with_file_name("");
+    let mut shell = Command::new("bash");
+    shell.current_dir(&place);
+    shell.env("PATH", format!("{}:{}", binaries.display(), env::var("PATH").unwrap()));
+    tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), ""));
+
+    // What the start refuses, the check refuses in the same words.
+    for verb in [&["config", "check"][..], &["node"]] {
+        let mut rdb = binary::command();
+        rdb.current_dir(&place).args(verb).args(["--config", "db1.toml"]);
+        let refused = rdb.args(["--peer-cert", "ca.crt", "--peer-key", "ca.key"]).output().unwrap();
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(said.contains("ca.crt is not the certificate of db1"), "{verb:?}: {said}");
+        assert_eq!(refused.status.code(), Some(2));
+    }
+}
