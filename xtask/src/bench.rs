@@ -1,4 +1,4 @@
-//! Bench: the comparison with peers, built as rdb is deployed, and run.
+//! Bench: the comparison with bench, built as rdb is deployed, and run.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,9 +7,9 @@ use crate::gate::cargo;
 use crate::metadata::{self, Scope};
 
 const BUILD: [&str; 8] =
-    ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "peers"];
+    ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "bench"];
 
-/// Builds `rdb` and `peers` and runs the latter with these arguments;
+/// Builds `rdb` and `bench` and runs the latter with these arguments;
 /// whether it ended well.
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
     if !cargo(root, &BUILD, &[]) {
@@ -17,7 +17,7 @@ pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool 
     }
     let ran = metadata::query(root, Scope::Members).and_then(|metadata| {
         let target = Path::new(metadata::text(&metadata, "target_directory"));
-        let program = target.join("dist/peers");
+        let program = target.join("dist/bench");
         let status = Command::new(&program).current_dir(root).args(arguments).status();
         status.map_err(|error| format!("start {}: {error}", program.display()))
     });

@@ -64,8 +64,8 @@ const PLACES: [Place; 22] = [
         ],
         tests_use: &["fuzz"],
     },
-    Place { name: "bench", uses: &[], tests_use: &[] },
-    Place { name: "rdbctl", uses: &["api", "bench", "client", "shard"], tests_use: &["server"] },
+    Place { name: "load", uses: &[], tests_use: &[] },
+    Place { name: "rdbctl", uses: &["api", "load", "client", "shard"], tests_use: &["server"] },
     Place { name: "oracle", uses: &[], tests_use: &[] },
     Place { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
     Place {
@@ -74,7 +74,7 @@ const PLACES: [Place; 22] = [
         tests_use: &[],
     },
     Place { name: "chaos", uses: &["api", "oracle", "planted", "tests"], tests_use: &[] },
-    Place { name: "peers", uses: &["api", "bench", "client", "disk", "tests"], tests_use: &[] },
+    Place { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
     Place { name: "xtask", uses: &[], tests_use: &[] },
 ];
 
@@ -82,8 +82,8 @@ const PLACES: [Place; 22] = [
 const OWNED: [(&str, &[&str], &str); 3] = [
     (
         "heed",
-        &["disk", "wal", "state", "peers"],
-        "LMDB is opened in disk, its tables are wal's and state's; peers measures it",
+        &["disk", "wal", "state", "bench"],
+        "LMDB is opened in disk, its tables are wal's and state's; bench measures it",
     ),
     ("openraft", &["wal", "state", "raft", "tests"], "its API moves; few crates may follow it"),
     ("axum", &["server"], "HTTP ends at the server"),

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bench::{Action, Mix, Pace, Plan, Spread, Workload};
 use clap::{Args, Subcommand, ValueEnum};
+use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
 use crate::cli::value::{bytes, duration, span};
 use crate::load::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bench::tally::Calls;
-use bench::{Ran, Tally};
+use load::tally::Calls;
+use load::{Ran, Tally};
 use serde_json::{Map, Value, json};
 
 use crate::cli::{Bench, Form};
@@ -34,7 +34,7 @@ pub fn render<F>(bench: &Bench, ran: &Ran<F>, form: Form) -> String {
         }
         Form::Plain => calls.plain(),
         Form::Json | Form::Ndjson => {
-            let object = |(action, side): (&bench::Action, &Calls)| {
+            let object = |(action, side): (&load::Action, &Calls)| {
                 (action.name().to_owned(), object(side, *elapsed))
             };
             let json = json!({
@@ -115,7 +115,7 @@ fn millis(time: Option<Duration>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bench::Action;
+    use load::Action;
 
     use super::*;
     use crate::cli::{SpreadKind, WorkloadKind};

@@ -3,8 +3,8 @@
 //! A read of a row that is there must find a value that was written under its key, or
 //! it counts as failed.
 
-use bench::{Action, Connection, Failure, Operation, Target};
 use client::{Client, Error, Range};
+use load::{Action, Connection, Failure, Operation, Target};
 
 /// The row by which a bench knows a collection that a bench made.
 const MARK: (&str, &str) = ("rdbctl-bench", "made by rdbctl bench, which drops it when it ends");

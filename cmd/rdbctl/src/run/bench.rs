@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::bench::{Plan, Ran, Watch};
+use ::load::{Plan, Ran, Watch};
 use tokio::time::interval;
 
 use crate::cli::{Bench, Form, SpreadKind};
@@ -53,7 +53,7 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
 /// Asks until the time is over, or Ctrl-C.
 async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
-    let mut ran = pin!(::bench::run(target, plan, &watch));
+    let mut ran = pin!(::load::run(target, plan, &watch));
     let mut interrupt = pin!(tokio::signal::ctrl_c());
     let mut interrupted = false;
     let mut ticks = interval(PROGRESS_INTERVAL);

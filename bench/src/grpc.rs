@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::ShardId;
 use api::wire::kv;
-use bench::{Action, Connection, Operation, Target};
 use bytes::Bytes;
 use client::leaders::Leaders;
 use client::stream::Stream;
 use hyper::{HeaderMap, Uri};
+use load::{Action, Connection, Operation, Target};
 
 use crate::call::Line;
 use crate::ours::COLLECTION;

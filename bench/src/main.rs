@@ -111,7 +111,7 @@ fn main() -> ExitCode {
     #[cfg(tokio_unstable)]
     threads.disable_lifo_slot();
     let runtime = threads.enable_all().build().expect("the system gives threads");
-    program::run_on(&runtime, "peers", async {
+    program::run_on(&runtime, "bench", async {
         match verb {
             Verb::Compare(compare) => compare.run().await,
             Verb::Against(against) => against.run().await,

@@ -8,8 +8,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bench::{Pace, Plan};
 use clap::Args;
+use load::{Pace, Plan};
 use tests::Options;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! Desync: requests on whose end two readers might not agree.
 //!
-//! The corpus is data, in `tests/desync`: a case is its name, what must come of it
+//! The corpus is data, in `tests/cluster/desync`: a case is its name, what must come of it
 //! at the proxy and at a node, and its bytes. Each case would write a row of its own,
 //! and many carry a whole request inside that would write another one: whoever
 //! mistakes where the first one ends carries the second one out.

@@ -17,7 +17,7 @@ const PUTS: usize = 20;
 const DAY: f64 = 86_400.0;
 
 fn document(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     fs::read_to_string(folder.join(name)).unwrap()
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use api::wire::kv;
 use api::wire::kv::kv_server::{Kv, KvServer};
 use api::wire::kv::write_response::Result as Done;
-use bench::{Action, Operation};
+use load::{Action, Operation};
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 

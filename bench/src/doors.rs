@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bench::Plan;
+use load::Plan;
 use tests::{Cluster, Options, process};
 
 use crate::cell::{Way, once};

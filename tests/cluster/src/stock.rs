@@ -46,7 +46,7 @@ impl Stock {
         let output = File::create(&said).expect("the directory is ours");
         let errors = output.try_clone().expect("another handle on the file");
         let mut command = Command::new(PYTHON);
-        command.arg(compose::root().join("tests/src/stock.py"));
+        command.arg(compose::root().join("tests/cluster/src/stock.py"));
         command.arg(base.trim_start_matches("https://")).arg(ca);
         command.args([collection, &callers.to_string()]);
         command.stdin(Stdio::piped()).stdout(output).stderr(errors);

@@ -22,12 +22,12 @@ static BUILDING: Mutex<()> = Mutex::const_new(());
 /// If it is not there and cannot be built.
 pub async fn binary(commit: &str) -> PathBuf {
     let _alone = BUILDING.lock().await;
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a member of a workspace");
+    let source = crate::compose::root();
     let folder = source.join("target/released").join(commit);
     let binary = folder.join("rdb");
     if !binary.is_file() {
         eprintln!("building the release {commit}; this takes minutes");
-        let (source, folder, commit) = (source.to_owned(), folder, commit.to_owned());
+        let commit = commit.to_owned();
         let built = tokio::task::spawn_blocking(move || build(&source, &folder, &commit)).await;
         built.expect("building does not panic").unwrap_or_else(|why| panic!("{why}"));
     }

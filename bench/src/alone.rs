@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bench::{Action, Mix, Pace, Plan, Spread, Workload};
 use clap::{Args, ValueEnum};
+use load::{Action, Mix, Pace, Plan, Spread, Workload};
 use serde::Serialize;
 use tests::scrape::scrape;
 use tests::{Cluster, Options, node::Node, process};

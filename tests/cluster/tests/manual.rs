@@ -1,6 +1,6 @@
 //! Manual: does every block of docs/operations.md do what the page says?
 //!
-//! Those for containers run in `tests/compose`.
+//! Those for containers run in `tests/cluster/compose`.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;

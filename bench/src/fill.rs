@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use bench::{Action, Connection, Operation, Target};
+use load::{Action, Connection, Operation, Target};
 use tokio::task::JoinSet;
 
 /// Writes these rows, so many at a time.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bench::{Action, Connection, Operation, Target};
+use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

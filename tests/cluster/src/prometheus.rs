@@ -89,7 +89,7 @@ impl Drop for Prometheus {
 /// A file of `deploy`.
 #[must_use]
 pub fn deployed(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
 }
 
 /// Runs promtool, which must agree.

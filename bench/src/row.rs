@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use bench::Ran;
+use load::Ran;
 use serde::Serialize;
 
 use crate::cell::Cell;
@@ -153,7 +153,7 @@ pub(crate) fn share(ours: f64, theirs: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use bench::Action;
+    use load::Action;
 
     use crate::cell::Way;
 

@@ -274,7 +274,7 @@ impl Drop for Compose {
 #[must_use]
 pub fn root() -> PathBuf {
     let tests = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    tests.parent().expect("this crate lies in the repository").to_owned()
+    tests.ancestors().nth(2).expect("this crate lies in the repository").to_owned()
 }
 
 /// What the program prints to stdout.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bench::{Action, Connection, Operation, Target};
+use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tests::proxy::Proxy;
 use tests::{Cluster, Options};

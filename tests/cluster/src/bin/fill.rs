@@ -1,6 +1,6 @@
 //! Load: what does a cluster of five make of a million rows on this machine?
 //!
-//! `cargo run --release -p tests --bin load` starts a cluster, loads rows,
+//! `cargo run --release -p tests --bin fill` starts a cluster, loads rows,
 //! kills every node, starts them again and prints what it measured. Build the
 //! nodes first, in the same profile: `cargo build --release --bin rdb`.
 

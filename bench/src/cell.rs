@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bench::target::FailureOf;
-use bench::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
 use clap::{Args, ValueEnum};
+use load::target::FailureOf;
+use load::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
 use tempfile::TempDir;
 use tests::Options;
 
@@ -174,6 +174,6 @@ where
     T: Target,
     T::Connection: Connection<Failure = String>,
 {
-    let ran: Ran<FailureOf<T>> = bench::run(target, plan, &Arc::new(Watch::default())).await?;
+    let ran: Ran<FailureOf<T>> = load::run(target, plan, &Arc::new(Watch::default())).await?;
     Ok(Figures::of(&ran))
 }
