@@ -10,6 +10,7 @@
 //! * [`outcome`]: what the state machine answers. A replicated value, never an error.
 //! * [`refusal`]: why a node will not serve a call now, and whether it was applied.
 //! * [`service`]: what a node does for its doors: requests, answers, failures.
+//! * [`shard`]: which shard a key is in.
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
 //! * [`status`]: what a node knows of the cluster, as `/v1/status` shows it.
 //! * [`throttle`]: one log line a second, however often something happens.
@@ -31,6 +32,7 @@ pub mod outcome;
 pub mod payload;
 pub mod refusal;
 pub mod service;
+pub mod shard;
 pub mod snapshot;
 pub mod status;
 pub mod throttle;

@@ -36,7 +36,7 @@ impl Leaders {
     /// the others.
     #[must_use]
     pub fn endpoint(&self, collection: &str, key: &[u8]) -> Option<usize> {
-        let shard = shard::of_key(collection, key);
+        let shard = api::shard::of_key(collection, key);
         self.table.lock().shards.get(usize::from(shard.0)).copied().flatten()
     }
 
@@ -75,7 +75,7 @@ mod tests {
     const KEY: &[u8] = b"k";
 
     fn told(leaders: &Leaders, endpoint: usize, served_by: &str, leader: &str) -> Option<usize> {
-        leaders.told(endpoint, served_by, shard::of_key(COLLECTION, KEY), leader);
+        leaders.told(endpoint, served_by, api::shard::of_key(COLLECTION, KEY), leader);
         leaders.endpoint(COLLECTION, KEY)
     }
 

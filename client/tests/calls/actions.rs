@@ -33,7 +33,7 @@ async fn values_are_members_of_a_set() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     let key = client.put_value("c", "v").await.unwrap().key;
-    assert_eq!(key.as_bytes(), shard::key_of_value("c", b"v"));
+    assert_eq!(key.as_bytes(), api::shard::key_of_value("c", b"v"));
     assert_eq!(client.put_value("c", "v").await.unwrap().key, key);
     assert_eq!(client.get_value("c", "v").await.unwrap().unwrap().key, key);
     assert_eq!(client.delete_value("c", "v").await.unwrap().unwrap().key, key);

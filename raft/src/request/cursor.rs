@@ -97,7 +97,7 @@ fn scan_hash(collection: CollectionId, range: &Range) -> u64 {
             put_bytes(&mut form, value);
         }
     }
-    shard::hash(&form)
+    api::shard::hash(&form)
 }
 
 #[cfg(test)]

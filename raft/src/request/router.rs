@@ -160,7 +160,7 @@ impl Router {
         collection: CollectionId,
         key: &[u8],
     ) -> Result<Place, Refusal> {
-        let shard = shard::of_key(name, key);
+        let shard = api::shard::of_key(name, key);
         let view = Self::meta_view(running)?;
         let owner = view.owner(shard).unwrap_or(GroupId::META);
         let group = running.groups.get(&owner).filter(|group| group.gid != GroupId::META);

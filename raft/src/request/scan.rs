@@ -154,7 +154,7 @@ fn resume(
 ) -> Result<Begin, Fault> {
     let mut now = None;
     if place.version.is_some() {
-        let shard = shard::of_key(&scan.collection, &place.position.key);
+        let shard = api::shard::of_key(&scan.collection, &place.position.key);
         for group in data_groups(running) {
             let found = group.store.view()?.get(shard, collection, &place.position.key)?;
             now = now.or(found.ok().flatten());

@@ -249,7 +249,10 @@ impl Draft<'_> {
         let value = self.value()?;
         let Some(key) = self.key()? else {
             self.no_version_by_value()?;
-            return Ok(Operation::PutValue { key: shard::key_of_value(collection, &value), value });
+            return Ok(Operation::PutValue {
+                key: api::shard::key_of_value(collection, &value),
+                value,
+            });
         };
         let condition = match self.fields.if_version {
             None => Condition::Always,
@@ -262,7 +265,7 @@ impl Draft<'_> {
         Ok(match self.key_or_value()? {
             Wanted::Key(key) => Action::Get { key },
             Wanted::Value(value) => {
-                Action::GetValue { key: shard::key_of_value(collection, &value), value }
+                Action::GetValue { key: api::shard::key_of_value(collection, &value), value }
             }
         })
     }
@@ -271,7 +274,7 @@ impl Draft<'_> {
         match self.key_or_value()? {
             Wanted::Value(value) => {
                 self.no_version_by_value()?;
-                let key = shard::key_of_value(collection, &value);
+                let key = api::shard::key_of_value(collection, &value);
                 Ok(Operation::DeleteValue { key, value })
             }
             Wanted::Key(key) => {

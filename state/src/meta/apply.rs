@@ -80,7 +80,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     }
     advance(state);
     let epoch = Epoch(state.config.0);
-    let owner = |id| ShardOwner { group: shard::founding_owner(ShardId(id), groups), epoch };
+    let owner = |id| ShardOwner { group: api::shard::founding_owner(ShardId(id), groups), epoch };
     state.founding = Some(founding);
     state.nodes = Arc::new(members.iter().cloned().collect());
     state.groups = Arc::new((1..=groups).map(GroupId).collect());

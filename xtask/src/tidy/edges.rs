@@ -18,33 +18,24 @@ struct Place {
 }
 
 /// Every crate of the workspace, bottom up.
-const PLACES: [Place; 22] = [
+const PLACES: [Place; 21] = [
     Place { name: "fuzz", uses: &[], tests_use: &[] },
     Place { name: "planted", uses: &[], tests_use: &[] },
     Place { name: "api", uses: &[], tests_use: &["fuzz"] },
-    Place { name: "shard", uses: &["api"], tests_use: &[] },
     Place { name: "certificates", uses: &[], tests_use: &["fuzz"] },
     Place { name: "linger", uses: &[], tests_use: &[] },
     Place { name: "disk", uses: &["api", "planted"], tests_use: &[] },
     Place { name: "wal", uses: &["api", "disk", "planted"], tests_use: &["fuzz"] },
-    Place {
-        name: "state",
-        uses: &["api", "disk", "planted", "shard"],
-        tests_use: &["fuzz", "wal"],
-    },
+    Place { name: "state", uses: &["api", "disk", "planted"], tests_use: &["fuzz", "wal"] },
     Place {
         name: "raft",
-        uses: &["api", "certificates", "disk", "planted", "shard", "state", "wal"],
+        uses: &["api", "certificates", "disk", "planted", "state", "wal"],
         tests_use: &["fuzz"],
     },
-    Place {
-        name: "server",
-        uses: &["api", "certificates", "linger", "shard"],
-        tests_use: &["fuzz"],
-    },
+    Place { name: "server", uses: &["api", "certificates", "linger"], tests_use: &["fuzz"] },
     Place {
         name: "client",
-        uses: &["api", "planted", "shard"],
+        uses: &["api", "planted"],
         tests_use: &["certificates", "fuzz", "server"],
     },
     Place { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
@@ -58,19 +49,18 @@ const PLACES: [Place; 22] = [
             "gateway",
             "raft",
             "server",
-            "shard",
             "state",
             "wal",
         ],
         tests_use: &["fuzz"],
     },
     Place { name: "load", uses: &[], tests_use: &[] },
-    Place { name: "rdbctl", uses: &["api", "load", "client", "shard"], tests_use: &["server"] },
+    Place { name: "rdbctl", uses: &["api", "load", "client"], tests_use: &["server"] },
     Place { name: "oracle", uses: &[], tests_use: &[] },
     Place { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
     Place {
         name: "tests",
-        uses: &["api", "client", "disk", "raft", "server", "shard", "state", "wal"],
+        uses: &["api", "client", "disk", "raft", "server", "state", "wal"],
         tests_use: &[],
     },
     Place { name: "chaos", uses: &["api", "oracle", "planted", "tests"], tests_use: &[] },

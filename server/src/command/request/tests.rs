@@ -40,7 +40,7 @@ fn put(condition: Condition) -> Action {
 
 #[test]
 fn values_without_a_key_are_found_under_their_hash() {
-    let (key, value) = (shard::key_of_value("c", b"v"), Bytes::from_static(b"v"));
+    let (key, value) = (api::shard::key_of_value("c", b"v"), Bytes::from_static(b"v"));
     let (k, v) = (key.clone(), value.clone());
     let by_value = Action::Write(Operation::PutValue { key: k, value: v });
     assert_eq!(of("put", r#""value":"v""#), by_value);

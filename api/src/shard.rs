@@ -9,8 +9,8 @@
 //!   dedup item of its first attempt.
 //! * P2: groups share the shards evenly: counts differ by at most one.
 
-use api::limits::SHARDS;
-use api::{GroupId, ShardId};
+use crate::limits::SHARDS;
+use crate::{GroupId, ShardId};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
