@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::{Applied, ShardId};
+use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use planted::Mutant;
 use reqwest::Url;
 use tokio::time::{Instant, sleep};
 
@@ -343,7 +343,7 @@ impl Client {
             };
             shared.trace.step(failed.step(&address, again));
             let Some(pause) = again else { return Err(failed.into_error(unknown)) };
-            if Mutant::RetryWithoutKey.lives() {
+            if InjectedBug::RetryWithoutKey.is_active() {
                 key = format!("{key}+").into();
             }
             sleep(pause).await;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
-use planted::CrashPoint;
+use failpoints::CrashPoint;
 
 use crate::fault::{Fault, OrFault};
 

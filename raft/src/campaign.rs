@@ -18,11 +18,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::CrashPoint;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
-use planted::CrashPoint;
 use tonic::{Request, Response, Status, Streaming};
 
 use api::wire::peer;

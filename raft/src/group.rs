@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use failpoints::InjectedBug;
 use openraft::async_runtime::watch::WatchReceiver;
-use planted::Mutant;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -414,7 +414,7 @@ impl Confirm for Path {
                     (self.handle.clone(), Arc::clone(&self.confirmations));
                 Box::pin(async move {
                     let no_leader = || Refusal::NoLeader { group };
-                    if Mutant::ReadWithoutQuorum.lives() {
+                    if InjectedBug::ReadWithoutQuorum.is_active() {
                         return handle
                             .metrics()
                             .local_committed

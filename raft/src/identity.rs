@@ -18,7 +18,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use planted::Mutant;
+use failpoints::InjectedBug;
 use serde::{Deserialize, Serialize};
 
 use api::{ClusterId, Incarnation, Member, NodeId};
@@ -198,7 +198,7 @@ impl Adopted {
     /// beginnings of one, which nobody was told of.
     #[must_use]
     pub fn has_log(&self) -> bool {
-        self.started && !Mutant::LostLogStarts.lives()
+        self.started && !InjectedBug::LostLogStarts.is_active()
     }
 
     /// The founding members by id.

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
-use planted::CrashPoint;
 use tokio_util::sync::CancellationToken;
 
 use api::limits::APPEND_ENTRIES_MAX;

@@ -7,8 +7,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
-use planted::{CrashPoint, Mutant};
 use tokio::sync::watch;
 
 use api::Incarnation;
@@ -158,5 +158,5 @@ impl Registry {
 /// Whether a node is the one that the cluster knows, and not what came after it in its
 /// directory (F4).
 pub(crate) fn is_same_life(one: Incarnation, other: Incarnation) -> bool {
-    one == other || Mutant::WipedNodeRejoins.lives()
+    one == other || InjectedBug::WipedNodeRejoins.is_active()
 }

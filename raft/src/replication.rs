@@ -15,6 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::CrashPoint;
 use futures::future::ready;
 use futures::stream;
 use futures::{FutureExt, Stream, StreamExt};
@@ -22,7 +23,6 @@ use openraft::OptionalSend;
 use openraft::base::BoxStream;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::AppendEntriesRequest;
-use planted::CrashPoint;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -25,8 +25,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::CrashPoint;
 use futures::future::join_all;
-use planted::CrashPoint;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

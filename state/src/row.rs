@@ -19,8 +19,8 @@ use std::path::Path;
 use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
+use failpoints::InjectedBug;
 use heed::RoTxn;
-use planted::Mutant;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::key;
@@ -74,7 +74,7 @@ impl<'t> Row<'t> {
         }
         let row = Self::new(collection, user_key, u64::from_be_bytes(*version), value);
         let passes = row.check == u128::from_be_bytes(*stored_check);
-        if !passes && !Mutant::ChecksumUnread.lives() {
+        if !passes && !InjectedBug::ChecksumUnread.is_active() {
             return Err("row does not pass its check");
         }
         Ok(row)

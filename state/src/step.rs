@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use disk::Fault;
-use planted::CrashPoint;
+use failpoints::CrashPoint;
 
 /// A point between two effects on files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

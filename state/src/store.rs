@@ -40,9 +40,9 @@ use std::time::Instant;
 use api::GroupId;
 use api::figures::StateFigures;
 use disk::Fault;
+use failpoints::InjectedBug;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
-use planted::Mutant;
 use tokio::sync::{oneshot, watch};
 
 use crate::data::DataMachine;
@@ -392,7 +392,7 @@ impl Shared {
             tracing::warn!(snapshot = snapshot.name(), "snapshot is not ahead of the state");
             return Ok(None);
         }
-        if !Mutant::SnapshotNotKept.lives() {
+        if !InjectedBug::SnapshotNotKept.is_active() {
             install::keep(&site, &prepared)?;
         }
         Ok(Some(prepared))

@@ -15,8 +15,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use disk::Fault;
 use disk::fault::OrFault;
+use failpoints::InjectedBug;
 use heed::{RoTxn, RwTxn};
-use planted::Mutant;
 
 use crate::seal;
 use crate::tables::Tables;
@@ -41,7 +41,8 @@ impl GroupTime {
         stamp_ms: u64,
         path: &Path,
     ) -> Result<u64, Fault> {
-        let stamp_ms = if Mutant::ClockInApply.lives() { stamp_ms + clock_ms() } else { stamp_ms };
+        let stamp_ms =
+            if InjectedBug::ClockInApply.is_active() { stamp_ms + clock_ms() } else { stamp_ms };
         if stamp_ms > self.0 {
             write_number(tables, txn, KEY_GROUP_TIME, stamp_ms, path)?;
             self.0 = stamp_ms;

@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 
 use api::GroupId;
 use bytes::Bytes;
+use failpoints::{CrashPoint, InjectedBug};
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
-use planted::{CrashPoint, Mutant};
 use tokio::sync::oneshot;
 
 use crate::codec::Codec;
@@ -126,7 +126,7 @@ where
         self.group.span.write().promise(vote.clone());
         let op = self.op(vec![change], place);
         CrashPoint::VoteSaving.reached();
-        if Mutant::VoteBeforeSync.lives() {
+        if InjectedBug::VoteBeforeSync.is_active() {
             self.push(op);
             return Ok(());
         }

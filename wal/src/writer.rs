@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 use api::GroupId;
 use disk::Fault;
+use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
-use planted::{CrashPoint, Mutant};
 
 use crate::flushed::Mark;
 use crate::identity;
@@ -152,13 +152,13 @@ impl Writer {
         let slice = self.next_slice();
         let sweeps = slice.is_some();
         changes.extend(slice);
-        if Mutant::AckBeforeSync.lives() {
+        if InjectedBug::AckBeforeSync.is_active() {
             changes = self.hold_back(changes);
         }
         let applied = self.apply(&changes);
         self.note_company(ops.len());
         if let Err(fault) = applied
-            && !Mutant::GoOnAfterFailedSync.lives()
+            && !InjectedBug::GoOnAfterFailedSync.is_active()
         {
             let stop = self.shared.fail(fault);
             refuse(ops, &stop);

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use planted::Mutant;
+use failpoints::InjectedBug;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -160,7 +160,7 @@ impl Attempts {
             }
             Refusal::Expired { .. } | Refusal::NotReady { .. } | Refusal::Stopping => false,
         };
-        if Mutant::RetryWithoutId.lives() && self.ambiguous {
+        if InjectedBug::RetryWithoutId.is_active() && self.ambiguous {
             self.id = RequestId(self.id.0.map(|byte| byte.wrapping_add(1)));
         }
         if again {

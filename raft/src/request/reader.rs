@@ -19,8 +19,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::InjectedBug;
 use parking_lot::Mutex;
-use planted::Mutant;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -120,7 +120,7 @@ impl Reader {
                 Ok(result) => result,
                 Err(_) => Err(Refusal::NoLeader { group: self.group }),
             };
-            if Mutant::JoinRoundInFlight.lives() {
+            if InjectedBug::JoinRoundInFlight.is_active() {
                 readers.append(&mut self.queue.lock().waiting);
             }
             let answered = readers.len();

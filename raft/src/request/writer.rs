@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use failpoints::InjectedBug;
 use parking_lot::Mutex;
-use planted::Mutant;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -312,7 +312,7 @@ impl Queue {
 fn give_up(stage: &AtomicU8, group: GroupId, waited: Duration) -> Refusal {
     match stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire) {
         Ok(_) => Refusal::Expired { group, waited },
-        Err(_) if Mutant::TimeoutAsFailure.lives() => Refusal::Expired { group, waited },
+        Err(_) if InjectedBug::TimeoutAsFailure.is_active() => Refusal::Expired { group, waited },
         Err(_) => Refusal::Unknown { group, waited },
     }
 }

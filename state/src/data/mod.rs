@@ -57,8 +57,8 @@ use api::{
 };
 use bytes::Bytes;
 use disk::Fault;
+use failpoints::InjectedBug;
 use heed::{RoTxn, RwTxn};
-use planted::Mutant;
 
 use self::batch::{Batch, Held};
 use self::fences::Fence;
@@ -162,7 +162,7 @@ impl DataMachine {
     fn run(&mut self, batch: &mut Batch<'_, '_>, command: &Command) -> Result<Answer, Fault> {
         let Command { header, operation } = command;
         if let Err(epoch) = batch.owned(header.shard)?
-            && !Mutant::OwnerUnchecked.lives()
+            && !InjectedBug::OwnerUnchecked.is_active()
         {
             return Ok(Answer::Rejected(Rejection::NotOwner { epoch }));
         }

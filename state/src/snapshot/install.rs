@@ -16,8 +16,8 @@ use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
 use disk::file::{rename_durably, sync_or_remove};
 use disk::{Environment, Fault, Options, Sync};
+use failpoints::InjectedBug;
 use heed::RoTxn;
-use planted::Mutant;
 
 use super::shelf::Shelf;
 use super::{BadSnapshot, SnapshotFile, pack};
@@ -93,7 +93,7 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     }
     let bench = Bench(site.folder.workbench(&site.shelf.next_bench())?);
     pack::unpack(snapshot, &bench.data())?;
-    if Mutant::SnapshotWithoutDedup.lives() {
+    if InjectedBug::SnapshotWithoutDedup.is_active() {
         forget_requests(&bench.0, site.map_bytes)?;
     }
     let content = read_content(&bench.0, site.map_bytes, Some(site.trial));

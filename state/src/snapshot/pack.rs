@@ -5,8 +5,8 @@ use std::path::Path;
 
 use disk::fault::OrFault;
 use disk::{BulkFile, Fault};
+use failpoints::CrashPoint;
 use flate2::{Compression, GzBuilder};
-use planted::CrashPoint;
 
 use super::file::Hashing;
 use super::{BadSnapshot, Header, SnapshotFile};

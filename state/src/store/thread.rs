@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use api::{Answers, GroupId};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
+use failpoints::InjectedBug;
 use heed::RwTxn;
 use openraft::EntryPayload;
-use planted::Mutant;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Applied, Entry, Shared, open};
@@ -179,7 +179,7 @@ impl<M: Machine> StateWorker<M> {
         let path = self.shared.gate.path().clone();
         let (environment, tables) = self.shared.gate.enter()?;
         let mut txn = environment.heed().write_txn().or_fault("begin write", &path)?;
-        if Mutant::AppliedApart.lives() {
+        if InjectedBug::AppliedApart.is_active() {
             system::write_applied(&tables, &mut txn, &last, &path)?;
             self.end(txn)?;
             txn = environment.heed().write_txn().or_fault("begin write", &path)?;
@@ -320,7 +320,7 @@ impl<M: Machine> StateWorker<M> {
             let opened = open::open_environment(&shared.folder, &shared.options, open_pages);
             let (environment, tables, position) = opened.map_err(|error| unopened(error, self))?;
             assert_eq!(position, prepared.position, "the prepared file is the one that opened");
-            if !Mutant::InstallByHalves.lives() {
+            if !InjectedBug::InstallByHalves.is_active() {
                 self.reload(&environment, &tables)?;
             }
             shared.gate.reopen(environment, tables, self.machine.memtable());

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use planted::CrashPoint;
+use failpoints::CrashPoint;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

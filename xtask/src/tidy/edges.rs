@@ -20,22 +20,22 @@ struct Place {
 /// Every crate of the workspace, bottom up.
 const PLACES: [Place; 21] = [
     Place { name: "fuzz", uses: &[], tests_use: &[] },
-    Place { name: "planted", uses: &[], tests_use: &[] },
+    Place { name: "failpoints", uses: &[], tests_use: &[] },
     Place { name: "api", uses: &[], tests_use: &["fuzz"] },
     Place { name: "certificates", uses: &[], tests_use: &["fuzz"] },
     Place { name: "linger", uses: &[], tests_use: &[] },
-    Place { name: "disk", uses: &["api", "planted"], tests_use: &[] },
-    Place { name: "wal", uses: &["api", "disk", "planted"], tests_use: &["fuzz"] },
-    Place { name: "state", uses: &["api", "disk", "planted"], tests_use: &["fuzz", "wal"] },
+    Place { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
+    Place { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
+    Place { name: "state", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz", "wal"] },
     Place {
         name: "raft",
-        uses: &["api", "certificates", "disk", "planted", "state", "wal"],
+        uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
         tests_use: &["fuzz"],
     },
     Place { name: "server", uses: &["api", "certificates", "linger"], tests_use: &["fuzz"] },
     Place {
         name: "client",
-        uses: &["api", "planted"],
+        uses: &["api", "failpoints"],
         tests_use: &["certificates", "fuzz", "server"],
     },
     Place { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
@@ -63,7 +63,7 @@ const PLACES: [Place; 21] = [
         uses: &["api", "client", "disk", "raft", "server", "state", "wal"],
         tests_use: &[],
     },
-    Place { name: "chaos", uses: &["api", "oracle", "planted", "tests"], tests_use: &[] },
+    Place { name: "chaos", uses: &["api", "oracle", "failpoints", "tests"], tests_use: &[] },
     Place { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
     Place { name: "xtask", uses: &[], tests_use: &[] },
 ];

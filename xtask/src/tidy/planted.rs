@@ -8,7 +8,7 @@ use crate::mutants::expected::EXPECTED;
 use crate::tree::Text;
 
 /// Where the list is.
-const LIST: &str = "planted/src/mutant.rs";
+const LIST: &str = "failpoints/src/injected_bug.rs";
 
 /// Where they are explained.
 const DOCUMENT: &str = "docs/testing.md";
@@ -35,7 +35,7 @@ fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
     let listed = read(&list.text);
     for Listed { variant, name, line } in &listed {
         let mut found = |message: String| findings.push(Finding::at(LIST, *line, message));
-        let question = format!("Mutant::{variant}.lives()");
+        let question = format!("InjectedBug::{variant}.is_active()");
         let places = texts.iter().filter(|text| text.is("rs") && text.path != LIST);
         match places.map(|text| text.text.matches(&question).count()).sum() {
             1 => {}
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_mutant_is_planted_once_expected_and_explained() {
-        let planted = "if Mutant::Lost.lives() {";
+        let planted = "if InjectedBug::Lost.is_active() {";
         assert_eq!(found(planted, "| `lost` |", &["lost"]), [""; 0]);
         assert!(found("", "`lost`", &["lost"])[0].contains("planted nowhere"));
         let twice = format!("{planted}{planted}");

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
+use failpoints::CrashPoint;
 use heed::types::{Bytes as Raw, DecodeIgnore};
 use heed::{Database, RoTxn, WithoutTls};
 use parking_lot::RwLock;
-use planted::CrashPoint;
 
 use super::recent::{Place, Rows};
 use crate::key::Key;

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use planted::CrashPoint;
+use failpoints::CrashPoint;
 
 use super::base::Landed;
 use super::batch;

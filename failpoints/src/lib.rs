@@ -1,7 +1,7 @@
 //! Planted: defects and deaths for tests, asleep until a process is told of one.
 //!
-//! * A [`Mutant`] is a bug that our tests must notice. Where the rule that it breaks is
-//!   kept, the code asks [`Mutant::lives`].
+//! * A [`InjectedBug`] is a bug that our tests must notice. Where the rule that it breaks is
+//!   kept, the code asks [`InjectedBug::is_active`].
 //! * A [`CrashPoint`] is a moment at which a process may die. The code there calls
 //!   [`CrashPoint::reached`].
 //!
@@ -11,10 +11,10 @@
 //! This crate decides nothing; it reads two variables of the environment.
 
 mod crash_point;
-mod mutant;
+mod injected_bug;
 
 pub use crash_point::CrashPoint;
-pub use mutant::Mutant;
+pub use injected_bug::InjectedBug;
 
 /// Whether what is planted can be woken: in builds of tests, and never without debug
 /// assertions.

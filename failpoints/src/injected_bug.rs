@@ -1,4 +1,4 @@
-//! Mutant: a bug that our tests must notice.
+//! InjectedBug: a bug that our tests must notice.
 
 use std::sync::LazyLock;
 
@@ -12,11 +12,11 @@ macro_rules! mutants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// Bugs that databases of this kind have had; each breaks one rule in one place.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Mutant {
+        pub enum InjectedBug {
             $($(#[doc = $doc])+ $variant,)+
         }
 
-        impl Mutant {
+        impl InjectedBug {
             /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
@@ -78,7 +78,7 @@ mutants! {
     ChecksumUnread = "checksum-unread",
 }
 
-impl Mutant {
+impl InjectedBug {
     /// Whether this process has the bug.
     ///
     /// # Panics
@@ -86,10 +86,10 @@ impl Mutant {
     /// If the process is told of a mutant that there is not.
     #[inline]
     #[must_use]
-    pub fn lives(self) -> bool {
-        static CHOSEN: LazyLock<Option<Mutant>> = LazyLock::new(|| {
+    pub fn is_active(self) -> bool {
+        static CHOSEN: LazyLock<Option<InjectedBug>> = LazyLock::new(|| {
             let name = std::env::var(VARIABLE).ok()?;
-            let mutant = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
+            let mutant = InjectedBug::ALL.iter().find(|mutant| mutant.name() == name);
             Some(*mutant.unwrap_or_else(|| panic!("{VARIABLE}: there is no mutant `{name}`")))
         });
         ARMED && *CHOSEN == Some(self)
