@@ -37,51 +37,15 @@
 //!
 //! HTTP, files of configuration, signals: crate `server` and the binaries.
 
-pub mod asked;
-pub mod binding;
 pub mod campaign;
-pub mod claim;
-pub mod clock;
-pub mod codec;
-pub mod disks;
-pub mod door;
-pub mod editions;
-pub mod exchange;
-pub mod figures;
-pub mod founding;
-pub mod group;
-pub mod group_time;
-pub mod handle;
-pub mod heartbeat;
-pub mod housekeeping;
-pub mod identity;
-pub mod maps;
-pub mod message;
-pub mod network;
+pub mod membership;
 pub mod node;
-pub mod opening;
-pub mod peers;
-pub mod rebuild;
-pub mod registry;
 pub mod replication;
 pub mod request;
-pub mod runtime;
-pub mod scrubber;
-pub mod sizes;
 pub mod snapshot;
-pub mod space;
-pub mod status;
-pub mod steward;
-pub mod storage;
-pub mod switchboard;
 pub mod transport;
 
-mod handover;
-#[cfg(test)]
-mod hostile;
-mod vacancy;
-
-pub use claim::{Claim, StartError};
+pub use node::claim::{Claim, StartError};
+pub use node::storage::{SnapshotTrigger, StorageOptions};
 pub use node::{Fatal, Node, Options, Timers, World};
 pub use request::router::Router;
-pub use storage::{SnapshotTrigger, StorageOptions};

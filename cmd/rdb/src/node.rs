@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use certificates::{CertificateError, Files, Reloading};
 use disk::lock::LockError;
-use raft::clock::{Entropy, SystemClock, SystemEntropy};
-use raft::identity::IdentityError;
-use raft::storage::MachineStorage;
+use raft::membership::identity::IdentityError;
+use raft::node::clock::{Entropy, SystemClock, SystemEntropy};
+use raft::node::storage::MachineStorage;
 use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, Router, StartError, World};
 use server::{Server, Tls};

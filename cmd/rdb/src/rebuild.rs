@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use api::GroupId;
-use raft::rebuild::RebuildError;
+use raft::snapshot::rebuild::RebuildError;
 use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
 
@@ -44,7 +44,7 @@ async fn rebuild(config: &Config, group: GroupId) -> Exit {
         }
     };
     let transport = Arc::new(TlsTransport::new(listener, tls));
-    match raft::rebuild::rebuild(&node::options(config), transport, group).await {
+    match raft::snapshot::rebuild::rebuild(&node::options(config), transport, group).await {
         Ok(name) => {
             tracing::info!("group {group} starts from {name}; start the node now");
             Exit::Success

@@ -27,8 +27,8 @@ use api::{
     RequestClass, RequestId, ShardId,
 };
 
-use crate::group::{Group, Leadership};
-use crate::group_time::UNKNOWN_MS;
+use crate::node::group::{Group, Leadership};
+use crate::request::group_time::UNKNOWN_MS;
 use crate::request::upgrade::Upgrade;
 use crate::request::writer::Origin;
 

@@ -21,11 +21,11 @@ use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId};
 
 use super::quorum::Quorum;
-use crate::binding::{LeaderId, Vote};
-use crate::exchange::Exchange;
-use crate::group::LogReader;
-use crate::message;
-use crate::peers::Roster;
+use crate::node::binding::{LeaderId, Vote};
+use crate::node::group::LogReader;
+use crate::transport::exchange::Exchange;
+use crate::transport::message;
+use crate::transport::peers::Roster;
 
 type Questions = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
 

@@ -18,9 +18,9 @@ use api::wire::peer::request_client::RequestClient;
 use api::{Answer, Answers, GroupId, NodeId, Refusal};
 use state::membership::decode_log_id;
 
-use crate::group::Leadership;
-use crate::peers::{MESSAGE_BYTES_MAX, Roster};
+use crate::node::group::Leadership;
 use crate::request::read_index::ReadIndex;
+use crate::transport::peers::{MESSAGE_BYTES_MAX, Roster};
 
 /// How long one read round may take on the leader before a reader asks again.
 const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);

@@ -14,6 +14,7 @@ pub(crate) mod company;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
+pub mod group_time;
 pub mod quorum;
 pub mod read_index;
 pub mod reader;
@@ -36,7 +37,7 @@ use api::{Answers, Command, GroupId, MetaCommand};
 use state::membership::encode_log_id;
 
 use crate::request::writer::Origin;
-use crate::switchboard::Switchboard;
+use crate::transport::switchboard::Switchboard;
 
 /// The longest command: an entry has a head as well.
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);

@@ -34,11 +34,11 @@ use api::{
 use disk::Fault;
 use state::MetaView;
 
-use crate::group::Group;
 use crate::node::Node;
+use crate::node::group::Group;
 use crate::request::attempts::{Attempts, RequestIds, Tried, attempt, header};
 use crate::request::scan;
-use crate::switchboard::Running;
+use crate::transport::switchboard::Running;
 
 /// Serves requests on one node.
 pub struct Router {

@@ -24,11 +24,11 @@ use disk::Fault;
 use state::read::ReadRejection;
 use state::scan::{Position, ScanPart, ScanRequest};
 
-use crate::group::Group;
 use crate::node::Node;
+use crate::node::group::Group;
 use crate::request::cursor::{self, Place};
 use crate::request::router::Router;
-use crate::switchboard::Running;
+use crate::transport::switchboard::Running;
 
 /// Reads one page. `None`: the shards were on the move, read again;
 /// [`Failure::Indexing`]: the same, once the groups have indexed the collection.

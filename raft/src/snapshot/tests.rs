@@ -8,17 +8,17 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use super::*;
-use crate::clock::{ClusterClock, SystemClock};
-use crate::editions::Editions;
-use crate::identity::{Adopted, Founder, Identity};
-use crate::maps::Maps;
+use crate::membership::generations::Editions;
+use crate::membership::identity::{Adopted, Founder, Identity};
+use crate::membership::registry::Registry;
 use crate::node::Timers;
-use crate::opening::{self, Opened, Site};
-use crate::peers::{Roster, Seeds};
-use crate::registry::Registry;
-use crate::space::Space;
-use crate::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::switchboard::{PeerName, Running};
+use crate::node::clock::{ClusterClock, SystemClock};
+use crate::node::maps::Maps;
+use crate::node::opening::{self, Opened, Site};
+use crate::node::space::Space;
+use crate::node::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
+use crate::transport::peers::{Roster, Seeds};
+use crate::transport::switchboard::{PeerName, Running};
 use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);

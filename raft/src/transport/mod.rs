@@ -10,6 +10,14 @@
 //! * T1: whoever is on the other end of a connection has shown a certificate of
 //!   our CA with the node role. Its name is known before a byte of gRPC is read.
 
+pub mod exchange;
+#[cfg(test)]
+mod hostile;
+pub mod listener;
+pub mod message;
+pub mod network;
+pub mod peers;
+pub mod switchboard;
 pub mod tls;
 
 use std::future::Future;

@@ -41,7 +41,7 @@ pub struct Ran {
 #[must_use]
 pub fn run(plan: &Plan, data: &Path) -> Ran {
     disk::blocking::inline_on_this_thread();
-    raft::runtime::seed_this_thread(plan.seed);
+    raft::node::runtime::seed_this_thread(plan.seed);
     let mut stand = Stand::new(plan, data);
     break_things(&mut stand);
     heal(&mut stand);

@@ -70,7 +70,7 @@ impl Scenario {
     #[must_use]
     pub fn run(&self, seed: u64, data: &Path) -> Ran {
         disk::blocking::inline_on_this_thread();
-        raft::runtime::seed_this_thread(seed);
+        raft::node::runtime::seed_this_thread(seed);
         let plan = self.plan(seed);
         let mut stand = Stand::new(&plan, data);
         let held = Scene::begin(&mut stand).and_then(|mut scene| {

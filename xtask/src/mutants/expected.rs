@@ -87,12 +87,18 @@ pub(crate) const EXPECTED: [Expected; 17] = [
     Expected { mutant: "go-on-after-failed-sync", layer: sim(8), says: &["W6: "] },
     Expected {
         mutant: "lost-log-starts",
-        layer: units("raft", "identity::tests::a_started_directory_without_its_log_is_refused"),
+        layer: units(
+            "raft",
+            "membership::identity::tests::a_started_directory_without_its_log_is_refused",
+        ),
         says: &["LostLog"],
     },
     Expected {
         mutant: "wiped-node-rejoins",
-        layer: units("raft", "founding::tests::an_invitation_for_another_life_is_refused"),
+        layer: units(
+            "raft",
+            "membership::founding::tests::an_invitation_for_another_life_is_refused",
+        ),
         says: &["founding/tests.rs"],
     },
     Expected {

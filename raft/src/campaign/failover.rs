@@ -1,0 +1,145 @@
+//! Vacancy: the process that led is gone, so nobody waits for its silence.
+//!
+//! openraft takes a leader for lost when it was not heard for a while, up to two times
+//! `election_max`. But a process that dies hangs up, and nobody answers at its address any
+//! more. Then its followers do what it would have told them, had it had the time: they
+//! release each other from waiting, and stand for election one after the other.
+//!
+//! # Invariants
+//!
+//! * C3: what a minority believes of a leader deposes nobody: whoever stands asks first,
+//!   and only members that take it for gone as well, or have not heard it for long, agree.
+//!
+//! # Not here
+//!
+//! Machines that lose power or are cut off do not hang up; openraft's timers are for them.
+//! A node that stops in order hands over (`handover`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use api::{GroupId, NodeId};
+
+use crate::node::group::{Group, Leadership};
+use crate::node::space::Space;
+use crate::transport::peers::{Peer, Roster};
+use crate::transport::switchboard::Running;
+
+/// How long a peer that hung up may take to let this node in again. One that is busier
+/// than this and hangs up on a majority leads nobody.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+
+/// How often a member stands in its turn: whoever has not noticed yet that the leader is gone
+/// refuses, and will have a moment later.
+const CHANCES: u32 = 4;
+
+/// Follows one peer until `stop`. `turn` is how long one member may take to be elected
+/// before the next one stands.
+pub(crate) async fn watch(
+    (running, space): (Arc<Running>, Arc<Space>),
+    (id, peer): (NodeId, Arc<Peer>),
+    turn: Duration,
+    stop: CancellationToken,
+) {
+    let filling = async {
+        loop {
+            peer.hung_up().await;
+            let led: Vec<_> = running.groups.values().filter(|g| g.leader() == Some(id)).collect();
+            if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN).await {
+                tracing::info!(
+                    leader = peer.name,
+                    groups = led.len(),
+                    "the leader's process ended"
+                );
+                let here = (&*running.roster, &*space);
+                join_all(led.into_iter().map(|group| fill(group, here, id, turn))).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = filling => {}
+    }
+}
+
+/// Finds the group a new leader, unless it has one by now.
+async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Duration) {
+    let (roster, space) = here;
+    let mut leadership = group.leadership.clone();
+    let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
+    let mut outdone = group.outdone.subscribe();
+    if leader != gone || group.handle.release(term, gone).await.is_err() {
+        return;
+    }
+    let others = roster.members.keys().copied().filter(|id| *id != gone);
+    let heirs = heirs(group.gid, others, |id| match id == roster.me {
+        true => space.figures().is_short(),
+        false => space.disks.is_short(id),
+    });
+    let moment = turn / CHANCES;
+    let mut stands_at = Instant::now() + turn * before(&heirs, roster.me, None);
+    let mut chances = CHANCES;
+    while chances > 0 {
+        tokio::select! {
+            biased;
+            _somebody_stands = leadership.changed() => return,
+            // Who lacks entries cannot be elected, and who has them need not wait for that.
+            Ok(()) = outdone.changed() => {
+                let candidate = *outdone.borrow_and_update();
+                let wait = moment * before(&heirs, roster.me, candidate);
+                stands_at = stands_at.min(Instant::now() + wait);
+            }
+            () = tokio::time::sleep_until(stands_at) => {
+                let _stopped = group.handle.stand().await;
+                chances -= 1;
+                stands_at = Instant::now() + moment;
+            }
+        }
+    }
+}
+
+/// Who stands, in turn. Each group begins with another one, so that one node does not get all
+/// that the last one led. Whose disk is short comes last: it would hand over soon.
+fn heirs(
+    group: GroupId,
+    others: impl Iterator<Item = NodeId>,
+    is_short: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
+    let mut heirs: Vec<_> = others.collect();
+    let first = group.0 as usize % heirs.len().max(1);
+    heirs.rotate_left(first);
+    heirs.sort_by_key(|id| is_short(*id));
+    heirs
+}
+
+/// How many of them stand before this one, from the first on or after that one.
+fn before(heirs: &[NodeId], me: NodeId, after: Option<NodeId>) -> u32 {
+    let place = |of| heirs.iter().position(|id| *id == of);
+    let first = after.and_then(place).map_or(0, |place| place + 1);
+    let mine = place(me).unwrap_or_default();
+    let before = (mine + heirs.len() - first) % heirs.len().max(1);
+    u32::try_from(before).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_has_a_full_disk_stands_last_and_stands() {
+        let heirs = |group, short: &[u64]| {
+            let heirs = heirs(GroupId(group), (1..5).map(NodeId), |id| short.contains(&id.0));
+            heirs.into_iter().map(|id| id.0).collect::<Vec<_>>()
+        };
+        assert_eq!(heirs(1, &[]), [2, 3, 4, 1]);
+        assert_eq!(heirs(1, &[2, 4]), [3, 1, 2, 4]);
+        assert_eq!(heirs(2, &[1, 2, 3, 4]), [3, 4, 1, 2]);
+        let all = heirs(1, &[2]).into_iter().map(NodeId).collect::<Vec<_>>();
+        assert_eq!([3, 4, 1, 2].map(|me| before(&all, NodeId(me), None)), [0, 1, 2, 3]);
+    }
+}

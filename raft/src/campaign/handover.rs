@@ -1,0 +1,105 @@
+//! Handover: others lead what this node leads, before it goes, or because its disk is
+//! nearly full.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use api::NodeId;
+
+use crate::node::group::Group;
+use crate::node::space::Space;
+use crate::transport::peers::Roster;
+use crate::transport::switchboard::Running;
+
+/// How long a stopping node waits for another to take over a group.
+const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How often a node looks whether its disk is nearly full and others should lead.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long it then leads what comes back to it: disks that are all about to be full must
+/// not pass groups around.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Entries that a follower may lack to take over at once. It gets them first, and nobody
+/// leads meanwhile.
+const LACKS_MAX: u64 = 16;
+
+/// Has other nodes lead the groups that this one leads, as far as they will.
+pub(crate) async fn hand_over(running: &Running, space: &Space) {
+    let me = running.roster.me;
+    let led = led(running);
+    for group in &led {
+        let followers = followers(group, &running.roster);
+        // The one with the longest log takes over soonest, but a full disk soon ends it.
+        let heir = followers.iter().min_by_key(|(id, lacks)| {
+            let unfit = *lacks > LACKS_MAX || space.disks.is_short(*id);
+            (unfit, *lacks)
+        });
+        if let Some((heir, _)) = heir {
+            tell(group, &running.roster, *heir).await;
+        }
+    }
+    let handed_over = futures::future::join_all(led.iter().map(|group| async {
+        let mut leadership = group.leadership.clone();
+        let other = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != me));
+        let _stopped = other.await;
+    }));
+    if tokio::time::timeout(HANDOVER_PATIENCE, handed_over).await.is_err() {
+        tracing::warn!("nobody took over some groups in time; they will elect a leader");
+    }
+}
+
+/// Until `stop`, has others lead what this node leads whenever its disk is nearly full and
+/// theirs have plenty of room. Until somebody does, it goes on leading.
+pub(crate) async fn make_way(running: Arc<Running>, space: Arc<Space>, stop: CancellationToken) {
+    let making_way = async {
+        loop {
+            let made_way = space.figures().is_short() && pass_on(&running, &space).await;
+            tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = making_way => {}
+    }
+}
+
+/// Returns whether somebody was told to take over.
+async fn pass_on(running: &Running, space: &Space) -> bool {
+    let mut told = false;
+    for group in led(running) {
+        let mut heirs = followers(group, &running.roster);
+        heirs.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
+        // Not all groups to one of them.
+        let turn = group.gid.0 as usize % heirs.len().max(1);
+        if let Some((heir, _)) = heirs.get(turn) {
+            tell(group, &running.roster, *heir).await;
+            told = true;
+        }
+    }
+    told
+}
+
+fn led(running: &Running) -> Vec<&Arc<Group>> {
+    running.groups.values().filter(|group| group.leader() == Some(running.roster.me)).collect()
+}
+
+/// The followers that can be reached, and how many entries each of them lacks.
+fn followers(group: &Group, roster: &Roster) -> Vec<(NodeId, u64)> {
+    let metrics = group.handle.metrics();
+    let last = metrics.last_log_index.unwrap_or(0);
+    let followers = metrics.replication.iter().flatten();
+    let followers = followers
+        .filter(|(id, _)| roster.peer(**id).is_some_and(|peer| peer.is_reachable()))
+        .map(|(id, matched)| (*id, last.saturating_sub(matched.map_or(0, |at| at.index))));
+    followers.collect()
+}
+
+async fn tell(group: &Group, roster: &Roster, heir: NodeId) {
+    tracing::info!(group = %group.gid, heir = roster.name(heir), "handing over");
+    let _stopped = group.handle.transfer_to(heir).await;
+}

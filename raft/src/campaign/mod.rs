@@ -1,0 +1,116 @@
+//! Campaign: how a group finds its leader, and how one hands over.
+//!
+//! openraft decides when to stand and whether a ballot wins. This module
+//! carries votes, pre-votes and transfers between nodes: [`ask_vote`] and
+//! [`tell_transfer`] send, [`Campaigning`] answers. It also answers leaders who want to
+//! know whether they still are ([`crate::request::confirmations`]).
+//!
+//! # Invariants
+//!
+//! * C1: a granted vote is on disk before its reply leaves the node (the log's
+//!   `save_vote` returns only then).
+//! * C2: a member that cannot be reached grants no pre-vote.
+//!
+//! # Not here
+//!
+//! Timers are openraft configuration; whose log is newer is the log's to say.
+
+pub(crate) mod failover;
+pub(crate) mod handover;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use openraft::errors::RPCError;
+use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
+use tonic::{Request, Response, Status, Streaming};
+
+use api::wire::peer;
+use api::wire::peer::campaign_client::CampaignClient;
+use api::wire::peer::campaign_server::Campaign;
+
+use crate::node::binding::Types;
+use crate::transport::message;
+use crate::transport::network::{Line, unreachable};
+use crate::transport::switchboard::{Switchboard, peer_name, refuse};
+
+/// Asks a member for its vote, or whether it would give it.
+pub async fn ask_vote(
+    line: &Line,
+    request: &VoteRequest<Types>,
+    pre_vote: bool,
+    ttl: Duration,
+) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    let mut client = CampaignClient::new(line.peer()?.control.clone());
+    let call = client.vote(message::vote_request(line.route(), request, pre_vote));
+    let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
+    let response = response.map_err(unreachable)?.into_inner();
+    message::read_vote_response(response).map_err(unreachable)
+}
+
+/// Tells a member that the leader hands over.
+pub async fn tell_transfer(
+    line: &Line,
+    request: &TransferLeaderRequest<Types>,
+    ttl: Duration,
+) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+    let mut client = CampaignClient::new(line.peer()?.control.clone());
+    let call = client.transfer(message::transfer(line.route(), request));
+    let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
+    let refused = message::read_transfer_refusal(response.map_err(unreachable)?.into_inner());
+    Ok(refused.map_err(unreachable)?.map_or(Ok(()), Err))
+}
+
+/// Answers members' votes, transfers, and doubts.
+pub struct Campaigning(pub Arc<Switchboard>);
+
+#[tonic::async_trait]
+impl Campaign for Campaigning {
+    type ConfirmStream = BoxStream<'static, Result<peer::ConfirmResponse, Status>>;
+
+    async fn vote(
+        &self,
+        request: Request<peer::VoteRequest>,
+    ) -> Result<Response<peer::VoteResponse>, Status> {
+        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let message = request.into_inner();
+        let pre_vote = message.pre_vote;
+        let request = message::read_vote_request(message).map_err(|bad| refuse(&bad))?;
+        let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
+        let response = group.handle.vote(request, pre_vote).await;
+        let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        if response.last_log_id > last {
+            group.outdone.send_replace(Some(candidate));
+        }
+        CrashPoint::VoteAnswering.reached();
+        Ok(Response::new(message::vote_response(&response)))
+    }
+
+    async fn confirm(
+        &self,
+        request: Request<Streaming<peer::ConfirmRequest>>,
+    ) -> Result<Response<Self::ConfirmStream>, Status> {
+        let (name, switchboard) = (peer_name(&request)?, Arc::clone(&self.0));
+        let answers = request.into_inner().map(move |question| {
+            let question = question?;
+            let group = switchboard.group_of(question.route.as_ref(), &name)?;
+            let vote = message::read_vote(question.vote).map_err(|bad| refuse(&bad))?;
+            Ok(peer::ConfirmResponse { follows: group.follows(&vote) })
+        });
+        Ok(Response::new(answers.boxed()))
+    }
+
+    async fn transfer(
+        &self,
+        request: Request<peer::TransferRequest>,
+    ) -> Result<Response<peer::TransferResponse>, Status> {
+        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let request = message::read_transfer(request.into_inner()).map_err(|bad| refuse(&bad))?;
+        let response = group.handle.hear_transfer(request).await;
+        let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        Ok(Response::new(message::transfer_refusal(response.as_ref().err())))
+    }
+}

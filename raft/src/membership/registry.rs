@@ -1,0 +1,162 @@
+//! Registry: who this node is, shared by all that ask and change it.
+//!
+//! Whatever changes is on the disk before anybody hears of it. A disk that fails
+//! here is a fault of the node; one that stands still holds up who changes something,
+//! and nobody who asks.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use failpoints::{CrashPoint, InjectedBug};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use api::Incarnation;
+use disk::Fault;
+
+use crate::membership::generations::{Edition, Editions, Judgement};
+use crate::membership::identity::{Adopted, Founder, Identity};
+
+/// This node's identity and editions.
+pub struct Registry {
+    data: PathBuf,
+    /// Held while the identity is written.
+    writing: Mutex<()>,
+    /// As it was written last. Never held for longer than a copy takes.
+    identity: Mutex<Identity>,
+    /// Held while editions are written.
+    editions: Mutex<Editions>,
+    /// This directory's, as it was written last; held like the identity.
+    edition: Mutex<Edition>,
+    pub(crate) adopted: watch::Sender<Option<Adopted>>,
+    on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
+}
+
+impl Registry {
+    /// The identity and the editions that were read from `data`.
+    pub fn new(
+        data: PathBuf,
+        identity: Identity,
+        editions: Editions,
+        on_fault: impl Fn(&Fault) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let adopted = watch::Sender::new(identity.adopted.clone());
+        let on_fault = Box::new(on_fault);
+        let edition = Mutex::new(editions.own(identity.incarnation));
+        let (identity, editions) = (Mutex::new(identity), Mutex::new(editions));
+        Arc::new(Self {
+            data,
+            writing: Mutex::default(),
+            identity,
+            editions,
+            edition,
+            adopted,
+            on_fault,
+        })
+    }
+
+    /// The identity as it stands.
+    #[must_use]
+    pub fn identity(&self) -> Identity {
+        self.identity.lock().clone()
+    }
+
+    /// This node's place in its cluster, if it has one. Never waits for the disk.
+    #[must_use]
+    pub fn membership(&self) -> Option<Adopted> {
+        self.adopted.borrow().clone()
+    }
+
+    /// Waits until this node belongs to a cluster.
+    pub async fn adopted(&self) -> Adopted {
+        let mut adopted = self.adopted.subscribe();
+        let found = adopted.wait_for(Option::is_some).await.map(|adopted| adopted.clone());
+        found.ok().flatten().expect("the sender lives in self")
+    }
+
+    /// Becomes a member, durably, unless it is one of another cluster (F3).
+    pub(crate) fn adopt(&self, new: Adopted) -> Result<(), String> {
+        let _alone = self.writing.lock();
+        let mut identity = self.identity();
+        let me = new.members.iter().find(|founder| founder.node_id == new.node_id);
+        match me {
+            Some(me)
+                if me.member.name == identity.name
+                    && is_same_life(me.member.incarnation, identity.incarnation) => {}
+            _ => return Err("the invitation is for another life of this node".to_owned()),
+        }
+        match &identity.adopted {
+            Some(old) if old.cluster_id == new.cluster_id && old.node_id == new.node_id => Ok(()),
+            Some(old) => Err(format!("already a member of cluster {}", old.cluster_id)),
+            None => {
+                let cluster = new.cluster_id;
+                identity.adopted = Some(new.clone());
+                CrashPoint::ClusterAdopting.reached();
+                self.replace(identity)?;
+                CrashPoint::ClusterAdopted.reached();
+                tracing::info!(%cluster, node_id = %new.node_id, "joined the cluster");
+                self.adopted.send_replace(Some(new));
+                Ok(())
+            }
+        }
+    }
+
+    /// Notes durably that Raft runs here (I3), or that the cluster is founded.
+    pub fn note(&self, change: impl FnOnce(&mut Adopted)) -> Result<(), String> {
+        let _alone = self.writing.lock();
+        let mut identity = self.identity();
+        let Some(adopted) = &mut identity.adopted else { return Ok(()) };
+        let before = adopted.clone();
+        change(adopted);
+        if *adopted == before {
+            return Ok(());
+        }
+        self.replace(identity)
+    }
+
+    /// What this copy of the directory says of itself.
+    #[must_use]
+    pub fn edition(&self) -> Edition {
+        *self.edition.lock()
+    }
+
+    /// Gives this directory its next edition, durably.
+    pub fn raise_edition(&self) -> Result<(), String> {
+        let mut editions = self.editions.lock();
+        self.or_report(editions.raise())?;
+        let mut edition = self.edition.lock();
+        *edition = editions.own(edition.incarnation);
+        Ok(())
+    }
+
+    /// Judges what another says of its copy; `None` of who is no member.
+    pub(crate) fn judge(&self, name: &str, shown: Edition) -> Result<Option<Judgement>, String> {
+        let is_it = |founder: &Founder| {
+            founder.member.name == name && founder.member.incarnation == shown.incarnation
+        };
+        let members = self.membership().map(|adopted| adopted.members);
+        if shown.number == 0 || !members.iter().flatten().any(is_it) {
+            return Ok(None);
+        }
+        self.or_report(self.editions.lock().meet(shown)).map(Some)
+    }
+
+    fn replace(&self, identity: Identity) -> Result<(), String> {
+        self.or_report(identity.store(&self.data))?;
+        *self.identity.lock() = identity;
+        Ok(())
+    }
+
+    fn or_report<T>(&self, done: Result<T, Fault>) -> Result<T, String> {
+        done.map_err(|fault| {
+            (self.on_fault)(&fault);
+            fault.to_string()
+        })
+    }
+}
+
+/// Whether a node is the one that the cluster knows, and not what came after it in its
+/// directory (F4).
+pub(crate) fn is_same_life(one: Incarnation, other: Incarnation) -> bool {
+    one == other || InjectedBug::WipedNodeRejoins.is_active()
+}

@@ -1,0 +1,47 @@
+//! Claim: may this process use its data directory?
+
+use disk::fault::OrFault;
+use disk::lock::LockError;
+use disk::{DirectoryLock, Fault};
+
+use crate::membership::generations::Editions;
+use crate::membership::identity::{Identity, IdentityError};
+use crate::node::Options;
+use crate::node::clock::Entropy;
+
+/// A data directory that is ours and that nobody else uses. Taken before
+/// anything else, so that a second process is told about the first one and not
+/// about a port that is in use.
+pub struct Claim {
+    pub(crate) options: Options,
+    pub(crate) identity: Identity,
+    pub(crate) editions: Editions,
+    pub(crate) lock: DirectoryLock,
+}
+
+impl Claim {
+    /// Locks the data directory and reads who it is, or gives it an identity.
+    pub fn take(options: Options, entropy: &dyn Entropy) -> Result<Self, StartError> {
+        std::fs::create_dir_all(&options.data).or_fault("make data directory", &options.data)?;
+        let lock = DirectoryLock::take(&options.data)?;
+        let identity = Identity::load_or_create(&options.data, &options.name, || {
+            api::Incarnation(entropy.id())
+        })?;
+        let editions = Editions::load(&options.data, entropy.number())?;
+        Ok(Self { options, identity, editions, lock })
+    }
+}
+
+/// Why a node does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// Another process has the directory.
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    /// The directory is not ours.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The disk does not work.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}

@@ -1,0 +1,456 @@
+//! Group: one Raft group's copy on this node, ready to write and read.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use failpoints::InjectedBug;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
+
+use api::meter::{Counter, Durations};
+use api::{Answer, Command, Content, GroupId, MetaCommand, NodeId, Payload, Refusal};
+use state::{Applied, Store};
+
+use crate::node::binding::{LogId, Types, Vote};
+use crate::node::clock::ClusterClock;
+use crate::node::codec::Codec;
+use crate::node::handle::Handle;
+use crate::node::space::Space;
+use crate::request::company::Company;
+use crate::request::confirmations::{self, Confirmations};
+use crate::request::forward;
+use crate::request::group_time::GroupTime;
+use crate::request::read_index::ReadIndex;
+use crate::request::reader::{Confirm, Reader};
+use crate::request::writer::{Propose, Writer};
+use crate::transport::BoxFuture;
+use crate::transport::peers::Roster;
+
+/// How long a majority may take to confirm a leader.
+const CONFIRMED_MAX: Duration = Duration::from_secs(1);
+
+/// How long a stale read waits for this replica to apply what it has: several times what
+/// the longest backlog takes.
+const FRESH_MAX: Duration = Duration::from_secs(1);
+
+/// Who leads a group, as this node knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Leadership {
+    /// The current term.
+    pub term: u64,
+    /// Who leads in it.
+    pub leader: Option<NodeId>,
+}
+
+impl Leadership {
+    /// openraft's figures have the last vote that is on disk beside the leader that is
+    /// followed already. Until that leader's own vote is there, its term is not known,
+    /// and on a slow disk that of the leader before would be taken for it.
+    fn paired((term, voted): (u64, NodeId), followed: Option<NodeId>) -> Self {
+        Self { term, leader: followed.filter(|leader| *leader == voted) }
+    }
+}
+
+/// A reader of one group's log.
+pub type LogReader = wal::LogReader<Types, Codec>;
+
+/// What a group is made of.
+pub struct Parts {
+    /// The group.
+    pub gid: GroupId,
+    /// Its consensus.
+    pub handle: Handle,
+    /// Its state.
+    pub store: Store,
+    /// Its log.
+    pub log: LogReader,
+    /// Whose writes leave with its own: the node's other groups.
+    pub(crate) company: Arc<Company>,
+}
+
+/// One group's copy on this node.
+pub struct Group {
+    /// The group.
+    pub gid: GroupId,
+    /// Its consensus.
+    pub handle: Handle,
+    /// Its state.
+    pub store: Store,
+    /// Who leads it; changes are seen at once.
+    pub leadership: watch::Receiver<Leadership>,
+    /// How far its state is.
+    pub applied: watch::Receiver<Applied>,
+    /// Its write path.
+    pub writer: Arc<Writer>,
+    /// Its read gate.
+    pub reader: Arc<Reader>,
+    /// Its time, as this replica knows it.
+    pub time: Arc<GroupTime>,
+    /// Held while a snapshot from a peer arrives and is installed.
+    pub arrival: Arc<Semaphore>,
+    /// The last who asked for this member's vote with fewer entries than it has.
+    pub(crate) outdone: watch::Sender<Option<NodeId>>,
+    /// Leaders seen to take office.
+    pub(crate) leader_changes: Arc<Counter>,
+    /// Snapshots from a peer that broke off or were refused.
+    pub(crate) arrivals_failed: Counter,
+    /// How long entries of this node took until a majority had them.
+    pub(crate) commits: Arc<Durations>,
+    /// The way to its leader.
+    path: Arc<Path>,
+    /// Its log, for figures.
+    pub(crate) log: LogReader,
+    /// What the log had taken in when the last snapshot was started.
+    snapshot_at_bytes: AtomicU64,
+}
+
+impl Group {
+    /// Joins the parts of a running group.
+    #[must_use]
+    pub fn new(
+        parts: Parts,
+        roster: Arc<Roster>,
+        clock: Arc<ClusterClock>,
+        space: Arc<Space>,
+    ) -> Arc<Self> {
+        let Parts { gid, handle, store, log, company } = parts;
+        let leader_changes = Arc::<Counter>::default();
+        let changes = Arc::clone(&leader_changes);
+        let leadership = watch_leadership(gid, &handle, Arc::clone(&roster), changes);
+        let applied = store.applied();
+        let commits = Arc::<Durations>::default();
+        let confirmations = Arc::new(Confirmations::new(gid, Arc::clone(&roster), log.clone()));
+        let time = Arc::<GroupTime>::default();
+        let path = Arc::new(Path {
+            gid,
+            handle: handle.clone(),
+            leadership: leadership.clone(),
+            roster,
+            clock,
+            time: Arc::clone(&time),
+            space,
+            confirmations,
+            forwarded: Counter::default(),
+            commits: Arc::clone(&commits),
+        });
+        let writer = Writer::new(gid, Arc::clone(&path) as Arc<dyn Propose>, company);
+        let reader = Reader::new(gid, Arc::clone(&path) as Arc<dyn Confirm>);
+        tokio::spawn(Arc::clone(&time).follow(applied.clone()));
+        let snapshot_at_bytes = AtomicU64::new(0);
+        Arc::new(Self {
+            gid,
+            handle,
+            store,
+            leadership,
+            applied,
+            writer,
+            reader,
+            time,
+            arrival: Arc::new(Semaphore::new(1)),
+            outdone: watch::Sender::default(),
+            leader_changes,
+            arrivals_failed: Counter::default(),
+            commits,
+            path,
+            log,
+            snapshot_at_bytes,
+        })
+    }
+
+    /// Whether this node has voted for, or heard of, nobody since it did for `leader`.
+    #[must_use]
+    pub fn follows(&self, leader: &Vote) -> bool {
+        confirmations::follows(self.log.vote().as_ref(), leader)
+    }
+
+    /// Bytes of log since the last snapshot, or since the start of the process.
+    #[must_use]
+    pub fn log_bytes_behind_snapshot(&self) -> u64 {
+        self.appended_bytes().saturating_sub(self.snapshot_at_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Bytes that the log has taken in since the start of the process.
+    #[must_use]
+    pub fn appended_bytes(&self) -> u64 {
+        self.log.appended_bytes()
+    }
+
+    /// There is a snapshot from when the log had taken in so many bytes.
+    pub fn count_log_from(&self, appended_bytes: u64) {
+        self.snapshot_at_bytes.store(appended_bytes, Ordering::Relaxed);
+    }
+
+    /// The last index in the newest snapshot on the disk.
+    #[must_use]
+    pub fn newest_snapshot(&self) -> Option<u64> {
+        self.store.listed_snapshot()?.header().last_index()
+    }
+
+    /// Waits until this replica may answer a read.
+    pub async fn wait_applied(&self, read: ReadIndex, deadline: Instant) -> Result<(), Refusal> {
+        self.store.want(read.index);
+        let mut applied = self.applied.clone();
+        let reached = applied.wait_for(|applied| read.is_covered_by(applied));
+        let reached = tokio::time::timeout_at(deadline, reached);
+        tokio::select! {
+            biased;
+            reached = reached => match reached {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(_)) => Err(Refusal::Stopping),
+                Err(_) => Err(Refusal::NoLeader { group: self.gid }),
+            },
+            () = self.stopped() => Err(Refusal::Stopping),
+        }
+    }
+
+    /// Has what is committed applied now, for whoever looks at this replica's state next.
+    pub fn freshen(&self) {
+        if let Some(committed) = self.committed() {
+            self.store.want(committed.index);
+        }
+    }
+
+    /// The same, and waits for it, but not for long: a stale read is answered whatever is
+    /// broken.
+    pub async fn fresh(&self) {
+        let Some(committed) = self.committed() else { return };
+        let _late = self.wait_applied(committed.into(), Instant::now() + FRESH_MAX).await;
+    }
+
+    /// Waits until the group has stopped here: it applies nothing and follows nobody any
+    /// more, and whoever waits for either would wait in vain.
+    pub async fn stopped(&self) {
+        let mut leadership = self.leadership.clone();
+        while leadership.changed().await.is_ok() {}
+    }
+
+    /// The index of the last entry applied here; 0 before the first.
+    #[must_use]
+    pub fn applied_index(&self) -> u64 {
+        self.applied.borrow().index().unwrap_or(0)
+    }
+
+    /// The last entry that the log knows to be committed. openraft's own figure may be
+    /// older: it is published when openraft is done with what else there was to do.
+    #[must_use]
+    pub fn committed(&self) -> Option<LogId> {
+        self.log.committed()
+    }
+
+    /// The time for an entry that this node proposes as the leader.
+    #[must_use]
+    pub fn stamp_ms(&self) -> u64 {
+        self.path.stamp_ms()
+    }
+
+    /// Refuses what takes so many bytes if the group has no room for them. Its leader judges.
+    pub fn admit_bytes(&self, bytes: u64) -> Result<(), Refusal> {
+        self.path.admit_bytes(bytes)
+    }
+
+    /// Commands of clients of this node that were sent on to the leader.
+    #[must_use]
+    pub fn forwarded(&self) -> u64 {
+        self.path.forwarded.get()
+    }
+
+    /// Who leads now, as far as this node knows.
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        self.leadership.borrow().leader
+    }
+}
+
+/// Follows openraft's figures until the group stops.
+fn watch_leadership(
+    group: GroupId,
+    handle: &Handle,
+    roster: Arc<Roster>,
+    changes: Arc<Counter>,
+) -> watch::Receiver<Leadership> {
+    let mut figures = handle.0.server_metrics();
+    let (sender, receiver) = watch::channel(Leadership::default());
+    tokio::spawn(async move {
+        // The same leader, lost from sight and seen again, did not change.
+        let mut in_office = Leadership::default();
+        loop {
+            let now = {
+                let figures = figures.borrow_and_update();
+                let vote = &figures.vote.leader_id;
+                Leadership::paired((vote.term, vote.node_id), figures.current_leader)
+            };
+            let before = *sender.borrow();
+            if now != before {
+                sender.send_replace(now);
+            }
+            if now.leader.is_some() && now != in_office {
+                in_office = now;
+                changes.add();
+            }
+            match now.leader {
+                _ if now == before => {}
+                Some(leader) => {
+                    let leader = roster.name(leader);
+                    tracing::info!(%group, term = now.term, leader, "new leader");
+                }
+                None if before.leader.is_some() => {
+                    tracing::info!(%group, term = now.term, "the leader is lost");
+                }
+                None => {}
+            }
+            if figures.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+/// The way from this node to the group's leader.
+struct Path {
+    gid: GroupId,
+    handle: Handle,
+    leadership: watch::Receiver<Leadership>,
+    roster: Arc<Roster>,
+    clock: Arc<ClusterClock>,
+    time: Arc<GroupTime>,
+    space: Arc<Space>,
+    confirmations: Arc<Confirmations>,
+    /// Commands sent on to the leader.
+    forwarded: Counter,
+    commits: Arc<Durations>,
+}
+
+/// Where a call goes.
+enum Target {
+    Here,
+    There(NodeId),
+}
+
+impl Path {
+    fn target(&self, may_forward: bool) -> Result<Target, Refusal> {
+        let group = self.gid;
+        match self.leadership.borrow().leader {
+            Some(leader) if leader == self.roster.me => Ok(Target::Here),
+            Some(leader) if may_forward => Ok(Target::There(leader)),
+            leader @ Some(_) => Err(Refusal::NotLeader { group, leader }),
+            None => Err(Refusal::NoLeader { group }),
+        }
+    }
+
+    fn stamp_ms(&self) -> u64 {
+        let term = self.leadership.borrow().term;
+        self.time.stamp(term, self.clock.stamp_ms(self.roster.members.len()))
+    }
+
+    /// Refuses what there is no room for, wherever it came from.
+    fn admit(&self, commands: &[Bytes]) -> Result<(), Refusal> {
+        if !self.takes_room(commands) {
+            return Ok(());
+        }
+        self.admit_bytes(commands.iter().map(|command| command.len() as u64).sum())
+    }
+
+    fn admit_bytes(&self, bytes: u64) -> Result<(), Refusal> {
+        self.space.admit(bytes, self.roster.members.len())
+    }
+}
+
+impl Propose for Path {
+    fn propose(
+        &self,
+        commands: Vec<Bytes>,
+        may_forward: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
+        let group = self.gid;
+        match self.target(may_forward) {
+            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Ok(Target::Here) => {
+                if let Err(refusal) = self.admit(&commands) {
+                    return Box::pin(async { Err(refusal) });
+                }
+                let content = Content::Commands(commands);
+                let payload = Payload::encode(self.stamp_ms(), &content);
+                let (handle, commits) = (self.handle.clone(), Arc::clone(&self.commits));
+                Box::pin(async move { Ok(handle.propose(group, payload, commits).await?.0) })
+            }
+            Ok(Target::There(leader)) => {
+                self.forwarded.add_many(commands.len() as u64);
+                Box::pin(forward::propose(
+                    Arc::clone(&self.roster),
+                    group,
+                    leader,
+                    self.leadership.clone(),
+                    commands,
+                    deadline,
+                ))
+            }
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.leadership.borrow().leader == Some(self.roster.me)
+    }
+
+    fn takes_room(&self, commands: &[Bytes]) -> bool {
+        commands.iter().any(|command| match self.gid {
+            GroupId::META => MetaCommand::takes_room(command),
+            _ => Command::takes_room(command),
+        })
+    }
+}
+
+impl Confirm for Path {
+    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Refusal>> {
+        let group = self.gid;
+        match self.target(may_forward) {
+            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Ok(Target::Here) => {
+                let (handle, confirmations) =
+                    (self.handle.clone(), Arc::clone(&self.confirmations));
+                Box::pin(async move {
+                    let no_leader = || Refusal::NoLeader { group };
+                    if InjectedBug::ReadWithoutQuorum.is_active() {
+                        return handle
+                            .metrics()
+                            .local_committed
+                            .map(Into::into)
+                            .ok_or_else(no_leader);
+                    }
+                    let confirmed = async {
+                        let confirmed = timeout(CONFIRMED_MAX, confirmations.confirm()).await;
+                        confirmed.ok().flatten().ok_or_else(no_leader)
+                    };
+                    let named = handle.read_index(group, !may_forward);
+                    let (named, confirmed) = tokio::try_join!(named, confirmed)?;
+                    ReadIndex::vouched(named, confirmed).ok_or_else(no_leader)
+                })
+            }
+            Ok(Target::There(leader)) => Box::pin(forward::read_index(
+                Arc::clone(&self.roster),
+                group,
+                leader,
+                self.leadership.clone(),
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_is_named_with_its_own_term_or_not_yet() {
+        let [one, four] = [NodeId(1), NodeId(4)];
+        let known = Leadership { term: 6, leader: Some(one) };
+        assert_eq!(Leadership::paired((6, one), Some(one)), known);
+        // Node 4 led in term 5; the vote for node 1, in term 6, is not on disk yet.
+        assert_eq!(Leadership::paired((5, four), Some(one)), Leadership { term: 5, leader: None });
+        assert_eq!(Leadership::paired((6, one), None), Leadership { term: 6, leader: None });
+    }
+}

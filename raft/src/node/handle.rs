@@ -1,0 +1,192 @@
+//! Handle: one group's openraft instance, in this system's words.
+//!
+//! Its errors become refusals here: what openraft certainly did not append is
+//! not applied, everything else that has no answer is unknown.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::{Stream, StreamExt};
+use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{
+    ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
+};
+use openraft::metrics::RaftMetrics;
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::{LinearizerOption, ReadPolicy};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use api::meter::Durations;
+use api::{Answers, GroupId, Member, NodeId, Payload, Refusal};
+
+use crate::node::binding::{AppendResult, Callback, LogId, ProposalResult, Snapshot, Types, Vote};
+
+/// A stream of append results, boxed.
+pub type AppendResults =
+    std::pin::Pin<Box<dyn Stream<Item = Result<AppendResult, Fatal<Types>>> + Send>>;
+
+/// One group's openraft instance. Clones share it.
+#[derive(Clone)]
+pub struct Handle(pub Raft<Types, state::Store>);
+
+impl Handle {
+    /// Puts one payload into the log and waits until it is applied. Records in `commits`
+    /// how long it took until a majority had it.
+    pub async fn propose(
+        &self,
+        group: GroupId,
+        payload: Payload,
+        commits: Arc<Durations>,
+    ) -> Result<Answers, Refusal> {
+        let (begun, (done, outcome)) = (Instant::now(), oneshot::channel());
+        let committed = move || commits.record(begun.elapsed());
+        let callback = Callback::new(committed, move |result: ProposalResult| {
+            let _gone = done.send(result);
+        });
+        let proposed = self.0.client_write_ff(payload, Some(callback)).await;
+        if proposed.is_err() {
+            return Err(Refusal::Stopping);
+        }
+        let unknown = Refusal::Unknown { group, waited: std::time::Duration::ZERO };
+        match outcome.await {
+            Ok(Ok(written)) => Ok(written.data),
+            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(not_leader(group, &forward)),
+            // Discarded entries may yet commit through another leader.
+            Ok(Err(_)) | Err(_) => Err(unknown),
+        }
+    }
+
+    /// The entry that a linearizable read must see applied, if its leader led after the call
+    /// (the other half of a read: [`crate::request::confirmations`]). Where a follower will
+    /// serve the read, `tell_followers` at once that they may apply so far.
+    pub async fn read_index(&self, group: GroupId, tell_followers: bool) -> Result<LogId, Refusal> {
+        let linearizer = if tell_followers {
+            self.0.get_read_linearizer(ReadPolicy::ReadIndex).await
+        } else {
+            // Without a heartbeat, unless the last one was heard too long ago to matter.
+            self.0.get_read_linearizer(LinearizerOption::new(None, true)).await
+        };
+        match linearizer {
+            Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
+                Err(not_leader(group, &forward))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                Err(Refusal::NoLeader { group })
+            }
+            Err(RaftError::Fatal(_)) => Err(Refusal::Stopping),
+        }
+    }
+
+    /// Answers a vote or a pre-vote.
+    pub async fn vote(
+        &self,
+        request: VoteRequest<Types>,
+        pre_vote: bool,
+    ) -> Result<VoteResponse<Types>, RaftError<Types>> {
+        if pre_vote { self.0.pre_vote(request).await } else { self.0.vote(request).await }
+    }
+
+    /// Hears that the leader wants to hand over.
+    pub async fn hear_transfer(
+        &self,
+        request: TransferLeaderRequest<Types>,
+    ) -> Result<TransferLeaderResponse<Types>, Fatal<Types>> {
+        self.0.handle_transfer_leader(request).await
+    }
+
+    /// Forgets that `gone`, whom this member follows, was heard a moment ago: who stands
+    /// from now on gets its vote without waiting for the end of that leader's lease.
+    pub async fn release(&self, term: u64, gone: NodeId) -> Result<(), Fatal<Types>> {
+        // What the leader would have said itself. Nobody takes over by this alone.
+        let from = Vote::new_committed(term, gone);
+        let told = self.0.handle_transfer_leader(TransferLeaderRequest::new(from, gone, None));
+        told.await.map(drop)
+    }
+
+    /// Stands for election, if a majority would give its vote.
+    pub async fn stand(&self) -> Result<(), Fatal<Types>> {
+        self.0.trigger().elect(true).await
+    }
+
+    /// Appends what the leader streams; results come in the same order.
+    pub fn append<S>(&self, requests: S) -> AppendResults
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        self.0.stream_append(requests).boxed()
+    }
+
+    /// Replaces the state by a received snapshot.
+    pub async fn install(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+    ) -> Result<SnapshotResponse<Types>, Fatal<Types>> {
+        self.0.install_full_snapshot(vote, snapshot).await
+    }
+
+    /// The newest snapshot on disk.
+    pub async fn snapshot(&self) -> Option<Snapshot> {
+        self.0.get_snapshot().await.ok().flatten()
+    }
+
+    /// Writes the first membership, unless there is one.
+    pub async fn initialize(
+        &self,
+        members: BTreeMap<NodeId, Member>,
+    ) -> Result<(), RaftError<Types, InitializeError<Types>>> {
+        self.0.initialize(members).await
+    }
+
+    /// Whether the group has a membership here.
+    pub async fn is_initialized(&self) -> Result<bool, Fatal<Types>> {
+        self.0.is_initialized().await
+    }
+
+    /// Starts a snapshot.
+    pub async fn build_snapshot(&self) -> Result<(), Fatal<Types>> {
+        self.0.trigger().snapshot().await
+    }
+
+    /// Forgets the log's entries up to `upto` as far as a snapshot has them. A leader does it
+    /// when it is not sending any of them.
+    pub async fn purge_log(&self, upto: u64) -> Result<(), Fatal<Types>> {
+        self.0.trigger().purge_log(upto).await
+    }
+
+    /// Hands leadership to another voter.
+    pub async fn transfer_to(&self, node: NodeId) -> Result<(), Fatal<Types>> {
+        self.0.trigger().transfer_leader(node).await
+    }
+
+    /// All figures, as they stand.
+    #[must_use]
+    pub fn metrics(&self) -> RaftMetrics<Types> {
+        self.0.metrics().borrow_watched().clone()
+    }
+
+    /// Stops the group's tasks.
+    pub async fn shutdown(&self) {
+        let stopped = self.0.shutdown().await;
+        if let Err(error) = stopped {
+            tracing::warn!(%error, "a group did not stop cleanly");
+        }
+    }
+}
+
+fn not_leader(group: GroupId, forward: &ForwardToLeader<Types>) -> Refusal {
+    use openraft::errors::ForwardReason;
+    match (&forward.reason, forward.leader_id) {
+        (ForwardReason::NotLeader, Some(leader)) => {
+            Refusal::NotLeader { group, leader: Some(leader) }
+        }
+        // A leader without a recent quorum, or one that is handing over.
+        _ => Refusal::NoLeader { group },
+    }
+}

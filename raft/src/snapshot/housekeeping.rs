@@ -1,0 +1,409 @@
+//! Housekeeping: when does a group take a snapshot?
+//!
+//! One task per node takes them, one at a time. A snapshot is due after a
+//! number of bytes of log, and at least as many as the last one has: what snapshots
+//! cost is then in proportion to what is written, however large the state (Ongaro's
+//! dissertation, 5.1.3). Replicas take turns.
+//!
+//! It is due sooner if log and state together are large for what is left of the disk
+//! (rdbv2's rule), or if somebody asked for it ([`Asked`]): that goes first, and does not
+//! wait for the next look at the groups. And if the log, which all groups share, fills half
+//! of its map, whoever has most of it takes one.
+//!
+//! openraft purges the log behind a snapshot that is on disk, but for the last entries. These
+//! may be large: what is more than a group's part of the map is purged here.
+//!
+//! A build that the disk has no room for is given up at once, and the group
+//! rests before it is tried again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use api::GroupId;
+
+use crate::node::group::Group;
+use crate::node::space::Space;
+use crate::node::storage::SnapshotTrigger;
+use crate::snapshot::asked::Asked;
+use crate::transport::peers::Roster;
+use crate::transport::switchboard::Running;
+
+/// How often each group is looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long one snapshot may take before the next group gets its turn.
+const BUILD_MAX: Duration = Duration::from_secs(600);
+
+/// Between two looks at a build.
+const BUILD_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a group whose snapshot found no room on the disk waits for the next try.
+const REST: Duration = Duration::from_secs(30);
+
+/// How much sooner a snapshot is due when the disk is tight.
+const TIGHT_DIVISOR: u64 = 8;
+
+/// How much less of what a snapshot has a group keeps when the log is long.
+const LONG_DIVISOR: u64 = 4;
+
+/// Takes the snapshots of a node.
+pub struct Housekeeper {
+    running: Arc<Running>,
+    space: Arc<Space>,
+    trigger: SnapshotTrigger,
+    asked: Arc<Asked>,
+    resting: Resting,
+}
+
+impl Housekeeper {
+    /// Nothing is done before [`Housekeeper::run`].
+    #[must_use]
+    pub fn new(
+        running: Arc<Running>,
+        space: Arc<Space>,
+        trigger: SnapshotTrigger,
+        asked: Arc<Asked>,
+    ) -> Self {
+        Self { running, space, trigger, asked, resting: Resting::default() }
+    }
+
+    /// Takes snapshots until `stop`.
+    pub async fn run(mut self, stop: CancellationToken) {
+        tokio::select! {
+            biased;
+            () = self.keep() => {}
+            () = stop.cancelled() => {}
+        }
+    }
+
+    async fn keep(&mut self) {
+        let asked = Arc::clone(&self.asked);
+        let mut look = Instant::now() + LOOK_EVERY;
+        loop {
+            tokio::select! {
+                biased;
+                // First, or whoever keeps asking would keep this from ever being due.
+                () = sleep_until(look) => {
+                    self.take_due().await;
+                    look = Instant::now() + LOOK_EVERY;
+                }
+                () = asked.news() => self.take_asked().await,
+            }
+        }
+    }
+
+    /// Looks at each group once, so that no group, however often it is asked
+    /// for, keeps the others waiting.
+    async fn take_asked(&mut self) {
+        for group in Arc::clone(&self.running).groups.values() {
+            let Some(goal) = self.asked.goal(group.gid) else { continue };
+            if step(goal, &Indexes::of(group)) == Step::Build {
+                self.build(group).await;
+            }
+            let kept = Indexes::of(group).kept;
+            if let Some(kept) = kept {
+                self.asked.reached(group.gid, kept);
+            }
+        }
+    }
+
+    async fn take_due(&mut self) {
+        let longest = self.longest_log();
+        for group in Arc::clone(&self.running).groups.values() {
+            self.take_asked().await;
+            // Measuring touches the disk, which may stand still.
+            let (looked_at, free_bytes) = (Arc::clone(group), self.space.figures().free_bytes);
+            let (trigger, turn) = (self.trigger, Turn::of(&self.running.roster));
+            let look = move || is_due(&looked_at, free_bytes, trigger, turn);
+            let is_due = disk::blocking::run(look).await.unwrap_or(false);
+            if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_news() {
+                self.build(group).await;
+            }
+            self.purge(group).await;
+        }
+    }
+
+    /// Purges what a snapshot has and the log has no room for. Not while another snapshot
+    /// arrives: that one replaces the log.
+    async fn purge(&self, group: &Group) {
+        let Ok(_alone) = group.arrival.try_acquire() else { return };
+        let upto = group.log.beyond(self.log_bytes_kept()).min(Indexes::of(group).covered());
+        if let Some(upto) = upto.filter(|_| upto > group.log.purged_index()) {
+            // Only a group that has stopped refuses.
+            let _stopped = group.handle.purge_log(upto).await;
+        }
+    }
+
+    /// What a group may keep of its log although a snapshot has it.
+    fn log_bytes_kept(&self) -> u64 {
+        let divisor = if self.space.maps.log_is_long() { LONG_DIVISOR } else { 1 };
+        self.trigger.log_bytes_max / divisor
+    }
+
+    /// Whose snapshot lets go of most, if the log must become shorter.
+    fn longest_log(&self) -> Option<GroupId> {
+        if !self.space.maps.log_is_long() {
+            return None;
+        }
+        let groups = self.running.groups.values();
+        let groups = groups.filter(|group| !self.resting.holds(group.gid));
+        let behind = groups.map(|group| {
+            let next = Indexes::of(group).covered().map_or(0, |index| index + 1);
+            (group.log.bytes_from(next), group.gid)
+        });
+        // What is left may be short, and wait for whoever still reads what was purged.
+        behind.max().filter(|(bytes, _)| *bytes > self.log_bytes_kept()).map(|(_, gid)| gid)
+    }
+
+    async fn build(&mut self, group: &Group) {
+        if !self.resting.holds(group.gid) && build(group).await == Built::Deferred {
+            self.resting.begin(group.gid);
+        }
+    }
+}
+
+/// Groups whose snapshot found no room on the disk, and until when they rest.
+#[derive(Default)]
+struct Resting(BTreeMap<GroupId, Instant>);
+
+impl Resting {
+    fn begin(&mut self, group: GroupId) {
+        self.0.insert(group, Instant::now() + REST);
+    }
+
+    fn holds(&self, group: GroupId) -> bool {
+        self.0.get(&group).is_some_and(|until| Instant::now() < *until)
+    }
+}
+
+/// How far a group's replica and its snapshots are.
+struct Indexes {
+    /// What the newest snapshot on the disk holds.
+    kept: Option<u64>,
+    /// The same as openraft knows it: it takes up none that is not ahead of this.
+    known: Option<u64>,
+    applied: Option<u64>,
+}
+
+impl Indexes {
+    fn of(group: &Group) -> Self {
+        Self {
+            kept: group.newest_snapshot(),
+            known: group.handle.metrics().snapshot.map(|at| at.index),
+            applied: group.applied.borrow().index(),
+        }
+    }
+
+    /// Up to where the log may go: there is a snapshot, and openraft knows it.
+    fn covered(&self) -> Option<u64> {
+        self.kept.min(self.known)
+    }
+
+    /// Whether a snapshot of what is applied now would be a new one. The end of
+    /// a build of another one would never be heard of.
+    fn has_news(&self) -> bool {
+        self.applied > self.known
+    }
+}
+
+/// What an asked group needs.
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    /// Its newest snapshot holds what was asked for.
+    Nothing,
+    Build,
+    /// There is nothing new to build it of.
+    Wait,
+}
+
+fn step(goal: u64, indexes: &Indexes) -> Step {
+    if indexes.kept >= Some(goal) {
+        Step::Nothing
+    } else if indexes.has_news() {
+        Step::Build
+    } else {
+        Step::Wait
+    }
+}
+
+fn is_due(group: &Group, free_bytes: u64, trigger: SnapshotTrigger, turn: Turn) -> bool {
+    let log_bytes = group.log_bytes_behind_snapshot();
+    let held_bytes = log_bytes + group.store.used_bytes().unwrap_or(0);
+    let snapshot_bytes = group.store.listed_snapshot().map_or(0, |snapshot| snapshot.bytes());
+    due(trigger.after(snapshot_bytes, turn), log_bytes, held_bytes, free_bytes)
+}
+
+impl SnapshotTrigger {
+    /// When the next snapshot is due after one of this size.
+    fn after(self, snapshot_bytes: u64, turn: Turn) -> Self {
+        // So that replicas still take turns when the state is larger than their logs may be.
+        let first = snapshot_bytes.max(self.log_bytes).min(self.log_bytes_max / 2);
+        let log_bytes = turn.delay(first).min(self.log_bytes_max).max(self.log_bytes);
+        Self { log_bytes, ..self }
+    }
+}
+
+/// Which of a group's replicas this is.
+///
+/// All of them have the same log, so that they would copy their states at the same moment,
+/// and all be slow. A majority is to be quick at any time: each lets a share more of log
+/// come than the one before it.
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    before: u64,
+    replicas: u64,
+}
+
+impl Turn {
+    fn of(roster: &Roster) -> Self {
+        let before = roster.members.range(..roster.me).count() as u64;
+        Self { before, replicas: roster.members.len() as u64 }
+    }
+
+    fn delay(self, log_bytes: u64) -> u64 {
+        log_bytes + log_bytes / self.replicas * self.before
+    }
+}
+
+fn due(trigger: SnapshotTrigger, log_bytes: u64, held_bytes: u64, free_bytes: u64) -> bool {
+    let allowed = u128::from(free_bytes) * u128::from(trigger.disk_millionths) / 1_000_000;
+    let tight = u128::from(held_bytes) > allowed;
+    let threshold =
+        if tight { (trigger.log_bytes / TIGHT_DIVISOR).max(1) } else { trigger.log_bytes };
+    log_bytes >= threshold
+}
+
+/// How a build ended, or did not.
+#[derive(Debug, PartialEq, Eq)]
+enum Built {
+    /// There is a snapshot, or will be.
+    Begun,
+    /// The disk has no room for it.
+    Deferred,
+}
+
+/// What a build changes, whichever way it ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Ends {
+    /// The newest snapshot that openraft knows.
+    snapshot: Option<u64>,
+    /// Builds that were deferred so far.
+    deferred: u64,
+}
+
+/// Builds a snapshot of a group that has news, and waits for it.
+async fn build(group: &Group) -> Built {
+    let ends = || Ends {
+        snapshot: group.handle.metrics().snapshot.map(|at| at.index),
+        deferred: group.store.builds_deferred(),
+    };
+    let (before, appended_bytes) = (ends(), group.appended_bytes());
+    if group.handle.build_snapshot().await.is_err() {
+        return Built::Begun; // The group has stopped.
+    }
+    match end_of_build(before, ends).await {
+        Some(Built::Deferred) => return Built::Deferred,
+        Some(Built::Begun) => {}
+        None => tracing::warn!(group = %group.gid, "a snapshot takes very long"),
+    }
+    group.count_log_from(appended_bytes);
+    Built::Begun
+}
+
+/// Waits until the ends are others than before; `None` if that takes too long.
+async fn end_of_build(before: Ends, ends: impl Fn() -> Ends) -> Option<Built> {
+    let ended = async {
+        loop {
+            let now = ends();
+            if now.snapshot != before.snapshot {
+                return Built::Begun;
+            }
+            if now.deferred != before.deferred {
+                return Built::Deferred;
+            }
+            sleep(BUILD_PAUSE).await;
+        }
+    };
+    timeout(BUILD_MAX, ended).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRIGGER: SnapshotTrigger =
+        SnapshotTrigger { log_bytes: 800, log_bytes_max: 5_000, disk_millionths: 1_000 };
+
+    #[test]
+    fn a_snapshot_is_due_after_its_bytes_of_log() {
+        assert!(!due(TRIGGER, 799, 799, u64::MAX));
+        assert!(due(TRIGGER, 800, 800, u64::MAX));
+    }
+
+    #[test]
+    fn a_large_state_is_copied_after_as_much_log_within_bounds() {
+        let turn = Turn { before: 0, replicas: 5 };
+        let next_due = |snapshot_bytes| TRIGGER.after(snapshot_bytes, turn).log_bytes;
+        assert_eq!([0, 800, 2_000, 9_000].map(next_due), [800, 800, 2_000, 2_500]);
+    }
+
+    #[test]
+    fn replicas_take_turns_to_copy_their_state() {
+        let next_due = |snapshot_bytes| {
+            [0, 1, 2, 3, 4]
+                .map(|before| TRIGGER.after(snapshot_bytes, Turn { before, replicas: 5 }).log_bytes)
+        };
+        assert_eq!(next_due(2_000), [2_000, 2_400, 2_800, 3_200, 3_600]);
+        assert_eq!(next_due(9_000), [2_500, 3_000, 3_500, 4_000, 4_500]);
+        assert_eq!(next_due(100), [800, 960, 1_120, 1_280, 1_440]);
+    }
+
+    #[test]
+    fn a_tight_disk_makes_it_due_sooner() {
+        assert!(!due(TRIGGER, 100, 1_000, 1_000_000));
+        assert!(due(TRIGGER, 100, 1_001, 1_000_000));
+    }
+
+    #[test]
+    fn an_idle_group_takes_none_however_tight_the_disk() {
+        assert!(!due(TRIGGER, 0, u64::MAX, 1));
+    }
+
+    #[test]
+    fn an_asked_group_builds_only_what_is_new() {
+        let step = |goal, kept, known, applied| step(goal, &Indexes { kept, known, applied });
+        assert_eq!(step(9, None, None, Some(9)), Step::Build);
+        assert_eq!(step(9, Some(8), Some(8), Some(12)), Step::Build);
+        assert_eq!(step(9, Some(9), Some(9), Some(12)), Step::Nothing);
+        // One built for a peer, which openraft was not told of, is as good.
+        assert_eq!(step(9, Some(10), Some(3), Some(12)), Step::Nothing);
+        // The file of the last one is gone, and nothing was applied since.
+        assert_eq!(step(9, Some(3), Some(9), Some(9)), Step::Wait);
+        assert_eq!(step(9, None, None, None), Step::Wait);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_build_ends_with_a_snapshot_or_for_want_of_room() {
+        let before = Ends { snapshot: Some(3), deferred: 1 };
+        let first_seen = Instant::now();
+        let later = |after: Ends| move || if first_seen.elapsed() < REST { before } else { after };
+        let built = Ends { snapshot: Some(9), deferred: 1 };
+        assert_eq!(end_of_build(before, later(built)).await, Some(Built::Begun));
+        let deferred = Ends { snapshot: Some(3), deferred: 2 };
+        assert_eq!(end_of_build(before, later(deferred)).await, Some(Built::Deferred));
+        assert_eq!(end_of_build(before, || before).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_without_room_rests_and_holds_up_no_other() {
+        let mut resting = Resting::default();
+        resting.begin(GroupId(1));
+        assert!(resting.holds(GroupId(1)) && !resting.holds(GroupId(2)));
+        tokio::time::advance(REST).await;
+        assert!(!resting.holds(GroupId(1)));
+    }
+}

@@ -1,0 +1,137 @@
+//! Exchange: questions to a peer on a stream that stays open, one at a time.
+//!
+//! A leader asks hundreds a second, and calls of their own would cost more than the reads
+//! for which it asks.
+//!
+//! # Invariants
+//!
+//! * R4: an answer counts for the question it was given to. One is under way at a time,
+//!   and a stream on which nobody waited for an answer is not used again.
+
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Response, Status, Streaming};
+
+/// A stream of questions to one peer, none of which waits for its answer.
+pub struct Exchange<Q, A> {
+    questions: mpsc::Sender<Q>,
+    answers: Streaming<A>,
+}
+
+impl<Q, A> Exchange<Q, A> {
+    /// Asks on the last question's stream, if it has one, or opens a new one.
+    pub async fn ask(
+        last: &mut Option<Self>,
+        question: Q,
+        open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
+    ) -> Result<A, Status> {
+        // Out of its place until the answer is here, and lost if nobody waits for it (R4).
+        let mut exchange = match last.take().filter(|exchange| !exchange.questions.is_closed()) {
+            Some(exchange) => exchange,
+            None => {
+                let (questions, asked) = mpsc::channel(1);
+                let answers = open(ReceiverStream::new(asked)).await?.into_inner();
+                Self { questions, answers }
+            }
+        };
+        let ended = || Status::unavailable("it ended the stream of questions");
+        exchange.questions.send(question).await.map_err(|_| ended())?;
+        let answer = exchange.answers.message().await?.ok_or_else(ended)?;
+        *last = Some(exchange);
+        Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::pin::Pin;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use api::wire::peer;
+    use api::wire::peer::replication_client::ReplicationClient;
+    use api::wire::peer::replication_server::{Replication, ReplicationServer};
+    use futures::{Stream, StreamExt};
+    use tokio::io::DuplexStream;
+    use tonic::Request;
+    use tonic::transport::Server;
+
+    use super::*;
+    use crate::transport::peers::Peer;
+    use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Takes a second for the first question, and answers each with its index.
+    struct Slow;
+
+    type Answers = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
+
+    #[tonic::async_trait]
+    impl Replication for Slow {
+        type AppendStream = Answers;
+        type HeartbeatStream = Answers;
+
+        async fn append(
+            &self,
+            _: Request<Streaming<peer::AppendRequest>>,
+        ) -> Result<Response<Answers>, Status> {
+            Err(Status::unimplemented("entries"))
+        }
+
+        async fn heartbeat(
+            &self,
+            requests: Request<Streaming<peer::AppendRequest>>,
+        ) -> Result<Response<Answers>, Status> {
+            Ok(Response::new(Box::pin(requests.into_inner().then(async |request| {
+                let log_id = request?.committed;
+                if log_id == Some(id(1)) {
+                    tokio::time::sleep(SECOND).await;
+                }
+                Ok(peer::AppendResponse { log_id, ..Default::default() })
+            }))))
+        }
+    }
+
+    /// Connections in memory.
+    struct Wires(mpsc::Sender<io::Result<DuplexStream>>);
+
+    impl Transport for Wires {
+        fn dial<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
+            let (near, far) = tokio::io::duplex(1 << 16);
+            self.0.try_send(Ok(far)).unwrap();
+            Box::pin(async { Ok(Box::new(near) as BoxStream) })
+        }
+
+        fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    fn id(index: u64) -> peer::LogId {
+        peer::LogId { index, ..Default::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn r4_an_answer_that_came_too_late_is_not_the_next_ones() {
+        let (wires, accepted) = mpsc::channel(2);
+        let service = ReplicationServer::new(Slow);
+        let incoming = ReceiverStream::new(accepted);
+        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+        let transport: Arc<dyn Transport> = Arc::new(Wires(wires));
+        let peer = Peer::new(&transport, "n2", "n2:7402");
+        let open =
+            async |asked| ReplicationClient::new(peer.control.clone()).heartbeat(asked).await;
+        let question =
+            |index| peer::AppendRequest { committed: Some(id(index)), ..Default::default() };
+        let mut exchange = None;
+        let late = Exchange::ask(&mut exchange, question(1), open);
+        assert!(tokio::time::timeout(SECOND / 2, late).await.is_err());
+        for index in 2..4 {
+            let answer = Exchange::ask(&mut exchange, question(index), open).await.unwrap();
+            assert_eq!(answer.log_id, Some(id(index)));
+            assert!(exchange.is_some(), "the next one needs no new stream");
+        }
+    }
+}
