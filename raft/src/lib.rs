@@ -14,12 +14,12 @@
 //! Around them:
 //!
 //! * [`node`] is one process; [`founding`] how processes become a cluster;
-//!   [`claim`] a directory that it may use, [`identity`] whose that is, [`editions`]
+//!   [`claim`] a directory that it may use, [`identity`] whose that is, [`generations`]
 //!   whether it is the newest copy; [`registry`] has both.
 //! * [`opening`] makes groups of files; [`group`] is one group's copy here,
 //!   [`group_time`] what it knows of the time; [`handle`] its openraft instance;
 //!   [`network`] openraft's way out, [`exchange`] a stream of questions.
-//! * [`steward`] brings a group to what the meta group decided;
+//! * [`reconciler`] brings a group to what the meta group decided;
 //!   [`housekeeping`] takes snapshots, those that were [`asked`] for first;
 //!   [`space`] watches the disk, [`disks`] knows those of the others, [`maps`] the room in
 //!   log and states, [`sizes`] measures what they hold;
@@ -28,7 +28,7 @@
 //!   them, [`door`] where they come in, [`switchboard`] which group they mean.
 //! * [`rebuild`] brings back a lost state from a peer.
 //! * `handover` lets others lead before a node goes or while its disk is nearly full,
-//!   `vacancy` has them lead after one died.
+//!   `failover` has them lead after one died.
 //! * [`clock`] is time and dice, [`runtime`] openraft's dice, [`storage`] the disk;
 //!   [`status`] what a node knows; [`figures`] what
 //!   it measures.

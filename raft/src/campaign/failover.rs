@@ -1,4 +1,4 @@
-//! Vacancy: the process that led is gone, so nobody waits for its silence.
+//! Failover: the process that led is gone, so nobody waits for its silence.
 //!
 //! openraft takes a leader for lost when it was not heard for a while, up to two times
 //! `election_max`. But a process that dies hangs up, and nobody answers at its address any
@@ -77,12 +77,12 @@ async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Durati
         return;
     }
     let others = roster.members.keys().copied().filter(|id| *id != gone);
-    let heirs = heirs(group.gid, others, |id| match id == roster.me {
+    let candidates = candidates(group.gid, others, |id| match id == roster.me {
         true => space.figures().is_short(),
         false => space.disks.is_short(id),
     });
     let moment = turn / CHANCES;
-    let mut stands_at = Instant::now() + turn * before(&heirs, roster.me, None);
+    let mut stands_at = Instant::now() + turn * before(&candidates, roster.me, None);
     let mut chances = CHANCES;
     while chances > 0 {
         tokio::select! {
@@ -91,7 +91,7 @@ async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Durati
             // Who lacks entries cannot be elected, and who has them need not wait for that.
             Ok(()) = outdone.changed() => {
                 let candidate = *outdone.borrow_and_update();
-                let wait = moment * before(&heirs, roster.me, candidate);
+                let wait = moment * before(&candidates, roster.me, candidate);
                 stands_at = stands_at.min(Instant::now() + wait);
             }
             () = tokio::time::sleep_until(stands_at) => {
@@ -105,24 +105,24 @@ async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Durati
 
 /// Who stands, in turn. Each group begins with another one, so that one node does not get all
 /// that the last one led. Whose disk is short comes last: it would hand over soon.
-fn heirs(
+fn candidates(
     group: GroupId,
     others: impl Iterator<Item = NodeId>,
     is_short: impl Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
-    let mut heirs: Vec<_> = others.collect();
-    let first = group.0 as usize % heirs.len().max(1);
-    heirs.rotate_left(first);
-    heirs.sort_by_key(|id| is_short(*id));
-    heirs
+    let mut candidates: Vec<_> = others.collect();
+    let first = group.0 as usize % candidates.len().max(1);
+    candidates.rotate_left(first);
+    candidates.sort_by_key(|id| is_short(*id));
+    candidates
 }
 
 /// How many of them stand before this one, from the first on or after that one.
-fn before(heirs: &[NodeId], me: NodeId, after: Option<NodeId>) -> u32 {
-    let place = |of| heirs.iter().position(|id| *id == of);
+fn before(candidates: &[NodeId], me: NodeId, after: Option<NodeId>) -> u32 {
+    let place = |of| candidates.iter().position(|id| *id == of);
     let first = after.and_then(place).map_or(0, |place| place + 1);
     let mine = place(me).unwrap_or_default();
-    let before = (mine + heirs.len() - first) % heirs.len().max(1);
+    let before = (mine + candidates.len() - first) % candidates.len().max(1);
     u32::try_from(before).unwrap_or(u32::MAX)
 }
 
@@ -132,14 +132,15 @@ mod tests {
 
     #[test]
     fn who_has_a_full_disk_stands_last_and_stands() {
-        let heirs = |group, short: &[u64]| {
-            let heirs = heirs(GroupId(group), (1..5).map(NodeId), |id| short.contains(&id.0));
-            heirs.into_iter().map(|id| id.0).collect::<Vec<_>>()
+        let candidates = |group, short: &[u64]| {
+            let candidates =
+                candidates(GroupId(group), (1..5).map(NodeId), |id| short.contains(&id.0));
+            candidates.into_iter().map(|id| id.0).collect::<Vec<_>>()
         };
-        assert_eq!(heirs(1, &[]), [2, 3, 4, 1]);
-        assert_eq!(heirs(1, &[2, 4]), [3, 1, 2, 4]);
-        assert_eq!(heirs(2, &[1, 2, 3, 4]), [3, 4, 1, 2]);
-        let all = heirs(1, &[2]).into_iter().map(NodeId).collect::<Vec<_>>();
+        assert_eq!(candidates(1, &[]), [2, 3, 4, 1]);
+        assert_eq!(candidates(1, &[2, 4]), [3, 1, 2, 4]);
+        assert_eq!(candidates(2, &[1, 2, 3, 4]), [3, 4, 1, 2]);
+        let all = candidates(1, &[2]).into_iter().map(NodeId).collect::<Vec<_>>();
         assert_eq!([3, 4, 1, 2].map(|me| before(&all, NodeId(me), None)), [0, 1, 2, 3]);
     }
 }

@@ -34,12 +34,12 @@ pub(crate) async fn hand_over(running: &Running, space: &Space) {
     for group in &led {
         let followers = followers(group, &running.roster);
         // The one with the longest log takes over soonest, but a full disk soon ends it.
-        let heir = followers.iter().min_by_key(|(id, lacks)| {
+        let candidate = followers.iter().min_by_key(|(id, lacks)| {
             let unfit = *lacks > LACKS_MAX || space.disks.is_short(*id);
             (unfit, *lacks)
         });
-        if let Some((heir, _)) = heir {
-            tell(group, &running.roster, *heir).await;
+        if let Some((candidate, _)) = candidate {
+            tell(group, &running.roster, *candidate).await;
         }
     }
     let handed_over = futures::future::join_all(led.iter().map(|group| async {
@@ -72,12 +72,12 @@ pub(crate) async fn make_way(running: Arc<Running>, space: Arc<Space>, stop: Can
 async fn pass_on(running: &Running, space: &Space) -> bool {
     let mut told = false;
     for group in led(running) {
-        let mut heirs = followers(group, &running.roster);
-        heirs.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
+        let mut candidates = followers(group, &running.roster);
+        candidates.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
         // Not all groups to one of them.
-        let turn = group.gid.0 as usize % heirs.len().max(1);
-        if let Some((heir, _)) = heirs.get(turn) {
-            tell(group, &running.roster, *heir).await;
+        let turn = group.gid.0 as usize % candidates.len().max(1);
+        if let Some((candidate, _)) = candidates.get(turn) {
+            tell(group, &running.roster, *candidate).await;
             told = true;
         }
     }
@@ -99,7 +99,7 @@ fn followers(group: &Group, roster: &Roster) -> Vec<(NodeId, u64)> {
     followers.collect()
 }
 
-async fn tell(group: &Group, roster: &Roster, heir: NodeId) {
-    tracing::info!(group = %group.gid, heir = roster.name(heir), "handing over");
-    let _stopped = group.handle.transfer_to(heir).await;
+async fn tell(group: &Group, roster: &Roster, candidate: NodeId) {
+    tracing::info!(group = %group.gid, candidate = roster.name(candidate), "handing over");
+    let _stopped = group.handle.transfer_to(candidate).await;
 }

@@ -33,7 +33,7 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
 use api::{ClusterId, Incarnation, Member, NodeId};
 
-use crate::membership::generations::{Edition, Judgement, RAISE_EVERY};
+use crate::membership::generations::{Generation, Judgement, RAISE_EVERY};
 use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::membership::registry::{Registry, is_same_life};
 use crate::node::clock::{ClusterClock, Entropy};
@@ -110,19 +110,19 @@ impl Founding for Greeting {
 }
 
 impl Greeting {
-    async fn raise_edition(&self) -> Result<(), String> {
+    async fn raise_generation(&self) -> Result<(), String> {
         let registry = Arc::clone(&self.registry);
-        let raised = disk::blocking::run(move || registry.raise_edition()).await;
+        let raised = disk::blocking::run(move || registry.raise_generation()).await;
         raised.map_err(|error| error.to_string())?
     }
 
-    /// What is known of the caller's edition. Remembering waits for the disk.
+    /// What is known of the caller's generation. Remembering waits for the disk.
     async fn judge(&self, hello: peer::HelloRequest) -> Result<Option<Judgement>, Status> {
         let incarnation = Incarnation::try_from(&*hello.incarnation);
         let incarnation =
             incarnation.map_err(|_| Status::invalid_argument("hello has no valid incarnation"))?;
-        let peer::HelloRequest { name, edition: number, process, .. } = hello;
-        let shown = Edition { incarnation, number, process };
+        let peer::HelloRequest { name, generation: number, process, .. } = hello;
+        let shown = Generation { incarnation, number, process };
         let registry = Arc::clone(&self.registry);
         let judged = disk::blocking::run(move || registry.judge(&name, shown)).await;
         let judged = judged.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -314,12 +314,12 @@ async fn greet_all(greeting: &Greeting) -> Answers {
 
 /// Says hello to one node. An answer in another name is none.
 async fn greet(greeting: &Greeting, peer: &Arc<Peer>) -> Option<peer::HelloResponse> {
-    let Edition { incarnation, number, process } = greeting.registry.edition();
+    let Generation { incarnation, number, process } = greeting.registry.generation();
     let request = peer::HelloRequest {
         name: greeting.registry.identity().name,
         incarnation: bytes_of(incarnation),
         wall_ms: greeting.clock.wall_ms(),
-        edition: number,
+        generation: number,
         process,
     };
     let mut client = FoundingClient::new(peer.control.clone());
@@ -333,15 +333,15 @@ fn outlived(own: u64, heard: &Answers) -> Option<String> {
     let newer = heard.values().flatten().max_by_key(|hello| hello.newest);
     let newer = newer.filter(|hello| hello.newest > 0)?;
     Some(format!(
-        "this data directory is an old copy: it is edition {own}, and {} has met another copy of \
-         it with edition {}. This one may lack what this node acknowledged since, so it must not \
+        "this data directory is an old copy: it is generation {own}, and {} has met another copy of \
+         it with generation {}. This one may lack what this node acknowledged since, so it must not \
          vote; put the newest copy back, or move this one away and start with an empty one",
         newer.name, newer.newest,
     ))
 }
 
 /// Keeps in touch with the members: who is reachable, what time they have, who still
-/// has to be invited, and how many know this directory's edition. Ends, with the
+/// has to be invited, and how many know this directory's generation. Ends, with the
 /// reason, only if this directory must not be used: it turns out to belong to another
 /// cluster than the one that runs here, or to be an old copy.
 pub async fn keep_in_touch(
@@ -353,8 +353,8 @@ pub async fn keep_in_touch(
     loop {
         if tokio::time::Instant::now() >= raise_at {
             raise_at = tokio::time::Instant::now() + RAISE_EVERY;
-            if let Err(why) = greeting.raise_edition().await {
-                tracing::error!(why, "cannot note a new edition of the data directory");
+            if let Err(why) = greeting.raise_generation().await {
+                tracing::error!(why, "cannot note a new generation of the data directory");
             }
         }
         let heard = greet_all(&greeting).await;
@@ -362,7 +362,7 @@ pub async fn keep_in_touch(
         {
             return foreign;
         }
-        if let Some(old) = outlived(greeting.registry.edition().number, &heard) {
+        if let Some(old) = outlived(greeting.registry.generation().number, &heard) {
             return old;
         }
         let remembered = heard.values().flatten().filter(|hello| hello.remembered).count();

@@ -1,25 +1,25 @@
-//! Editions: is this the newest copy of a data directory?
+//! Generations: is this the newest copy of a data directory?
 //!
 //! A directory that is put back from an old copy has forgotten votes that it gave
 //! and entries that it acknowledged. Raft rests on storage that never goes back
 //! (Ongaro 2014, section 3.8): with such a member, a majority may lack what clients
-//! were told is durable. So a directory has an edition, which grows with every start
+//! were told is durable. So a directory has a generation, which grows with every start
 //! and every [`RAISE_EVERY`] while it is in use, and whoever says hello is told it.
 //! The others remember the newest that they met of each member.
 //!
 //! # Invariants
 //!
-//! * I5: an edition is persisted before anybody is told it, and by whoever is told
+//! * I5: a generation is persisted before anybody is told it, and by whoever is told
 //!   before it answers.
 //! * I6: Raft does not start on a directory before half of the other members know
-//!   its edition, and it stops when one of them has met a newer copy.
+//!   its generation, and it stops when one of them has met a newer copy.
 //!
 //! Half of the others and the node itself are a majority, and without one nothing
 //! works anyway, so nobody waits longer for it than for a leader.
 //!
 //! # Not found
 //!
-//! A copy whose newer editions were met only by members that are all away now, and a
+//! A copy whose newer generations were met only by members that are all away now, and a
 //! copy of a running directory that is put back within [`RAISE_EVERY`].
 
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use api::Incarnation;
 use disk::{Fault, sealed};
 
-/// How often a directory that is in use gets a new edition: an image of a running
+/// How often a directory that is in use gets a new generation: an image of a running
 /// machine that is older than this is found when it comes back.
 pub const RAISE_EVERY: Duration = Duration::from_secs(600);
 
@@ -42,7 +42,7 @@ const ADVICE: &str = "put this file back as it was, or move the directory away a
 /// What a copy of a directory says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Edition {
+pub struct Generation {
     /// Which directory.
     pub incarnation: Incarnation,
     /// How new the copy is; 0 before the directory belongs to a cluster.
@@ -51,7 +51,7 @@ pub struct Edition {
     pub process: u64,
 }
 
-/// What is known of an edition.
+/// What is known of a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
     /// It is the newest, and remembered.
@@ -63,9 +63,9 @@ pub enum Judgement {
     },
 }
 
-/// The editions that a directory knows: its own, and those of other members.
+/// The generations that a directory knows: its own, and those of other members.
 #[derive(Debug)]
-pub struct Editions {
+pub struct Generations {
     path: PathBuf,
     process: u64,
     stored: Stored,
@@ -76,10 +76,10 @@ pub struct Editions {
 struct Stored {
     format: u32,
     own: u64,
-    met: Vec<Edition>,
+    met: Vec<Generation>,
 }
 
-impl Editions {
+impl Generations {
     /// Reads what the directory `data` knows. `process` tells this process from all
     /// others.
     ///
@@ -102,11 +102,11 @@ impl Editions {
 
     /// What this copy says of itself.
     #[must_use]
-    pub fn own(&self, incarnation: Incarnation) -> Edition {
-        Edition { incarnation, number: self.stored.own, process: self.process }
+    pub fn own(&self, incarnation: Incarnation) -> Generation {
+        Generation { incarnation, number: self.stored.own, process: self.process }
     }
 
-    /// Gives this directory its next edition, durably.
+    /// Gives this directory its next generation, durably.
     pub fn raise(&mut self) -> Result<(), Fault> {
         let mut next = self.stored.clone();
         next.own += 1;
@@ -114,8 +114,8 @@ impl Editions {
     }
 
     /// Judges what another member says, and remembers it, durably, if it is news.
-    pub fn meet(&mut self, shown: Edition) -> Result<Judgement, Fault> {
-        let is_it = |met: &&Edition| met.incarnation == shown.incarnation;
+    pub fn meet(&mut self, shown: Generation) -> Result<Judgement, Fault> {
+        let is_it = |met: &&Generation| met.incarnation == shown.incarnation;
         match self.stored.met.iter().find(is_it) {
             Some(met) if met.number >= shown.number && met.process == shown.process => {
                 return Ok(Judgement::Newest);
@@ -146,55 +146,55 @@ mod tests {
 
     const N1: Incarnation = Incarnation([1; 16]);
 
-    fn shown(number: u64, process: u64) -> Edition {
-        Edition { incarnation: N1, number, process }
+    fn shown(number: u64, process: u64) -> Generation {
+        Generation { incarnation: N1, number, process }
     }
 
     #[test]
-    fn i5_an_edition_grows_with_every_start_and_stays_when_the_process_ends() {
+    fn i5_a_generation_grows_with_every_start_and_stays_when_the_process_ends() {
         let data = tempfile::tempdir().unwrap();
         for start in 1..=3 {
-            let mut editions = Editions::load(data.path(), start).unwrap();
-            editions.raise().unwrap();
-            assert_eq!(editions.own(N1).number, start);
+            let mut generations = Generations::load(data.path(), start).unwrap();
+            generations.raise().unwrap();
+            assert_eq!(generations.own(N1).number, start);
         }
     }
 
     #[test]
     fn a_copy_that_is_not_newer_than_what_was_met_is_old() {
         let data = tempfile::tempdir().unwrap();
-        let mut editions = Editions::load(data.path(), 1).unwrap();
-        assert_eq!(editions.meet(shown(5, 70)).unwrap(), Judgement::Newest);
-        assert_eq!(editions.meet(shown(5, 71)).unwrap(), Judgement::Old { newest: 5 });
-        assert_eq!(editions.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
-        assert_eq!(editions.meet(shown(6, 71)).unwrap(), Judgement::Newest);
-        let old = editions.meet(shown(5, 70)).unwrap();
+        let mut generations = Generations::load(data.path(), 1).unwrap();
+        assert_eq!(generations.meet(shown(5, 70)).unwrap(), Judgement::Newest);
+        assert_eq!(generations.meet(shown(5, 71)).unwrap(), Judgement::Old { newest: 5 });
+        assert_eq!(generations.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
+        assert_eq!(generations.meet(shown(6, 71)).unwrap(), Judgement::Newest);
+        let old = generations.meet(shown(5, 70)).unwrap();
         assert_eq!(old, Judgement::Old { newest: 6 }, "of two that run, the older copy");
     }
 
     #[test]
     fn one_process_may_say_hello_as_often_as_it_likes_and_late() {
         let data = tempfile::tempdir().unwrap();
-        let mut editions = Editions::load(data.path(), 1).unwrap();
+        let mut generations = Generations::load(data.path(), 1).unwrap();
         for number in [1, 1, 2, 1, 2] {
-            assert_eq!(editions.meet(shown(number, 70)).unwrap(), Judgement::Newest);
+            assert_eq!(generations.meet(shown(number, 70)).unwrap(), Judgement::Newest);
         }
     }
 
     #[test]
     fn what_was_met_is_remembered_by_the_next_process() {
         let data = tempfile::tempdir().unwrap();
-        Editions::load(data.path(), 1).unwrap().meet(shown(5, 70)).unwrap();
-        let mut next = Editions::load(data.path(), 2).unwrap();
+        Generations::load(data.path(), 1).unwrap().meet(shown(5, 70)).unwrap();
+        let mut next = Generations::load(data.path(), 2).unwrap();
         assert_eq!(next.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
     }
 
     #[test]
-    fn every_member_has_editions_of_its_own() {
+    fn every_member_has_generations_of_its_own() {
         let data = tempfile::tempdir().unwrap();
-        let mut editions = Editions::load(data.path(), 1).unwrap();
-        editions.meet(shown(5, 70)).unwrap();
-        let other = Edition { incarnation: Incarnation([2; 16]), number: 1, process: 80 };
-        assert_eq!(editions.meet(other).unwrap(), Judgement::Newest);
+        let mut generations = Generations::load(data.path(), 1).unwrap();
+        generations.meet(shown(5, 70)).unwrap();
+        let other = Generation { incarnation: Incarnation([2; 16]), number: 1, process: 80 };
+        assert_eq!(generations.meet(other).unwrap(), Judgement::Newest);
     }
 }

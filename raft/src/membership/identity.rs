@@ -206,7 +206,7 @@ impl Adopted {
         self.members.iter().map(|founder| (founder.node_id, &founder.member))
     }
 
-    /// How many of the other members must know this directory's edition before Raft
+    /// How many of the other members must know this directory's generation before Raft
     /// starts on it (I6): with this node, a majority.
     #[must_use]
     pub fn others_to_tell(&self) -> usize {

@@ -1,6 +1,6 @@
-//! Steward: brings a group to what the meta group has decided.
+//! Reconciler: brings a group to what the meta group has decided.
 //!
-//! Every node runs one steward per group; only the leader's acts. It looks at
+//! Every node runs one reconciler per group; only the leader's acts. It looks at
 //! replicated state alone (the meta view, and its own group's shards and
 //! fences) and takes the next step that is missing, so a new leader goes on
 //! where the old one stopped. Every step is harmless if it was taken already.
@@ -40,7 +40,7 @@ use crate::node::group::Group;
 use crate::request::router::Router;
 use crate::transport::switchboard::Running;
 
-/// How often a steward looks when nothing calls it.
+/// How often a reconciler looks when nothing calls it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// How long it waits after a step failed.
@@ -59,8 +59,8 @@ const SWEPT_AT_ONCE: usize = 8;
 /// The longest rest. A step that took much longer did not wait for its own work.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// One group's steward on one node.
-pub struct Steward {
+/// One group's reconciler on one node.
+pub struct Reconciler {
     /// The group.
     pub group: Arc<Group>,
     /// The node's groups, for the meta group's view.
@@ -71,7 +71,7 @@ pub struct Steward {
     pub adopted: Adopted,
 }
 
-/// What a steward does side by side.
+/// What a reconciler does side by side.
 #[derive(Clone, Copy)]
 enum Duty {
     Decide,
@@ -92,7 +92,7 @@ impl Duty {
     }
 }
 
-impl Steward {
+impl Reconciler {
     /// Acts until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let [decide, sweep, index] =

@@ -14,42 +14,42 @@ use tokio::sync::watch;
 use api::Incarnation;
 use disk::Fault;
 
-use crate::membership::generations::{Edition, Editions, Judgement};
+use crate::membership::generations::{Generation, Generations, Judgement};
 use crate::membership::identity::{Adopted, Founder, Identity};
 
-/// This node's identity and editions.
+/// This node's identity and generations.
 pub struct Registry {
     data: PathBuf,
     /// Held while the identity is written.
     writing: Mutex<()>,
     /// As it was written last. Never held for longer than a copy takes.
     identity: Mutex<Identity>,
-    /// Held while editions are written.
-    editions: Mutex<Editions>,
+    /// Held while generations are written.
+    generations: Mutex<Generations>,
     /// This directory's, as it was written last; held like the identity.
-    edition: Mutex<Edition>,
+    generation: Mutex<Generation>,
     pub(crate) adopted: watch::Sender<Option<Adopted>>,
     on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 
 impl Registry {
-    /// The identity and the editions that were read from `data`.
+    /// The identity and the generations that were read from `data`.
     pub fn new(
         data: PathBuf,
         identity: Identity,
-        editions: Editions,
+        generations: Generations,
         on_fault: impl Fn(&Fault) + Send + Sync + 'static,
     ) -> Arc<Self> {
         let adopted = watch::Sender::new(identity.adopted.clone());
         let on_fault = Box::new(on_fault);
-        let edition = Mutex::new(editions.own(identity.incarnation));
-        let (identity, editions) = (Mutex::new(identity), Mutex::new(editions));
+        let generation = Mutex::new(generations.own(identity.incarnation));
+        let (identity, generations) = (Mutex::new(identity), Mutex::new(generations));
         Arc::new(Self {
             data,
             writing: Mutex::default(),
             identity,
-            editions,
-            edition,
+            generations,
+            generation,
             adopted,
             on_fault,
         })
@@ -116,21 +116,21 @@ impl Registry {
 
     /// What this copy of the directory says of itself.
     #[must_use]
-    pub fn edition(&self) -> Edition {
-        *self.edition.lock()
+    pub fn generation(&self) -> Generation {
+        *self.generation.lock()
     }
 
-    /// Gives this directory its next edition, durably.
-    pub fn raise_edition(&self) -> Result<(), String> {
-        let mut editions = self.editions.lock();
-        self.or_report(editions.raise())?;
-        let mut edition = self.edition.lock();
-        *edition = editions.own(edition.incarnation);
+    /// Gives this directory its next generation, durably.
+    pub fn raise_generation(&self) -> Result<(), String> {
+        let mut generations = self.generations.lock();
+        self.or_report(generations.raise())?;
+        let mut generation = self.generation.lock();
+        *generation = generations.own(generation.incarnation);
         Ok(())
     }
 
     /// Judges what another says of its copy; `None` of who is no member.
-    pub(crate) fn judge(&self, name: &str, shown: Edition) -> Result<Option<Judgement>, String> {
+    pub(crate) fn judge(&self, name: &str, shown: Generation) -> Result<Option<Judgement>, String> {
         let is_it = |founder: &Founder| {
             founder.member.name == name && founder.member.incarnation == shown.incarnation
         };
@@ -138,7 +138,7 @@ impl Registry {
         if shown.number == 0 || !members.iter().flatten().any(is_it) {
             return Ok(None);
         }
-        self.or_report(self.editions.lock().meet(shown)).map(Some)
+        self.or_report(self.generations.lock().meet(shown)).map(Some)
     }
 
     fn replace(&self, identity: Identity) -> Result<(), String> {

@@ -4,7 +4,7 @@ use disk::fault::OrFault;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
-use crate::membership::generations::Editions;
+use crate::membership::generations::Generations;
 use crate::membership::identity::{Identity, IdentityError};
 use crate::node::Options;
 use crate::node::clock::Entropy;
@@ -15,7 +15,7 @@ use crate::node::clock::Entropy;
 pub struct Claim {
     pub(crate) options: Options,
     pub(crate) identity: Identity,
-    pub(crate) editions: Editions,
+    pub(crate) generations: Generations,
     pub(crate) lock: DirectoryLock,
 }
 
@@ -27,8 +27,8 @@ impl Claim {
         let identity = Identity::load_or_create(&options.data, &options.name, || {
             api::Incarnation(entropy.id())
         })?;
-        let editions = Editions::load(&options.data, entropy.number())?;
-        Ok(Self { options, identity, editions, lock })
+        let generations = Generations::load(&options.data, entropy.number())?;
+        Ok(Self { options, identity, generations, lock })
     }
 }
 

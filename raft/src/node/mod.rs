@@ -42,7 +42,7 @@ use crate::campaign::failover;
 use crate::campaign::handover;
 use crate::membership::founding::{self, Greeting};
 use crate::membership::identity::Adopted;
-use crate::membership::reconciler::Steward;
+use crate::membership::reconciler::Reconciler;
 use crate::membership::registry::Registry;
 use crate::node::claim::{Claim, StartError};
 use crate::node::clock::{Clock, ClusterClock, Entropy};
@@ -150,7 +150,7 @@ pub struct Node {
 impl Node {
     /// Puts a node on its claimed directory. Starts nothing yet.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
-        let Claim { options, identity, editions, lock } = claim;
+        let Claim { options, identity, generations, lock } = claim;
         let storage = options.storage;
         let data = options.data.clone();
         let limits = (storage.disk_reserve_bytes, storage.disk_floor_bytes);
@@ -159,7 +159,7 @@ impl Node {
         let seeds = Seeds::new(&world.transport, &options.name, options.seeds.clone());
         let on_fatal = Arc::clone(&world.on_fatal);
         let on_fault = move |fault: &Fault| on_fatal(Fatal::Fault(fault.to_string()));
-        let registry = Registry::new(data, identity, editions, on_fault);
+        let registry = Registry::new(data, identity, generations, on_fault);
         Ok(Arc::new(Self {
             clock: Arc::new(ClusterClock::new(Arc::clone(&world.clock))),
             options,
@@ -225,7 +225,7 @@ impl Node {
         }
     }
 
-    /// Opens the groups, once enough others know this directory's edition (I6), and
+    /// Opens the groups, once enough others know this directory's generation (I6), and
     /// looks after them. Ends only if they cannot be opened.
     async fn serve(
         self: &Arc<Self>,
@@ -291,13 +291,13 @@ impl Node {
             if !adopted.founded {
                 self.tasks.spawn(opening::initialize(group_, members, rank, stop));
             }
-            let steward = Steward {
+            let reconciler = Reconciler {
                 group: Arc::clone(group),
                 running: Arc::clone(running),
                 router: Arc::clone(&router),
                 adopted: adopted.clone(),
             };
-            self.tasks.spawn(steward.run(self.stop.clone()));
+            self.tasks.spawn(reconciler.run(self.stop.clone()));
             self.tasks.spawn(Arc::clone(self).catch_up(Arc::clone(group)));
         }
         self.tasks.spawn(Arc::clone(self).note_founded(Arc::clone(running)));

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use super::*;
-use crate::membership::generations::Editions;
+use crate::membership::generations::Generations;
 use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::membership::registry::Registry;
 use crate::node::Timers;
@@ -99,7 +99,7 @@ impl Stand {
             founded: false,
         };
         identity.adopted = Some(adopted.clone());
-        let editions = Editions::load(data.path(), 1).unwrap();
+        let generations = Generations::load(data.path(), 1).unwrap();
         let transport: Arc<dyn Transport> = Arc::new(Nowhere);
         let seeds = Seeds::new(&transport, "n1", BTreeMap::new());
         let roster = Arc::new(Roster::new(CLUSTER, ME, members, &transport, &seeds));
@@ -114,7 +114,7 @@ impl Stand {
             clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
             space: Arc::new(space),
             disk,
-            registry: Registry::new(data.path().to_owned(), identity, editions, no_fault),
+            registry: Registry::new(data.path().to_owned(), identity, generations, no_fault),
             on_fault: Arc::new(no_fault),
         };
         let opened = opening::open(site, adopted).await.unwrap();

@@ -41,6 +41,8 @@ mod proxy;
 #[cfg(test)]
 mod readme;
 #[cfg(test)]
+mod reconciler;
+#[cfg(test)]
 mod releases;
 #[cfg(test)]
 mod repeats;
@@ -56,8 +58,6 @@ mod snapshot;
 mod space;
 #[cfg(test)]
 mod spoofing;
-#[cfg(test)]
-mod steward;
 #[cfg(test)]
 mod stock;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tests: who founds a cluster, who waits, and what does it say?
 
 use super::*;
-use crate::membership::generations::Editions;
+use crate::membership::generations::Generations;
 use peer::hello_response::State;
 
 const NAMES: [&str; 3] = ["n0", "n1", "n2"];
@@ -98,8 +98,8 @@ fn registry(name: &str) -> (tempfile::TempDir, Arc<Registry>) {
     let load = || incarnation_of(name);
     let identity = Identity::load_or_create(data.path(), name, load).unwrap();
     let path = data.path().to_owned();
-    let editions = Editions::load(data.path(), 1).unwrap();
-    (data, Registry::new(path, identity, editions, |fault| panic!("{fault}")))
+    let generations = Generations::load(data.path(), 1).unwrap();
+    (data, Registry::new(path, identity, generations, |fault| panic!("{fault}")))
 }
 
 fn invitation(cluster: u8, incarnation: Incarnation) -> Adopted {

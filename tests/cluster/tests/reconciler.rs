@@ -1,4 +1,4 @@
-//! Steward: does a leader take its own steps once?
+//! Reconciler: does a leader take its own steps once?
 
 use std::time::Duration;
 
