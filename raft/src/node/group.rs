@@ -19,7 +19,6 @@ use crate::node::clock::ClusterClock;
 use crate::node::codec::Codec;
 use crate::node::handle::Handle;
 use crate::node::space::Space;
-use crate::request::company::Company;
 use crate::request::confirmations::{self, Confirmations};
 use crate::request::forward;
 use crate::request::group_time::GroupTime;
@@ -67,8 +66,6 @@ pub struct Parts {
     pub store: Store,
     /// Its log.
     pub log: LogReader,
-    /// Whose writes leave with its own: the node's other groups.
-    pub(crate) company: Arc<Company>,
 }
 
 /// One group's copy on this node.
@@ -116,7 +113,7 @@ impl Group {
         clock: Arc<ClusterClock>,
         space: Arc<Space>,
     ) -> Arc<Self> {
-        let Parts { gid, handle, store, log, company } = parts;
+        let Parts { gid, handle, store, log } = parts;
         let leader_changes = Arc::<Counter>::default();
         let changes = Arc::clone(&leader_changes);
         let leadership = watch_leadership(gid, &handle, Arc::clone(&roster), changes);
@@ -136,7 +133,7 @@ impl Group {
             forwarded: Counter::default(),
             commits: Arc::clone(&commits),
         });
-        let writer = Writer::new(gid, Arc::clone(&path) as Arc<dyn Propose>, company);
+        let writer = Writer::new(gid, Arc::clone(&path) as Arc<dyn Propose>);
         let reader = Reader::new(gid, Arc::clone(&path) as Arc<dyn Confirm>);
         tokio::spawn(Arc::clone(&time).follow(applied.clone()));
         let snapshot_at_bytes = AtomicU64::new(0);

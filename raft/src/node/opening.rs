@@ -27,8 +27,6 @@ use crate::node::maps;
 use crate::node::space::Space;
 use crate::node::storage::{LOG_FOLDER, STATE_FOLDER, Storage, StorageOptions};
 use crate::node::{Fatal, Timers};
-use crate::request::company::Company;
-use crate::request::writer::Writer;
 use crate::transport::network::Network;
 use crate::transport::peers::Roster;
 
@@ -135,9 +133,9 @@ pub async fn open(site: Site, adopted: Adopted) -> Result<Opened, OpenError> {
     let noted = blocking(move || registry.note(|adopted| adopted.started = true)).await;
     noted.map_err(|what| Fault::corrupt("note that Raft runs here", &site.data, what))?;
     CrashPoint::RaftNoted.reached();
-    let (mut groups, company) = (BTreeMap::new(), Writer::company());
+    let mut groups = BTreeMap::new();
     for gid in (0..=adopted.groups).map(GroupId) {
-        let group = open_group(&site, &wal, &adopted, gid, Arc::clone(&company)).await?;
+        let group = open_group(&site, &wal, &adopted, gid).await?;
         groups.insert(gid, group);
     }
     Ok(Opened { groups, wal })
@@ -148,7 +146,6 @@ async fn open_group(
     wal: &wal::Wal,
     adopted: &Adopted,
     gid: GroupId,
-    company: Arc<Company>,
 ) -> Result<Arc<Group>, OpenError> {
     let (wal_, options) = (wal.clone(), state_options(site, adopted, gid)?);
     let log = blocking(move || wal_.group::<Types, _>(gid, Codec)).await?;
@@ -168,7 +165,7 @@ async fn open_group(
     let store = blocking(move || state::Store::open(&folder, options)).await.map_err(failed)?;
     let raft = Raft::new(me, config, network, log, store.clone()).await.map_err(fatal)?;
     let handle = Handle(raft);
-    let parts = Parts { gid, handle, store, log: reader, company };
+    let parts = Parts { gid, handle, store, log: reader };
     let (roster, clock) = (Arc::clone(&site.roster), Arc::clone(&site.clock));
     Ok(Group::new(parts, roster, clock, Arc::clone(&site.space)))
 }

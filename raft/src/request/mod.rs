@@ -4,16 +4,16 @@
 //!   until it has an answer or the deadline: the [`Service`](api::service::Service).
 //! * [`writer`]: gathers commands into log entries.
 //! * [`reader`]: read rounds; [`confirmations`] asks whether this node still leads, and
-//!   [`quorum`] whom; [`read_index`] is what a read then waits for. `company`: which rounds
-//!   of readers and writers wait for whom.
+//!   [`quorum`] whom; [`read_index`] is what a read then waits for.
+//! * `group_commit`: how long a round of either kind waits for more requests.
 //! * [`forward`]: the one hop to the leader.
 //! * [`Requesting`]: what other nodes forward to this one.
 
 mod attempts;
-pub(crate) mod company;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
+mod group_commit;
 pub mod group_time;
 pub mod quorum;
 pub mod read_index;

@@ -9,8 +9,8 @@
 //! # Invariants
 //!
 //! * R1: a reader is answered by a round that started after the reader arrived.
-//! * R2: a round runs in its own task and has its own bound: a reader that leaves, and
-//!   when, is its own affair.
+//! * R2: a round runs in its own task and has its own bound: one reader's deadline
+//!   does not end it for the others.
 //!
 //! # Limits
 //!
@@ -28,15 +28,14 @@ use api::limits::READERS_MAX;
 use api::meter::Durations;
 use api::{GroupId, Refusal};
 
-use super::company::Company;
+use super::group_commit::GroupCommit;
 use super::read_index::ReadIndex;
 use crate::transport::BoxFuture;
 
 /// Readers that a round must have answered for the next one to wait for them.
-const CROWD: usize = 4;
+const LINGER_FROM: usize = 4;
 
-/// How long a round may take: longer than any part of it does. Who waits for one that is
-/// given up has the next one to hope for.
+/// How long a round may take: longer than any part of it does. Its readers then try again.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// What a round asks.
@@ -51,7 +50,7 @@ pub struct Reader {
     group: GroupId,
     confirmer: Arc<dyn Confirm>,
     queue: Mutex<Queue>,
-    company: Company,
+    group_commit: GroupCommit,
     /// How long readers waited for their index.
     pub(crate) waits: Durations,
 }
@@ -69,7 +68,13 @@ impl Reader {
     #[must_use]
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
         let (queue, waits) = (Mutex::default(), Durations::default());
-        Arc::new(Self { group, confirmer, queue, company: Company::new(CROWD), waits })
+        Arc::new(Self {
+            group,
+            confirmer,
+            queue,
+            group_commit: GroupCommit::new(LINGER_FROM),
+            waits,
+        })
     }
 
     /// What covers every write acknowledged before this call.
@@ -85,7 +90,7 @@ impl Reader {
                 return Err(Refusal::Busy { group: self.group });
             }
             queue.waiting.push(done);
-            self.company.came(1);
+            self.group_commit.set_queued(queue.waiting.len());
             queue.for_peer |= for_peer;
             !std::mem::replace(&mut queue.round_runs, true)
         };
@@ -110,10 +115,9 @@ impl Reader {
                     queue.round_runs = false;
                     return;
                 }
+                self.group_commit.set_queued(0);
                 (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.for_peer))
             };
-            self.company.left(readers.len());
-            self.company.begin();
             let started = Instant::now();
             let round = self.confirmer.confirm(!for_peer);
             let result = match tokio::time::timeout(ROUND_MAX, round).await {
@@ -127,7 +131,7 @@ impl Reader {
             for reader in readers {
                 let _gone = reader.send(result.clone());
             }
-            self.company.linger(answered, started.elapsed()).await;
+            self.group_commit.linger(answered, started.elapsed()).await;
         }
     }
 }

@@ -34,7 +34,7 @@ use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, QUEUE_BYTES_MAX, QUEUE_CO
 use api::meter::{Counter, Durations};
 use api::{Answer, GroupId, Refusal};
 
-use super::company::Company;
+use super::group_commit::GroupCommit;
 use crate::transport::BoxFuture;
 
 /// How long a batch without an answer keeps the next one waiting. Long enough
@@ -44,7 +44,7 @@ const SLOT_HELD_MAX: Duration = Duration::from_secs(2);
 
 /// Commands that a batch must have had for the next one to wait for their clients: one
 /// alone would only wait for itself.
-const CROWD: usize = 2;
+const LINGER_FROM: usize = 2;
 
 /// Where a unit of commands came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub struct Writer {
     group: GroupId,
     proposer: Arc<dyn Propose>,
     queue: Mutex<Queue>,
-    company: Arc<Company>,
+    group_commit: GroupCommit,
     /// Commands whose batch was refused or got no answer.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
@@ -116,21 +116,13 @@ const TAKEN: u8 = 1;
 const GIVEN_UP: u8 = 2;
 
 impl Writer {
-    /// A writer with an empty queue, whose batches leave with those of others in `company`.
+    /// A writer with an empty queue.
     #[must_use]
-    pub(crate) fn new(
-        group: GroupId,
-        proposer: Arc<dyn Propose>,
-        company: Arc<Company>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
         let (queue, failed) = (Mutex::default(), Counter::default());
         let (waits, batches) = (Durations::default(), Durations::default());
-        Arc::new(Self { group, proposer, queue, company, failed, waits, batches })
-    }
-
-    /// What the writers of a node's groups share.
-    pub(crate) fn company() -> Arc<Company> {
-        Arc::new(Company::new(CROWD))
+        let group_commit = GroupCommit::new(LINGER_FROM);
+        Arc::new(Self { group, proposer, queue, group_commit, failed, waits, batches })
     }
 
     /// Has the commands applied and returns their answers in order.
@@ -174,7 +166,7 @@ impl Writer {
         if !queue.waiting.is_empty() && (commands > QUEUE_COMMANDS_MAX || bytes > QUEUE_BYTES_MAX) {
             return Err(Refusal::Busy { group: self.group });
         }
-        self.company.came(unit.commands.len());
+        self.group_commit.set_queued(commands);
         queue.commands = commands;
         queue.bytes = bytes;
         queue.waiting.push_back(unit);
@@ -183,9 +175,8 @@ impl Writer {
 
     /// Takes the next batch, and the slot for it if there is one.
     fn next_batch(&self, queue: &mut Queue) -> Option<Vec<Unit>> {
-        let waited = queue.commands;
         let batch = queue.take();
-        self.company.left(waited - queue.commands);
+        self.group_commit.set_queued(queue.commands);
         queue.slot_taken = !batch.is_empty();
         queue.slot_taken.then_some(batch)
     }
@@ -193,14 +184,13 @@ impl Writer {
     /// Submits one batch after the other until nothing waits.
     async fn run(self: Arc<Self>, mut batch: Vec<Unit>) {
         loop {
-            self.company.begin();
             let started = Instant::now();
             let commands = batch.iter().map(|unit| unit.commands.len()).sum();
             batch.iter().for_each(|unit| self.waits.record(started - unit.since));
             let running = tokio::spawn(Arc::clone(&self).submit(batch));
             // A batch that takes too long is left to end by itself.
             let _held = tokio::time::timeout(SLOT_HELD_MAX, running).await;
-            self.company.linger(commands, started.elapsed()).await;
+            self.group_commit.linger(commands, started.elapsed()).await;
             let Some(next) = self.next_batch(&mut self.queue.lock()) else { return };
             batch = next;
         }
@@ -213,11 +203,9 @@ impl Writer {
                 return;
             }
         }
-        let open = self.company.open();
         let started = Instant::now();
         let answers = self.propose(&units).await;
         self.batches.record(started.elapsed());
-        open.answered(units.len()).await;
         match answers {
             Ok(answers) => self.hand_out(units, answers),
             Err(refusal) if refusal.is_for_room() => self.submit_frugal(units, &refusal).await,
@@ -225,8 +213,7 @@ impl Writer {
         }
     }
 
-    /// Submits again what takes no room of a batch that was refused for want of it:
-    /// what makes room must not fail for its company.
+    /// Submits the deletes of a batch that was refused for lack of space: they make space.
     async fn submit_frugal(&self, units: Vec<Unit>, refusal: &Refusal) {
         let (greedy, frugal): (_, Vec<_>) =
             units.into_iter().partition(|unit| self.proposer.takes_room(&unit.commands));

@@ -6,7 +6,7 @@ use api::{Outcome, Verdict};
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::request::company::LINGER_MIN;
+use crate::request::group_commit::LINGER_MIN;
 
 /// Commands of this length and more take room.
 const GREEDY_BYTES: usize = 100;
@@ -66,7 +66,7 @@ impl Propose for Log {
 }
 
 fn writer(log: &Arc<Log>) -> Arc<Writer> {
-    Writer::new(GroupId(1), log.clone(), Writer::company())
+    Writer::new(GroupId(1), log.clone())
 }
 
 const SECOND: Duration = Duration::from_secs(1);

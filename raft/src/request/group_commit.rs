@@ -1,0 +1,98 @@
+//! Group commit: how long does a round wait for more requests before it starts?
+//!
+//! Clients ask again soon after they were answered. If the next round started at once, it
+//! would take some of them, and the others would wait for two rounds. So after a round with
+//! many requests, the next one lingers until as many are queued again. The writer and the
+//! reader of each group apply this rule by themselves; no group waits for another.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// A round lingers for at most half the time that the last one took, within these bounds.
+/// Clients behind a proxy need two milliseconds to come back.
+pub(super) const LINGER_MIN: Duration = Duration::from_millis(2);
+const LINGER_MAX: Duration = Duration::from_millis(5);
+
+/// The rule, for one queue.
+#[derive(Debug, Default)]
+pub(super) struct GroupCommit {
+    /// After a round with fewer requests, lingering costs more than it saves.
+    requests_min: usize,
+    counts: Mutex<Counts>,
+    filled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    queued: usize,
+    /// What a lingering round waits for.
+    wanted: Option<usize>,
+}
+
+impl GroupCommit {
+    pub(super) fn new(requests_min: usize) -> Self {
+        Self { requests_min, ..Self::default() }
+    }
+
+    /// The queue holds so many requests.
+    pub(super) fn set_queued(&self, queued: usize) {
+        let mut counts = self.counts.lock();
+        counts.queued = queued;
+        if counts.wanted.take_if(|wanted| queued >= *wanted).is_some() {
+            self.filled.notify_waiters();
+        }
+    }
+
+    /// Waits between a round that answered so many requests in so much time, and the next.
+    pub(super) async fn linger(&self, answered: usize, took: Duration) {
+        if answered < self.requests_min {
+            // Lets the answered run, or every second round would hold a single request.
+            return tokio::task::yield_now().await;
+        }
+        let filled = self.filled.notified();
+        {
+            let mut counts = self.counts.lock();
+            if counts.queued >= answered {
+                return;
+            }
+            counts.wanted = Some(answered);
+        }
+        let _late = tokio::time::timeout((took / 2).clamp(LINGER_MIN, LINGER_MAX), filled).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(1);
+    const MS: Duration = Duration::from_millis(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_lingers_until_as_many_are_back_and_not_for_long() {
+        let rule = GroupCommit::new(4);
+        let start = Instant::now();
+        rule.linger(3, LONG).await;
+        rule.set_queued(4);
+        rule.linger(4, LONG).await;
+        rule.set_queued(0);
+        assert_eq!(start.elapsed(), Duration::ZERO, "no crowd, and one that is back");
+        rule.linger(4, LONG).await;
+        assert_eq!(start.elapsed(), LINGER_MAX);
+        rule.linger(4, 6 * MS).await;
+        assert_eq!(start.elapsed(), LINGER_MAX + 3 * MS);
+        let start = Instant::now();
+        let come = async {
+            sleep(LINGER_MIN).await;
+            rule.set_queued(3);
+            sleep(LINGER_MIN).await;
+            rule.set_queued(4);
+        };
+        tokio::join!(rule.linger(4, LONG), come);
+        assert_eq!(start.elapsed(), 2 * LINGER_MIN);
+    }
+}
