@@ -10,29 +10,25 @@
 # compiler's incremental cache; startupDev.sh keeps one.
 ARG CACHE=dependencies
 
-FROM rust:1.95-slim-bookworm AS manifests
+FROM rust:1.95-slim-bookworm AS sources
 COPY . /all
-RUN /all/deploy/sources.sh manifests /all /manifests
+RUN /all/deploy/sources.sh manifests /all /manifests \
+    && /all/deploy/sources.sh used /all /used
 
 FROM rust:1.95-slim-bookworm AS dependencies
 # `dist` is the fastest, and optimizes the whole program again after any change.
 ARG PROFILE=dist
 ENV PROFILE=$PROFILE CARGO_PROFILE_RELEASE_DEBUG=false
 WORKDIR /src
-COPY --from=manifests /manifests .
+COPY --from=sources /manifests .
 RUN cargo build --profile $PROFILE --locked -p rdb -p rdbctl
 
-FROM dependencies AS used
-COPY . /all
-RUN /all/deploy/sources.sh used /all /used
-
 FROM ${CACHE} AS build
-COPY --from=used /used /used
-COPY deploy/rootfs.sh deploy/sources.sh /usr/local/bin/
-RUN sources.sh changed /used /src \
-    && rm -r /used \
+COPY --from=sources /used /used
+RUN /used/sources.sh changed /used /src \
     && cargo build --profile $PROFILE --locked -p rdb -p rdbctl \
-    && rootfs.sh /rootfs target/$PROFILE/rdb target/$PROFILE/rdbctl
+    && /used/rootfs.sh /rootfs target/$PROFILE/rdb target/$PROFILE/rdbctl \
+    && rm -r /used
 
 FROM scratch
 COPY --from=build /rootfs /

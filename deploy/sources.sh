@@ -3,7 +3,7 @@
 # what has changed. Usage: sources.sh manifests|used|changed FROM TO
 #
 # manifests  the workspace without its code: what decides which crates of others are built
-# used       the members that rdb and rdbctl are made of
+# used       the product's crates, and the scripts that the build runs
 # changed    the files that differ from those of the last call; cargo goes by their times
 set -eu
 what=$1 from=$2 to=$3
@@ -25,9 +25,8 @@ manifests)
         done
     ;;
 used)
-    # Lines look like `raft v0.1.0 (/all/raft)`.
-    cargo tree --locked --offline --prefix none --edges normal,build -p rdb -p rdbctl |
-        sed -n "s|^[^(]*($PWD/\([^)]*\)).*|\1|p" | sort -u |
+    cp deploy/rootfs.sh deploy/sources.sh "$to"
+    find ./*/ -name Cargo.toml | sed -E '\,^\./(tests|bench|xtask)/,d; s,/Cargo\.toml$,,' |
         while read -r member; do
             mkdir -p "$to/$member"
             cp -R "$member/." "$to/$member"
