@@ -15,9 +15,9 @@ async fn the_page_is_true_from_every_action_to_the_end_of_the_tour() {
     let cluster = Cluster::start().await;
     // The reader's place: the cluster, the binary and the ports as the page names them.
     let place = cluster.directory().join("place");
-    fs::create_dir_all(place.join("target/release")).unwrap();
+    fs::create_dir_all(place.join("target/quick")).unwrap();
     symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
-    symlink(binary::path(), place.join("target/release/rdb")).unwrap();
+    symlink(binary::path(), place.join("target/quick/rdb")).unwrap();
     let mut curl = String::new();
     for n in 0..NODES {
         let base = cluster.node(n).client.base();
