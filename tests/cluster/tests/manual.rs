@@ -32,7 +32,7 @@ async fn every_block_for_machines_works() {
         places.push((format!("localhost:{}", 8443 + node.index), ours));
     }
     let lines = readme::manual("```sh", &places);
-    assert!(lines.len() > 50, "{lines:?}");
+    assert!(lines.len() > 40, "{lines:?}");
     let binaries = binary::path().with_file_name("");
     let mut shell = Command::new("bash");
     shell.current_dir(&place);

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use tests::proxy::Proxy;
 use tests::released::{self, OLDEST};
 use tests::replicas;
 use tests::workload::{Size, Workload};
-use tests::{Cluster, Command, Node, Options, binary};
+use tests::{Cluster, Command, Node, Options, Protocol, binary};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
@@ -82,6 +83,7 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
     let options = Options::default().small_snapshots().binary(&old);
     let mut cluster = Cluster::start_with(options).await;
     several_of_everything(cluster.node(0), 90).await;
+    let proxy = Proxy::before(&cluster).await;
     let new = binary::path().to_string_lossy().into_owned();
     for node in &mut cluster.nodes {
         new.clone_into(&mut node.command[0]);
@@ -89,6 +91,9 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
     // Compared while three nodes run this build and two the other, and when all run this one.
     for (part, upgraded) in [("most", 0..3), ("all", 3..5)] {
         let load = Workload::start(cluster.clients(), part, SIZE);
+        let clients = [Protocol::Http1, Protocol::Http2].map(|protocol| proxy.client(protocol));
+        let size = Size { writers: 1, readers: 1, ..SIZE };
+        let proxied = Workload::start(clients.into(), &format!("proxied-{part}"), size);
         for index in upgraded {
             load.wait_acknowledged(100, PROGRESS_MAX).await;
             upgrade(&cluster, index).await;
@@ -97,7 +102,9 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
             several_of_everything(cluster.node(4), 20 + index).await;
         }
         load.wait_acknowledged(100, PROGRESS_MAX).await;
-        let ledger = load.finish().await;
+        let (ledger, proxied) = (load.finish().await, proxied.finish().await);
+        assert!(proxied.solos().1.is_empty(), "through the proxy: {}", proxied.last_failure());
+        proxied.judge(&cluster.clients()).await;
         ledger.judge(&cluster.clients()).await;
         quoted_keys_run_once(&cluster, "new-first", 0).await;
         quoted_keys_run_once(&cluster, "old-first", 4).await;
