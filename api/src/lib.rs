@@ -4,6 +4,7 @@
 //! * [`figures`]: what a node measures of itself, as values without names.
 //! * [`limits`]: every bound of the system, in one place, with its reason.
 //! * [`command`]: what can be replicated in a data group, and its log form.
+//! * [`majority`]: when enough nodes agree.
 //! * [`meta`]: what can be replicated in the meta group, and its log form.
 //! * [`meter`]: counters and distributions, counted where things happen.
 //! * [`payload`]: one log entry's content: a batch of commands or a system step.
@@ -26,6 +27,7 @@ pub mod command;
 pub mod figures;
 pub mod id;
 pub mod limits;
+pub mod majority;
 pub mod meta;
 pub mod meter;
 pub mod outcome;

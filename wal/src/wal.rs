@@ -130,6 +130,12 @@ impl Wal {
         Ok(Log { group: Arc::new(Group { inner, owner, codec, span, appended_bytes: 0.into() }) })
     }
 
+    /// Whether anything of the group's log is in use, so that it cannot be opened.
+    #[must_use]
+    pub fn is_open(&self, gid: GroupId) -> bool {
+        self.inner.owners.lock().get(&gid).is_some_and(|owner| owner.strong_count() > 0)
+    }
+
     /// Watches how far a group's log is durable, also before it is opened.
     #[must_use]
     pub fn flushed(&self, gid: GroupId) -> Flushed {

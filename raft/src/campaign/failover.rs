@@ -15,19 +15,17 @@
 //! Machines that lose power or are cut off do not hang up; openraft's timers are for them.
 //! A node that stops in order hands over (`handover`).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, majority};
 
+use crate::membership::view::Cluster;
 use crate::node::group::{Group, Leadership};
 use crate::node::space::Space;
-use crate::transport::peers::{Peer, Roster};
-use crate::transport::switchboard::Running;
+use crate::transport::peers::Peer;
 
 /// How long a peer that hung up may take to let this node in again. One that is busier
 /// than this and hangs up on a majority leads nobody.
@@ -37,61 +35,49 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 /// refuses, and will have a moment later.
 const CHANCES: u32 = 4;
 
-/// Follows one peer until `stop`. `turn` is how long one member may take to be elected
-/// before the next one stands.
-pub(crate) async fn watch(
-    (running, space): (Arc<Running>, Arc<Space>),
-    (id, peer): (NodeId, Arc<Peer>),
-    turn: Duration,
-    stop: CancellationToken,
-) {
-    let filling = async {
-        loop {
-            peer.hung_up().await;
-            let led: Vec<_> = running.groups.values().filter(|g| g.leader() == Some(id)).collect();
-            if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN).await {
-                tracing::info!(
-                    leader = peer.name,
-                    groups = led.len(),
-                    "the leader's process ended"
-                );
-                let here = (&*running.roster, &*space);
-                join_all(led.into_iter().map(|group| fill(group, here, id, turn))).await;
-            }
+/// Follows one peer. `turn` is how long one member may take to be elected before the next one
+/// stands.
+pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: Duration) {
+    loop {
+        peer.hung_up().await;
+        let view = cluster.view();
+        let Some((id, _)) = view.peers.iter().rfind(|(_, it)| it.name == peer.name) else { return };
+        let led = view.led_by(*id);
+        if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN).await {
+            tracing::info!(leader = peer.name, groups = led.len(), "the leader's process ended");
+            join_all(led.iter().map(|group| elect(group, cluster, space, *id, turn))).await;
         }
-    };
-    tokio::select! {
-        biased;
-        () = stop.cancelled() => {}
-        () = filling => {}
     }
 }
 
-/// Finds the group a new leader, unless it has one by now.
-async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Duration) {
-    let (roster, space) = here;
+/// Finds the group a new leader, unless it has one by now. Only voters stand.
+async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, turn: Duration) {
     let mut leadership = group.leadership.clone();
     let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
     let mut outdone = group.outdone.subscribe();
     if leader != gone || group.handle.release(term, gone).await.is_err() {
         return;
     }
-    let others = roster.members.keys().copied().filter(|id| *id != gone);
-    let candidates = candidates(group.gid, others, |id| match id == roster.me {
+    let voters = majority::ids(cluster.view().voters(group.gid));
+    if !voters.contains(&cluster.me) {
+        return;
+    }
+    let others = voters.into_iter().filter(|id| *id != gone);
+    let candidates = candidates(group.gid, others, |id| match id == cluster.me {
         true => space.figures().is_short(),
         false => space.disks.is_short(id),
     });
     let moment = turn / CHANCES;
-    let mut stands_at = Instant::now() + turn * before(&candidates, roster.me, None);
+    let mut stands_at = Instant::now() + turn * before(&candidates, cluster.me, None);
     let mut chances = CHANCES;
     while chances > 0 {
         tokio::select! {
             biased;
             _somebody_stands = leadership.changed() => return,
-            // Who lacks entries cannot be elected, and who has them need not wait for that.
+            // A follower with a longer log than the candidate stands without waiting for it.
             Ok(()) = outdone.changed() => {
                 let candidate = *outdone.borrow_and_update();
-                let wait = moment * before(&candidates, roster.me, candidate);
+                let wait = moment * before(&candidates, cluster.me, candidate);
                 stands_at = stands_at.min(Instant::now() + wait);
             }
             () = tokio::time::sleep_until(stands_at) => {
@@ -103,8 +89,8 @@ async fn fill(group: &Group, here: (&Roster, &Space), gone: NodeId, turn: Durati
     }
 }
 
-/// Who stands, in turn. Each group begins with another one, so that one node does not get all
-/// that the last one led. Whose disk is short comes last: it would hand over soon.
+/// The order in which voters stand. It differs by group, to spread the leaders. Nodes that are
+/// short of disk come last: they would hand over soon.
 fn candidates(
     group: GroupId,
     others: impl Iterator<Item = NodeId>,

@@ -4,14 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
+use api::{NodeId, majority};
 
-use api::NodeId;
-
+use crate::membership::view::Cluster;
 use crate::node::group::Group;
 use crate::node::space::Space;
-use crate::transport::peers::Roster;
-use crate::transport::switchboard::Running;
 
 /// How long a stopping node waits for another to take over a group.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
@@ -28,18 +25,18 @@ const PAUSE: Duration = Duration::from_secs(10);
 const LACKS_MAX: u64 = 16;
 
 /// Has other nodes lead the groups that this one leads, as far as they will.
-pub(crate) async fn hand_over(running: &Running, space: &Space) {
-    let me = running.roster.me;
-    let led = led(running);
+pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
+    let me = cluster.me;
+    let led = cluster.view().led_by(me);
     for group in &led {
-        let followers = followers(group, &running.roster);
+        let followers = followers(group, cluster);
         // The one with the longest log takes over soonest, but a full disk soon ends it.
         let candidate = followers.iter().min_by_key(|(id, lacks)| {
             let unfit = *lacks > LACKS_MAX || space.disks.is_short(*id);
             (unfit, *lacks)
         });
         if let Some((candidate, _)) = candidate {
-            tell(group, &running.roster, *candidate).await;
+            tell(group, cluster, *candidate).await;
         }
     }
     let handed_over = futures::future::join_all(led.iter().map(|group| async {
@@ -52,54 +49,47 @@ pub(crate) async fn hand_over(running: &Running, space: &Space) {
     }
 }
 
-/// Until `stop`, has others lead what this node leads whenever its disk is nearly full and
-/// theirs have plenty of room. Until somebody does, it goes on leading.
-pub(crate) async fn make_way(running: Arc<Running>, space: Arc<Space>, stop: CancellationToken) {
-    let making_way = async {
-        loop {
-            let made_way = space.figures().is_short() && pass_on(&running, &space).await;
-            tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = stop.cancelled() => {}
-        () = making_way => {}
+/// Hands groups to nodes with plenty of room whenever this node's disk is nearly full. Until
+/// one takes over, it goes on leading.
+pub(crate) async fn make_way(cluster: Arc<Cluster>, space: Arc<Space>) {
+    loop {
+        let made_way = space.figures().is_short() && pass_on(&cluster, &space).await;
+        tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
     }
 }
 
 /// Returns whether somebody was told to take over.
-async fn pass_on(running: &Running, space: &Space) -> bool {
+async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
     let mut told = false;
-    for group in led(running) {
-        let mut candidates = followers(group, &running.roster);
+    let led = cluster.view().led_by(cluster.me);
+    for group in &led {
+        let mut candidates = followers(group, cluster);
         candidates.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
         // Not all groups to one of them.
         let turn = group.gid.0 as usize % candidates.len().max(1);
         if let Some((candidate, _)) = candidates.get(turn) {
-            tell(group, &running.roster, *candidate).await;
+            tell(group, cluster, *candidate).await;
             told = true;
         }
     }
     told
 }
 
-fn led(running: &Running) -> Vec<&Arc<Group>> {
-    running.groups.values().filter(|group| group.leader() == Some(running.roster.me)).collect()
-}
-
-/// The followers that can be reached, and how many entries each of them lacks.
-fn followers(group: &Group, roster: &Roster) -> Vec<(NodeId, u64)> {
+/// The other voters that can be reached, and how many entries each of them lacks.
+fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
     let metrics = group.handle.metrics();
     let last = metrics.last_log_index.unwrap_or(0);
     let followers = metrics.replication.iter().flatten();
+    // openraft would hand over to a learner, too.
+    let voters = majority::ids(cluster.view().voters(group.gid));
     let followers = followers
-        .filter(|(id, _)| roster.peer(**id).is_some_and(|peer| peer.is_reachable()))
+        .filter(|(id, _)| voters.contains(id))
+        .filter(|(id, _)| cluster.peer(**id).is_some_and(|peer| peer.is_reachable()))
         .map(|(id, matched)| (*id, last.saturating_sub(matched.map_or(0, |at| at.index))));
     followers.collect()
 }
 
-async fn tell(group: &Group, roster: &Roster, candidate: NodeId) {
-    tracing::info!(group = %group.gid, candidate = roster.name(candidate), "handing over");
+async fn tell(group: &Group, cluster: &Cluster, candidate: NodeId) {
+    tracing::info!(group = %group.gid, candidate = cluster.name(candidate), "handing over");
     let _stopped = group.handle.transfer_to(candidate).await;
 }

@@ -34,18 +34,18 @@ use api::wire::peer::campaign_server::Campaign;
 
 use crate::node::binding::Types;
 use crate::transport::message;
-use crate::transport::network::{Line, unreachable};
+use crate::transport::network::{Link, unreachable};
 use crate::transport::switchboard::{Switchboard, peer_name, refuse};
 
 /// Asks a member for its vote, or whether it would give it.
 pub async fn ask_vote(
-    line: &Line,
+    link: &Link,
     request: &VoteRequest<Types>,
     pre_vote: bool,
     ttl: Duration,
 ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-    let mut client = CampaignClient::new(line.peer()?.control.clone());
-    let call = client.vote(message::vote_request(line.route(), request, pre_vote));
+    let mut client = CampaignClient::new(link.peer()?.control.clone());
+    let call = client.vote(message::vote_request(link.route(), request, pre_vote));
     let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
     let response = response.map_err(unreachable)?.into_inner();
     message::read_vote_response(response).map_err(unreachable)
@@ -53,18 +53,18 @@ pub async fn ask_vote(
 
 /// Tells a member that the leader hands over.
 pub async fn tell_transfer(
-    line: &Line,
+    link: &Link,
     request: &TransferLeaderRequest<Types>,
     ttl: Duration,
 ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-    let mut client = CampaignClient::new(line.peer()?.control.clone());
-    let call = client.transfer(message::transfer(line.route(), request));
+    let mut client = CampaignClient::new(link.peer()?.control.clone());
+    let call = client.transfer(message::transfer(link.route(), request));
     let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
     let refused = message::read_transfer_refusal(response.map_err(unreachable)?.into_inner());
     Ok(refused.map_err(unreachable)?.map_or(Ok(()), Err))
 }
 
-/// Answers members' votes, transfers, and doubts.
+/// Handles votes, transfers and checks of leadership.
 pub struct Campaigning(pub Arc<Switchboard>);
 
 #[tonic::async_trait]

@@ -31,15 +31,16 @@ use api::throttle::Throttle;
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
-use api::{ClusterId, Incarnation, Member, NodeId};
+use api::{ClusterId, Incarnation, Member, NodeId, majority};
 
 use crate::membership::generations::{Generation, Judgement, RAISE_EVERY};
 use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::membership::registry::{Registry, is_same_life};
+use crate::membership::view::Cluster;
 use crate::node::clock::{ClusterClock, Entropy};
 use crate::node::space::Space;
-use crate::transport::peers::{Peer, Seeds};
-use crate::transport::switchboard::peer_name;
+use crate::transport::peers::{Peer, Peers};
+use crate::transport::switchboard::{Switchboard, peer_name};
 
 /// How often nodes say hello: it carries clocks and free space, and shows who is reachable.
 pub const HELLO_EVERY: Duration = Duration::from_secs(1);
@@ -59,8 +60,10 @@ pub struct Greeting {
     pub clock: Arc<ClusterClock>,
     /// Its disk, which hello tells, and what the others said of theirs.
     pub space: Arc<Space>,
-    /// The expected nodes.
-    pub seeds: Arc<Seeds>,
+    /// The other nodes.
+    pub peers: Arc<Peers>,
+    /// The cluster, once its groups are open.
+    pub switchboard: Arc<Switchboard>,
     /// Lines about callers that say they are somebody else.
     pub log: Arc<Throttle>,
 }
@@ -83,8 +86,14 @@ impl Founding for Greeting {
         let mut hello = hello_of(&self.registry.identity(), self.clock.wall_ms());
         let SpaceFigures { free_bytes, reserve_bytes } = self.space.figures();
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
+        let address = request.get_ref().address.clone();
         match self.judge(request.into_inner()).await? {
-            Some(Judgement::Newest) => hello.remembered = true,
+            Some(Judgement::Newest) => {
+                hello.remembered = true;
+                if let Some(peer) = self.peers.named(&shown.0).filter(|_| !address.is_empty()) {
+                    peer.set_address(address);
+                }
+            }
             Some(Judgement::Old { newest }) => hello.newest = newest,
             None => {}
         }
@@ -96,7 +105,7 @@ impl Founding for Greeting {
         request: Request<peer::AdoptRequest>,
     ) -> Result<Response<peer::AdoptResponse>, Status> {
         let shown = peer_name(&request)?;
-        if self.seeds.named(&shown.0).is_none() {
+        if self.peers.named(&shown.0).is_none() {
             let text = format!("{} is no node this one expects", shown.0);
             return Err(Status::permission_denied(text));
         }
@@ -124,7 +133,8 @@ impl Greeting {
         let peer::HelloRequest { name, generation: number, process, .. } = hello;
         let shown = Generation { incarnation, number, process };
         let registry = Arc::clone(&self.registry);
-        let judged = disk::blocking::run(move || registry.judge(&name, shown)).await;
+        let nodes = self.switchboard.cluster().map(|cluster| cluster.view().nodes.clone());
+        let judged = disk::blocking::run(move || registry.judge(&name, shown, nodes)).await;
         let judged = judged.map_err(|error| Status::unavailable(error.to_string()))?;
         judged.map_err(Status::unavailable)
     }
@@ -262,7 +272,7 @@ pub async fn search(
         }
         let identity = registry.identity();
         let heard = greet_all(greeting).await;
-        match decide(&identity, &greeting.seeds.addresses, &heard) {
+        match decide(&identity, &greeting.peers.seeds, &heard) {
             Next::Found(members) => {
                 let cluster_id = ClusterId(entropy.id());
                 tracing::info!(%cluster_id, members = members.len(), groups, "founding a cluster");
@@ -305,8 +315,8 @@ pub async fn search(
 
 /// Says hello to every other expected node at once.
 async fn greet_all(greeting: &Greeting) -> Answers {
-    let greetings = greeting.seeds.others().map(|peer| async move {
-        let answer = greet(greeting, peer).await;
+    let greetings = greeting.peers.all().into_iter().map(|peer| async move {
+        let answer = greet(greeting, &peer).await;
         (peer.name.clone(), answer)
     });
     futures::future::join_all(greetings).await.into_iter().collect()
@@ -315,8 +325,10 @@ async fn greet_all(greeting: &Greeting) -> Answers {
 /// Says hello to one node. An answer in another name is none.
 async fn greet(greeting: &Greeting, peer: &Arc<Peer>) -> Option<peer::HelloResponse> {
     let Generation { incarnation, number, process } = greeting.registry.generation();
+    let name = greeting.registry.identity().name;
     let request = peer::HelloRequest {
-        name: greeting.registry.identity().name,
+        address: greeting.peers.seeds.get(&name).cloned().unwrap_or_default(),
+        name,
         incarnation: bytes_of(incarnation),
         wall_ms: greeting.clock.wall_ms(),
         generation: number,
@@ -341,13 +353,14 @@ fn outlived(own: u64, heard: &Answers) -> Option<String> {
 }
 
 /// Keeps in touch with the members: who is reachable, what time they have, who still
-/// has to be invited, and how many know this directory's generation. Ends, with the
+/// has to be invited, and whether a majority knows this directory's generation. Ends, with the
 /// reason, only if this directory must not be used: it turns out to belong to another
 /// cluster than the one that runs here, or to be an old copy.
 pub async fn keep_in_touch(
-    greeting: Greeting,
-    adopted: Adopted,
-    known: watch::Sender<usize>,
+    greeting: &Greeting,
+    cluster: &Cluster,
+    adopted: &Adopted,
+    known: &watch::Sender<bool>,
 ) -> String {
     let mut raise_at = tokio::time::Instant::now();
     loop {
@@ -357,21 +370,22 @@ pub async fn keep_in_touch(
                 tracing::error!(why, "cannot note a new generation of the data directory");
             }
         }
-        let heard = greet_all(&greeting).await;
-        if let Some(foreign) = outvoted(adopted.cluster_id, greeting.seeds.addresses.len(), &heard)
-        {
+        let heard = greet_all(greeting).await;
+        if let Some(foreign) = outvoted(adopted.cluster_id, heard.len() + 1, &heard) {
             return foreign;
         }
         if let Some(old) = outlived(greeting.registry.generation().number, &heard) {
             return old;
         }
         let remembered = heard.values().flatten().filter(|hello| hello.remembered).count();
+        let nodes = cluster.view().nodes.clone();
         for (name, hello) in heard {
-            let Some(peer) = greeting.seeds.named(&name) else { continue };
-            let founder = adopted.members.iter().find(|founder| founder.member.name == name);
-            let Some(founder) = founder else { continue };
+            let Some(peer) = greeting.peers.named(&name) else { continue };
+            let Some((id, member)) = nodes.iter().rfind(|(_, node)| node.name == name) else {
+                continue;
+            };
             let reachable = match &hello {
-                Some(hello) => meet(&greeting, &adopted, founder, peer, hello).await,
+                Some(hello) => meet(greeting, adopted, (*id, member), &peer, hello).await,
                 None => false,
             };
             if peer.set_reachable(reachable) {
@@ -379,9 +393,9 @@ pub async fn keep_in_touch(
                 tracing::info!(peer = name, "{name} {verb}");
             }
         }
-        // Whoever starts upon this knows the time of as many others.
-        known.send_replace(remembered);
-        let enough = remembered >= adopted.others_to_tell();
+        // Last, so that the groups start with the clocks of a majority known.
+        let enough = remembered + 1 >= majority::of(cluster.view().registered.len());
+        known.send_replace(enough);
         tokio::time::sleep(if enough { HELLO_EVERY } else { SEARCH_EVERY }).await;
     }
 }
@@ -395,7 +409,8 @@ fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Option<String> 
             others.entry(&hello.cluster).or_default().push(&hello.name);
         }
     }
-    let (cluster, names) = others.into_iter().find(|(_, names)| 2 * names.len() > expected)?;
+    let (cluster, names) =
+        others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
     Some(format!(
         "this data directory belongs to cluster {own}, but {} belong to cluster {}; name the \
          right directory, or move this one away and start with an empty one",
@@ -408,21 +423,21 @@ fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Option<String> 
 async fn meet(
     greeting: &Greeting,
     adopted: &Adopted,
-    founder: &Founder,
+    (id, member): (NodeId, &Member),
     peer: &Arc<Peer>,
     hello: &peer::HelloResponse,
 ) -> bool {
     let life = Incarnation::try_from(&*hello.incarnation);
-    if !life.is_ok_and(|life| is_same_life(life, founder.member.incarnation)) {
+    if !life.is_ok_and(|life| is_same_life(life, member.incarnation)) {
         return false;
     }
-    greeting.clock.heard(founder.node_id, hello.wall_ms);
-    greeting.space.disks.heard(founder.node_id, disk_of(hello));
+    greeting.clock.heard(id, hello.wall_ms);
+    greeting.space.disks.heard(id, disk_of(hello));
     if disk_of(hello).is_none() {
-        greeting.seeds.upgrade.heard();
+        greeting.peers.upgrade.heard();
     }
     if hello.state() == peer::hello_response::State::Empty {
-        invite(adopted, founder, peer).await;
+        invite(adopted, id, peer).await;
     }
     true
 }
@@ -433,10 +448,10 @@ fn disk_of(hello: &peer::HelloResponse) -> Option<SpaceFigures> {
     (reserve_bytes > 0).then_some(SpaceFigures { free_bytes, reserve_bytes })
 }
 
-async fn invite(adopted: &Adopted, founder: &Founder, peer: &Arc<Peer>) {
+async fn invite(adopted: &Adopted, id: NodeId, peer: &Arc<Peer>) {
     let request = peer::AdoptRequest {
         cluster: bytes::Bytes::copy_from_slice(&adopted.cluster_id.0),
-        node: founder.node_id.0,
+        node: id.0,
         members: adopted.members().map(peer::Member::from).collect(),
         groups: adopted.groups,
     };

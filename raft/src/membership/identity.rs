@@ -206,11 +206,10 @@ impl Adopted {
         self.members.iter().map(|founder| (founder.node_id, &founder.member))
     }
 
-    /// How many of the other members must know this directory's generation before Raft
-    /// starts on it (I6): with this node, a majority.
+    /// The same as a map.
     #[must_use]
-    pub fn others_to_tell(&self) -> usize {
-        self.members.len() / 2
+    pub fn founders(&self) -> std::collections::BTreeMap<NodeId, Member> {
+        self.members().map(|(id, member)| (id, member.clone())).collect()
     }
 }
 

@@ -29,16 +29,15 @@ use failpoints::CrashPoint;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use api::limits::{REQUEST_TIMEOUT_DEFAULT, ROWS_PER_STEP, SHARDS};
 use api::service::{Call, Failure};
 use api::{CollectionId, ConfigVersion, Content, GroupId, MetaOperation, Payload, Refusal};
 
 use crate::membership::identity::Adopted;
+use crate::membership::view::Cluster;
 use crate::node::group::Group;
 use crate::request::router::Router;
-use crate::transport::switchboard::Running;
 
 /// How often a reconciler looks when nothing calls it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -63,8 +62,8 @@ const REST_MAX: Duration = Duration::from_secs(1);
 pub struct Reconciler {
     /// The group.
     pub group: Arc<Group>,
-    /// The node's groups, for the meta group's view.
-    pub running: Arc<Running>,
+    /// For what the meta group has decided.
+    pub cluster: Arc<Cluster>,
     /// The way to the meta group.
     pub router: Arc<Router>,
     /// What the cluster was founded with.
@@ -93,42 +92,31 @@ impl Duty {
 }
 
 impl Reconciler {
-    /// Acts until `stop`.
-    pub async fn run(self, stop: CancellationToken) {
-        let [decide, sweep, index] =
-            [Duty::Decide, Duty::Sweep, Duty::Index].map(|duty| self.perform(duty, &stop));
-        tokio::join!(biased; decide, sweep, index);
+    /// Acts whenever this node leads the group.
+    pub async fn run(&self) {
+        join_all([Duty::Decide, Duty::Sweep, Duty::Index].map(|duty| self.perform(duty))).await;
     }
 
-    async fn perform(&self, duty: Duty, stop: &CancellationToken) {
+    async fn perform(&self, duty: Duty) {
         let mut leadership = self.group.leadership.clone();
-        let meta = self.running.groups.get(&GroupId::META);
-        let Some(mut views) = meta.and_then(|meta| meta.store.meta()) else { return };
+        let Ok(mut views) = self.cluster.watch_meta() else { return };
         let mut indexed = ConfigVersion(0);
         loop {
             let begun = Instant::now();
             let more = if self.leads() { self.step(duty, &mut indexed).await } else { Ok(false) };
-            let next = async {
-                match more {
-                    Ok(true) => return tokio::time::sleep(duty.rest(begun.elapsed())).await,
-                    Ok(false) => {}
-                    Err(failure) => {
-                        tracing::debug!(group = %self.group.gid, %failure, "a step has to wait");
-                        tokio::time::sleep(RETRY_PAUSE).await;
-                    }
-                }
-                news(&mut views, &mut leadership).await;
-            };
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                () = next => {}
+            if let Err(failure) = &more {
+                tracing::debug!(group = %self.group.gid, %failure, "a step has to wait");
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            match more {
+                Ok(true) => tokio::time::sleep(duty.rest(begun.elapsed())).await,
+                _ => news(&mut views, &mut leadership).await,
             }
         }
     }
 
     fn leads(&self) -> bool {
-        self.group.leader() == Some(self.running.roster.me)
+        self.group.leader() == Some(self.cluster.me)
     }
 
     /// Takes the next missing step. Returns whether there may be another.
@@ -163,7 +151,7 @@ impl Reconciler {
 
     /// Starts to own shards that the map gives this group.
     async fn assign(&self) -> Result<bool, Failure> {
-        let view = Router::meta_view(&self.running)?;
+        let view = self.cluster.meta()?;
         let state = self.look()?;
         let owned = state.owned_shards().map_err(|fault| self.broken(&fault))?;
         let epochs: std::collections::BTreeMap<_, _> = owned.into_iter().collect();
@@ -185,7 +173,7 @@ impl Reconciler {
 
     /// Fences the next dropping collections, and reports them.
     async fn fence(&self) -> Result<bool, Failure> {
-        let view = Router::meta_view(&self.running)?;
+        let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unfenced = view.unfenced(group);
         unfenced.truncate(FENCES_AT_ONCE);
@@ -204,7 +192,7 @@ impl Reconciler {
 
     /// Deletes some rows of the next dropped collections, and reports those that have none.
     async fn sweep(&self) -> Result<bool, Failure> {
-        let view = Router::meta_view(&self.running)?;
+        let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unswept = view.unswept(group);
         unswept.truncate(SWEPT_AT_ONCE);
@@ -237,7 +225,7 @@ impl Reconciler {
     /// Indexes some rows of the next collection that is searched by value. `indexed` is
     /// the config as of which none was left: there may be thousands to look at.
     async fn index(&self, indexed: &mut ConfigVersion) -> Result<bool, Failure> {
-        let view = Router::meta_view(&self.running)?;
+        let view = self.cluster.meta()?;
         if view.config == *indexed {
             return Ok(false);
         }
@@ -292,13 +280,13 @@ impl Reconciler {
         let told = join_all(done.into_iter().map(|operation| self.tell_meta(operation)));
         told.await.into_iter().collect::<Result<(), _>>()?;
         // As above.
-        self.router.catch_up_with_meta(&self.running).await?;
+        self.router.catch_up_with_meta(&self.cluster).await?;
         Ok(true)
     }
 
     async fn tell_meta(&self, operation: MetaOperation) -> Result<(), Failure> {
         let call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
-        self.router.meta_write(&self.running, call, operation).await?;
+        self.router.meta_write(&self.cluster, call, operation).await?;
         Ok(())
     }
 

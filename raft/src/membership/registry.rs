@@ -1,9 +1,9 @@
 //! Registry: who this node is, shared by all that ask and change it.
 //!
 //! Whatever changes is on the disk before anybody hears of it. A disk that fails
-//! here is a fault of the node; one that stands still holds up who changes something,
-//! and nobody who asks.
+//! here is a fault of the node; one that stands still blocks writers, never readers.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use api::Incarnation;
+use api::{Incarnation, Member, NodeId};
 use disk::Fault;
 
 use crate::membership::generations::{Generation, Generations, Judgement};
-use crate::membership::identity::{Adopted, Founder, Identity};
+use crate::membership::identity::{Adopted, Identity};
 
 /// This node's identity and generations.
 pub struct Registry {
@@ -129,13 +129,17 @@ impl Registry {
         Ok(())
     }
 
-    /// Judges what another says of its copy; `None` of who is no member.
-    pub(crate) fn judge(&self, name: &str, shown: Generation) -> Result<Option<Judgement>, String> {
-        let is_it = |founder: &Founder| {
-            founder.member.name == name && founder.member.incarnation == shown.incarnation
-        };
-        let members = self.membership().map(|adopted| adopted.members);
-        if shown.number == 0 || !members.iter().flatten().any(is_it) {
+    /// Judges the generation that another node shows. `None` if it is not one of `nodes`, or of
+    /// the founders while there is no view.
+    pub(crate) fn judge(
+        &self,
+        name: &str,
+        shown: Generation,
+        nodes: Option<BTreeMap<NodeId, Member>>,
+    ) -> Result<Option<Judgement>, String> {
+        let is_it = |node: &Member| node.name == name && node.incarnation == shown.incarnation;
+        let nodes = nodes.or_else(|| Some(self.membership()?.founders())).unwrap_or_default();
+        if shown.number == 0 || !nodes.values().any(is_it) {
             return Ok(None);
         }
         self.or_report(self.generations.lock().meet(shown)).map(Some)
@@ -155,8 +159,7 @@ impl Registry {
     }
 }
 
-/// Whether a node is the one that the cluster knows, and not what came after it in its
-/// directory (F4).
+/// False if the node's disk was wiped in between (F4).
 pub(crate) fn is_same_life(one: Incarnation, other: Incarnation) -> bool {
     one == other || InjectedBug::WipedNodeRejoins.is_active()
 }

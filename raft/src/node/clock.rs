@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use api::NodeId;
 use api::limits::CLOCK_LEAD_MAX;
+use api::majority::{self, Voters};
 
 /// Wall-clock time. Timers use tokio's monotonic clock instead.
 pub trait Clock: Send + Sync + 'static {
@@ -64,7 +66,7 @@ pub struct ClusterClock {
     /// What each peer's clock said, and when, by a clock that does not jump: our own
     /// wall clock may jump right before a stamp, and is judged by the others' all the
     /// same.
-    heard: Mutex<BTreeMap<api::NodeId, (Instant, u64)>>,
+    heard: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
 }
 
 impl ClusterClock {
@@ -75,7 +77,7 @@ impl ClusterClock {
     }
 
     /// A peer said its wall clock just now.
-    pub fn heard(&self, peer: api::NodeId, wall_ms: u64) {
+    pub fn heard(&self, peer: NodeId, wall_ms: u64) {
         self.heard.lock().insert(peer, (Instant::now(), wall_ms));
     }
 
@@ -85,30 +87,28 @@ impl ClusterClock {
         self.own.wall_ms()
     }
 
-    /// The time for an entry of a group with so many members: ours, unless that is far
+    /// The time for an entry of a group with these voters: ours, unless that is far
     /// ahead of the median, or behind it.
     #[must_use]
-    pub fn stamp_ms(&self, members: usize) -> u64 {
+    pub fn stamp_ms(&self, me: NodeId, voters: &Voters) -> u64 {
         let own = self.own.wall_ms();
         let heard = self.heard.lock();
         let now_ms = |(at, wall_ms): &(Instant, u64)| {
             let since = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             wall_ms.saturating_add(since).cast_signed().wrapping_sub(own.cast_signed())
         };
-        let mut offsets: Vec<i64> = heard.values().map(now_ms).collect();
-        stamp(own, &mut offsets, members)
+        let offsets = heard.iter().map(|(id, said)| (*id, now_ms(said))).chain([(me, 0)]);
+        bounded(own, &offsets.collect(), voters)
     }
 }
 
-/// `own`, between what a majority of the members' clocks have reached and
-/// [`CLOCK_LEAD_MAX`] after it, where `offsets_ms` are those of the peers that were heard.
-/// Members that were not heard count as behind: right after a start the wrong clocks may
+/// `own`, between what a majority of the voters' clocks have reached and
+/// [`CLOCK_LEAD_MAX`] after it, where `offsets_ms` are those of the clocks that are known.
+/// Voters that were not heard count as behind: right after a start the wrong clocks may
 /// be the most of those that are known.
-fn stamp(own_ms: u64, offsets_ms: &mut Vec<i64>, members: usize) -> u64 {
-    offsets_ms.push(0);
-    offsets_ms.sort_unstable();
-    let majority = members / 2 + 1;
-    let reached = offsets_ms.len().checked_sub(majority).and_then(|n| offsets_ms.get(n));
+fn bounded(own_ms: u64, offsets_ms: &BTreeMap<NodeId, i64>, voters: &Voters) -> u64 {
+    let is_reached = |ms: &&i64| majority::agrees(voters, |id| offsets_ms.get(&id) >= Some(ms));
+    let reached = offsets_ms.values().filter(is_reached).max();
     let Some(ahead_ms) = reached else { return own_ms };
     let reached_ms = own_ms.saturating_add_signed(*ahead_ms);
     let lead_max = u64::try_from(CLOCK_LEAD_MAX.as_millis()).unwrap_or(u64::MAX);
@@ -140,27 +140,27 @@ mod tests {
         let day = DAY_MS.unsigned_abs();
         own.0.store(day, Ordering::Relaxed);
         for peer in 1..=2 {
-            clock.heard(api::NodeId(peer), day);
+            clock.heard(NodeId(peer), day);
         }
-        assert_eq!(clock.stamp_ms(3), day);
+        assert_eq!(clock.stamp_ms(NodeId(0), &[(0..3).map(NodeId).collect()]), day);
         tokio::time::advance(Duration::from_millis(700)).await;
         own.0.store(3 * day, Ordering::Relaxed);
-        assert_eq!(clock.stamp_ms(3), day + 700 + 5_000);
+        assert_eq!(clock.stamp_ms(NodeId(0), &[(0..3).map(NodeId).collect()]), day + 700 + 5_000);
         own.0.store(day + 700, Ordering::Relaxed);
-        assert_eq!(clock.stamp_ms(3), day + 700);
+        assert_eq!(clock.stamp_ms(NodeId(0), &[(0..3).map(NodeId).collect()]), day + 700);
     }
 
     #[test]
     fn a_clock_near_the_median_is_believed() {
-        assert_eq!(stamp(1_000_000, &mut vec![-20, 10, 3, -4], 5), 1_000_000);
-        assert_eq!(stamp(1_000_000, &mut vec![-4_999; 4], 5), 1_000_000);
-        assert_eq!(stamp(1_000_000, &mut vec![], 5), 1_000_000);
+        assert_eq!(stamp(1_000_000, &[-20, 10, 3, -4], 5), 1_000_000);
+        assert_eq!(stamp(1_000_000, &[-4_999; 4], 5), 1_000_000);
+        assert_eq!(stamp(1_000_000, &[], 5), 1_000_000);
     }
 
     #[test]
     fn a_clock_a_day_ahead_is_held_back_to_the_median() {
         let own = 10 * DAY_MS.unsigned_abs();
-        let stamped = stamp(own, &mut vec![-DAY_MS; 4], 5);
+        let stamped = stamp(own, &[-DAY_MS; 4], 5);
         assert_eq!(stamped, 9 * DAY_MS.unsigned_abs() + 5_000);
     }
 
@@ -168,25 +168,36 @@ mod tests {
     fn a_clock_that_is_behind_is_put_forward_to_the_median() {
         let own = 10 * DAY_MS.unsigned_abs();
         let right = own + DAY_MS.unsigned_abs();
-        assert_eq!(stamp(own, &mut vec![DAY_MS; 4], 5), right);
-        assert_eq!(stamp(own, &mut vec![DAY_MS, DAY_MS, 0, 2 * DAY_MS], 5), right);
-        assert_eq!(stamp(own, &mut vec![DAY_MS; 2], 3), right);
+        assert_eq!(stamp(own, &[DAY_MS; 4], 5), right);
+        assert_eq!(stamp(own, &[DAY_MS, DAY_MS, 0, 2 * DAY_MS], 5), right);
+        assert_eq!(stamp(own, &[DAY_MS; 2], 3), right);
     }
 
     /// Right after a start, and as long as the others are down.
     #[test]
     fn wrong_clocks_put_nothing_forward_before_a_majority_of_all_is_with_them() {
         let own = 10 * DAY_MS.unsigned_abs();
-        assert_eq!(stamp(own, &mut vec![DAY_MS; 2], 5), own);
-        assert_eq!(stamp(own, &mut vec![DAY_MS], 2), own);
+        assert_eq!(stamp(own, &[DAY_MS; 2], 5), own);
+        assert_eq!(stamp(own, &[DAY_MS], 2), own);
         let right = own - DAY_MS.unsigned_abs();
-        assert_eq!(stamp(own, &mut vec![0, -DAY_MS], 5), right + 5_000);
+        assert_eq!(stamp(own, &[0, -DAY_MS], 5), right + 5_000);
     }
 
     #[test]
     fn two_wrong_clocks_of_five_do_not_move_the_median() {
         let own = 10 * DAY_MS.unsigned_abs();
-        assert_eq!(stamp(own, &mut vec![DAY_MS, DAY_MS, -3, -5], 5), own);
-        assert_eq!(stamp(own, &mut vec![-DAY_MS, -DAY_MS, 3, 5], 5), own);
+        assert_eq!(stamp(own, &[DAY_MS, DAY_MS, -3, -5], 5), own);
+        assert_eq!(stamp(own, &[-DAY_MS, -DAY_MS, 3, 5], 5), own);
+    }
+
+    #[test]
+    fn clocks_of_learners_do_not_count() {
+        assert_eq!(stamp(1_000, &[0, DAY_MS, DAY_MS, DAY_MS], 3), 1_000);
+    }
+
+    /// At node 0, which has heard the nodes from 1 on; the first `voters` nodes vote.
+    fn stamp(own_ms: u64, others_ms: &[i64], voters: u64) -> u64 {
+        let offsets = (0..).map(NodeId).zip([0].iter().chain(others_ms).copied());
+        bounded(own_ms, &offsets.collect(), &[(0..voters).map(NodeId).collect()])
     }
 }

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::figures::SpaceFigures;
+use api::majority::{self, Voters};
 use api::{NodeId, Refusal};
 
 /// How long a voter's word counts: for a few hellos. One that is silent for longer may
@@ -71,22 +72,19 @@ impl Disks {
         self.heard.lock().get(&voter)?.disk
     }
 
-    /// Refuses what takes room, unless those with room are a majority of so many `voters`;
-    /// `own` is this node's disk. Nothing is refused while no disk is known to be short.
-    pub fn admit(&self, own: SpaceFigures, voters: usize) -> Result<(), Refusal> {
-        let mut short = own.is_short().then_some(own);
-        let mut with_room = usize::from(!own.is_short());
-        for word in self.heard.lock().values() {
-            // Who says nothing counts as the leader does, which alone decides in its release.
-            let disk = word.disk.unwrap_or(own);
-            if disk.is_short() {
-                short = short.or(Some(disk));
-            } else if word.is_recent() {
-                with_room += 1;
-            }
-        }
-        match short {
-            Some(SpaceFigures { free_bytes, reserve_bytes }) if 2 * with_room <= voters => {
+    /// Refuses writes unless a majority of the voters has room; `own` is the disk of `me`.
+    /// Nothing is refused while no voter's disk is known to be short.
+    pub fn admit(&self, me: NodeId, own: SpaceFigures, voters: &Voters) -> Result<(), Refusal> {
+        let heard = self.heard.lock();
+        // A node of release 0.1.0 does not tell, and counts as the leader does.
+        let disk =
+            |id| if id == me { Some(own) } else { Some(heard.get(&id)?.disk.unwrap_or(own)) };
+        let is_there = |id| id == me || heard.get(&id).is_some_and(Word::is_recent);
+        let has_room = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
+        match voters.iter().flatten().filter_map(|id| disk(*id)).find(|disk| disk.is_short()) {
+            Some(SpaceFigures { free_bytes, reserve_bytes })
+                if !majority::agrees(voters, has_room) =>
+            {
                 Err(Refusal::DiskFull { free_bytes, reserve_bytes })
             }
             _ => Ok(()),
@@ -101,6 +99,10 @@ mod tests {
     const VOTERS: usize = 5;
     const ROOM: SpaceFigures = SpaceFigures { free_bytes: 1_000, reserve_bytes: 800 };
     const SHORT: SpaceFigures = SpaceFigures { free_bytes: 799, reserve_bytes: 800 };
+
+    fn five() -> [std::collections::BTreeSet<NodeId>; 1] {
+        [(1..=5).map(NodeId).collect()]
+    }
 
     /// The voters 2 to 5, after they said this.
     fn heard(words: [Option<SpaceFigures>; VOTERS - 1]) -> Disks {
@@ -119,17 +121,21 @@ mod tests {
             (ROOM, [room, short, short, short], false),
             (SHORT, [room, room, short, short], false),
         ] {
-            assert_eq!(heard(others).admit(own, VOTERS).is_ok(), admitted, "{own:?} {others:?}");
+            assert_eq!(
+                heard(others).admit(NodeId(1), own, &five()).is_ok(),
+                admitted,
+                "{own:?} {others:?}"
+            );
         }
         let refusal = Refusal::DiskFull { free_bytes: 799, reserve_bytes: 800 };
-        assert_eq!(heard([short; 4]).admit(ROOM, VOTERS), Err(refusal));
+        assert_eq!(heard([short; 4]).admit(NodeId(1), ROOM, &five()), Err(refusal));
     }
 
     #[test]
     fn among_nodes_that_say_nothing_of_their_disks_the_leaders_decides() {
         let silent = heard([None; 4]);
-        assert_eq!(silent.admit(ROOM, VOTERS), Ok(()));
-        assert!(silent.admit(SHORT, VOTERS).is_err());
+        assert_eq!(silent.admit(NodeId(1), ROOM, &five()), Ok(()));
+        assert!(silent.admit(NodeId(1), SHORT, &five()).is_err());
         assert!(!silent.has_plenty(NodeId(2)) && !silent.is_short(NodeId(2)));
     }
 
@@ -141,13 +147,13 @@ mod tests {
         disks.heard(NodeId(2), room);
         assert!(!disks.has_plenty(NodeId(3)));
         // Voters 1 and 2 have room, 4 had none, and nobody knows of the others.
-        assert!(disks.admit(ROOM, VOTERS).is_err());
+        assert!(disks.admit(NodeId(1), ROOM, &five()).is_err());
         disks.heard(NodeId(3), room);
-        assert_eq!(disks.admit(ROOM, VOTERS), Ok(()));
+        assert_eq!(disks.admit(NodeId(1), ROOM, &five()), Ok(()));
         // Without any that is short, silence is no matter of disks.
         let calm = heard([room; 4]);
         tokio::time::advance(2 * WORD_KEPT).await;
-        assert_eq!(calm.admit(ROOM, VOTERS), Ok(()));
+        assert_eq!(calm.admit(NodeId(1), ROOM, &five()), Ok(()));
     }
 
     #[test]

@@ -1,27 +1,41 @@
 //! Figures: what the groups of a node measure of themselves.
 
-use api::figures::{GroupFigures, RaftFigures};
+use api::figures::{Figures, GroupFigures, RaftFigures};
 
+use crate::membership::view::Cluster;
+use crate::node::Node;
 use crate::node::group::Group;
-use crate::transport::switchboard::Running;
 
-/// The figures of every group with a replica here. Blocks on the disk, briefly.
-#[must_use]
-pub fn of_groups(running: &Running) -> Vec<GroupFigures> {
-    let groups = running.groups.values();
-    let figures = groups.map(|group| GroupFigures {
+impl Node {
+    /// What this node measures of itself. Blocks on the disk, briefly.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        let cluster = self.switchboard.cluster();
+        let peers = self.peers.all();
+        Figures {
+            groups: cluster.as_deref().map(of_groups).unwrap_or_default(),
+            log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.figures()),
+            space: Some(self.space.figures()),
+            scrub: cluster.map(|_| *self.scrubbed.lock()),
+            peers: peers.iter().map(|peer| (peer.name.clone(), peer.is_reachable())).collect(),
+        }
+    }
+}
+
+fn of_groups(cluster: &Cluster) -> Vec<GroupFigures> {
+    let view = cluster.view();
+    let figures = view.groups.values().map(|group| GroupFigures {
         group: group.gid,
-        raft: of_raft(running, group),
+        raft: of_raft(cluster, group),
         state: group.store.figures(),
     });
     figures.collect()
 }
 
-fn of_raft(running: &Running, group: &Group) -> RaftFigures {
+fn of_raft(cluster: &Cluster, group: &Group) -> RaftFigures {
     let metrics = group.handle.metrics();
-    let roster = &running.roster;
     let committed = metrics.local_committed.map_or(0, |at| at.index);
-    let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != roster.me);
+    let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != cluster.me);
     let lags = others.map(|(id, matched)| {
         // An index counts entries from 0; a member without any lacks them all.
         let lag = match (metrics.local_committed, matched) {
@@ -29,11 +43,11 @@ fn of_raft(running: &Running, group: &Group) -> RaftFigures {
             (Some(_), None) => committed + 1,
             (Some(_), Some(matched)) => committed.saturating_sub(matched.index),
         };
-        (roster.name(*id), lag)
+        (cluster.name(*id), lag)
     });
     RaftFigures {
         has_leader: metrics.current_leader.is_some(),
-        is_leader: metrics.current_leader == Some(roster.me),
+        is_leader: metrics.current_leader == Some(cluster.me),
         term: metrics.current_term,
         leader_changes: group.leader_changes.get(),
         committed,

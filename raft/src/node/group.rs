@@ -1,7 +1,7 @@
 //! Group: one Raft group's copy on this node, ready to write and read.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use api::meter::{Counter, Durations};
 use api::{Answer, Command, Content, GroupId, MetaCommand, NodeId, Payload, Refusal};
 use state::{Applied, Store};
 
+use crate::membership::view::Cluster;
 use crate::node::binding::{LogId, Types, Vote};
 use crate::node::clock::ClusterClock;
 use crate::node::codec::Codec;
@@ -26,7 +27,7 @@ use crate::request::read_index::ReadIndex;
 use crate::request::reader::{Confirm, Reader};
 use crate::request::writer::{Propose, Writer};
 use crate::transport::BoxFuture;
-use crate::transport::peers::Roster;
+use crate::transport::network::Network;
 
 /// How long a majority may take to confirm a leader.
 const CONFIRMED_MAX: Duration = Duration::from_secs(1);
@@ -56,18 +57,6 @@ impl Leadership {
 /// A reader of one group's log.
 pub type LogReader = wal::LogReader<Types, Codec>;
 
-/// What a group is made of.
-pub struct Parts {
-    /// The group.
-    pub gid: GroupId,
-    /// Its consensus.
-    pub handle: Handle,
-    /// Its state.
-    pub store: Store,
-    /// Its log.
-    pub log: LogReader,
-}
-
 /// One group's copy on this node.
 pub struct Group {
     /// The group.
@@ -88,7 +77,7 @@ pub struct Group {
     pub time: Arc<GroupTime>,
     /// Held while a snapshot from a peer arrives and is installed.
     pub arrival: Arc<Semaphore>,
-    /// The last who asked for this member's vote with fewer entries than it has.
+    /// The last candidate whose log was shorter than this member's.
     pub(crate) outdone: watch::Sender<Option<NodeId>>,
     /// Leaders seen to take office.
     pub(crate) leader_changes: Arc<Counter>,
@@ -102,30 +91,32 @@ pub struct Group {
     pub(crate) log: LogReader,
     /// What the log had taken in when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
+    /// Set before it is closed on a node that goes on.
+    pub(super) closed: AtomicBool,
 }
 
 impl Group {
     /// Joins the parts of a running group.
     #[must_use]
     pub fn new(
-        parts: Parts,
-        roster: Arc<Roster>,
+        network: Network,
+        handle: Handle,
+        store: Store,
         clock: Arc<ClusterClock>,
-        space: Arc<Space>,
     ) -> Arc<Self> {
-        let Parts { gid, handle, store, log } = parts;
+        let Network { group: gid, cluster, log, space } = network;
         let leader_changes = Arc::<Counter>::default();
         let changes = Arc::clone(&leader_changes);
-        let leadership = watch_leadership(gid, &handle, Arc::clone(&roster), changes);
+        let leadership = watch_leadership(gid, &handle, Arc::clone(&cluster), changes);
         let applied = store.applied();
         let commits = Arc::<Durations>::default();
-        let confirmations = Arc::new(Confirmations::new(gid, Arc::clone(&roster), log.clone()));
+        let confirmations = Arc::new(Confirmations::new(gid, Arc::clone(&cluster), log.clone()));
         let time = Arc::<GroupTime>::default();
         let path = Arc::new(Path {
             gid,
             handle: handle.clone(),
             leadership: leadership.clone(),
-            roster,
+            cluster,
             clock,
             time: Arc::clone(&time),
             space,
@@ -154,10 +145,23 @@ impl Group {
             path,
             log,
             snapshot_at_bytes,
+            closed: AtomicBool::new(false),
         })
     }
 
-    /// Whether this node has voted for, or heard of, nobody since it did for `leader`.
+    /// Whether it has left the view while the node goes on: its requests are routed anew.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
+    }
+
+    /// Its state, to read; `None` if it is closed.
+    pub fn state(&self) -> Result<Option<state::View>, disk::Fault> {
+        let state = self.store.view();
+        if self.is_closed() { Ok(None) } else { state.map(Some) }
+    }
+
+    /// Whether this node's last vote is for `leader`.
     #[must_use]
     pub fn follows(&self, leader: &Vote) -> bool {
         confirmations::follows(self.log.vote().as_ref(), leader)
@@ -261,11 +265,11 @@ impl Group {
     }
 }
 
-/// Follows openraft's figures until the group stops.
+/// Follows openraft's metrics until the group stops, and feeds its membership to the view.
 fn watch_leadership(
     group: GroupId,
     handle: &Handle,
-    roster: Arc<Roster>,
+    cluster: Arc<Cluster>,
     changes: Arc<Counter>,
 ) -> watch::Receiver<Leadership> {
     let mut figures = handle.0.server_metrics();
@@ -274,11 +278,15 @@ fn watch_leadership(
         // The same leader, lost from sight and seen again, did not change.
         let mut in_office = Leadership::default();
         loop {
-            let now = {
+            let (now, membership) = {
                 let figures = figures.borrow_and_update();
                 let vote = &figures.vote.leader_id;
-                Leadership::paired((vote.term, vote.node_id), figures.current_leader)
+                let now = Leadership::paired((vote.term, vote.node_id), figures.current_leader);
+                (now, Arc::clone(&figures.membership_config))
             };
+            if cluster.view().memberships.get(&group) != Some(&membership) {
+                cluster.update(|view| drop(view.memberships.insert(group, membership)));
+            }
             let before = *sender.borrow();
             if now != before {
                 sender.send_replace(now);
@@ -290,7 +298,7 @@ fn watch_leadership(
             match now.leader {
                 _ if now == before => {}
                 Some(leader) => {
-                    let leader = roster.name(leader);
+                    let leader = cluster.name(leader);
                     tracing::info!(%group, term = now.term, leader, "new leader");
                 }
                 None if before.leader.is_some() => {
@@ -311,7 +319,7 @@ struct Path {
     gid: GroupId,
     handle: Handle,
     leadership: watch::Receiver<Leadership>,
-    roster: Arc<Roster>,
+    cluster: Arc<Cluster>,
     clock: Arc<ClusterClock>,
     time: Arc<GroupTime>,
     space: Arc<Space>,
@@ -331,7 +339,7 @@ impl Path {
     fn target(&self, may_forward: bool) -> Result<Target, Refusal> {
         let group = self.gid;
         match self.leadership.borrow().leader {
-            Some(leader) if leader == self.roster.me => Ok(Target::Here),
+            Some(leader) if leader == self.cluster.me => Ok(Target::Here),
             Some(leader) if may_forward => Ok(Target::There(leader)),
             leader @ Some(_) => Err(Refusal::NotLeader { group, leader }),
             None => Err(Refusal::NoLeader { group }),
@@ -340,7 +348,8 @@ impl Path {
 
     fn stamp_ms(&self) -> u64 {
         let term = self.leadership.borrow().term;
-        self.time.stamp(term, self.clock.stamp_ms(self.roster.members.len()))
+        self.time
+            .stamp(term, self.clock.stamp_ms(self.cluster.me, self.cluster.view().voters(self.gid)))
     }
 
     /// Refuses what there is no room for, wherever it came from.
@@ -352,7 +361,7 @@ impl Path {
     }
 
     fn admit_bytes(&self, bytes: u64) -> Result<(), Refusal> {
-        self.space.admit(bytes, self.roster.members.len())
+        self.space.admit(bytes, self.cluster.me, self.cluster.view().voters(self.gid))
     }
 }
 
@@ -378,7 +387,7 @@ impl Propose for Path {
             Ok(Target::There(leader)) => {
                 self.forwarded.add_many(commands.len() as u64);
                 Box::pin(forward::propose(
-                    Arc::clone(&self.roster),
+                    Arc::clone(&self.cluster),
                     group,
                     leader,
                     self.leadership.clone(),
@@ -390,7 +399,7 @@ impl Propose for Path {
     }
 
     fn leads(&self) -> bool {
-        self.leadership.borrow().leader == Some(self.roster.me)
+        self.leadership.borrow().leader == Some(self.cluster.me)
     }
 
     fn takes_room(&self, commands: &[Bytes]) -> bool {
@@ -419,7 +428,8 @@ impl Confirm for Path {
                             .ok_or_else(no_leader);
                     }
                     let confirmed = async {
-                        let confirmed = timeout(CONFIRMED_MAX, confirmations.confirm()).await;
+                        let confirmed =
+                            timeout(CONFIRMED_MAX, confirmations.confirm(&handle)).await;
                         confirmed.ok().flatten().ok_or_else(no_leader)
                     };
                     let named = handle.read_index(group, !may_forward);
@@ -428,7 +438,7 @@ impl Confirm for Path {
                 })
             }
             Ok(Target::There(leader)) => Box::pin(forward::read_index(
-                Arc::clone(&self.roster),
+                Arc::clone(&self.cluster),
                 group,
                 leader,
                 self.leadership.clone(),

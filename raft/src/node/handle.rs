@@ -24,7 +24,9 @@ use tokio::time::Instant;
 use api::meter::Durations;
 use api::{Answers, GroupId, Member, NodeId, Payload, Refusal};
 
-use crate::node::binding::{AppendResult, Callback, LogId, ProposalResult, Snapshot, Types, Vote};
+use crate::node::binding::{
+    AppendResult, Callback, LogId, ProposalResult, Snapshot, StoredMembership, Types, Vote,
+};
 
 /// A stream of append results, boxed.
 pub type AppendResults =
@@ -81,6 +83,11 @@ impl Handle {
             }
             Err(RaftError::Fatal(_)) => Err(Refusal::Stopping),
         }
+    }
+
+    /// The membership in force, from the core: openraft's metrics may lag. `None`: stopped.
+    pub async fn effective_membership(&self) -> Option<Arc<StoredMembership>> {
+        self.0.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await.ok()
     }
 
     /// Answers a vote or a pre-vote.

@@ -3,32 +3,27 @@
 //! The log opens first, then each group's state, then openraft on both. What
 //! does not fit together is refused with what to do, before anything votes.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
-use tokio_util::sync::CancellationToken;
 
 use api::limits::APPEND_ENTRIES_MAX;
-use api::{GroupId, Member, NodeId};
+use api::{ClusterId, GroupId};
 use disk::Fault;
 
 use crate::membership::identity::Adopted;
-use crate::membership::registry::Registry;
+use crate::membership::view::Cluster;
 use crate::node::binding::Types;
-use crate::node::clock::ClusterClock;
 use crate::node::codec::Codec;
-use crate::node::group::{Group, LogReader, Parts};
+use crate::node::group::{Group, LogReader};
 use crate::node::handle::Handle;
 use crate::node::maps;
-use crate::node::space::Space;
-use crate::node::storage::{LOG_FOLDER, STATE_FOLDER, Storage, StorageOptions};
-use crate::node::{Fatal, Timers};
+use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
+use crate::node::{Fatal, Node, Options};
 use crate::transport::network::Network;
-use crate::transport::peers::Roster;
 
 /// Entries of openraft's internal queues: a full one makes senders wait.
 const API_QUEUE: u64 = 4096;
@@ -36,35 +31,6 @@ const API_QUEUE: u64 = 4096;
 /// How long a member that is not first waits before it writes the first
 /// membership itself: the first one usually has by then.
 const INITIALIZE_AFTER: Duration = Duration::from_secs(2);
-
-/// What opening needs.
-pub struct Site {
-    /// The data directory.
-    pub data: PathBuf,
-    /// Elections and heartbeats.
-    pub timers: Timers,
-    /// Sizes and thresholds.
-    pub storage: StorageOptions,
-    /// The members.
-    pub roster: Arc<Roster>,
-    /// What time it is.
-    pub clock: Arc<ClusterClock>,
-    /// Whether there is room for writes.
-    pub space: Arc<Space>,
-    /// The disk.
-    pub disk: Arc<dyn Storage>,
-    /// The identity, to note that Raft runs here.
-    pub registry: Arc<Registry>,
-    /// Called with the first storage fault.
-    pub on_fault: Arc<dyn Fn(&Fault) + Send + Sync>,
-}
-
-/// The running groups and the files under them.
-pub struct Opened {
-    /// The groups.
-    pub groups: BTreeMap<GroupId, Arc<Group>>,
-    wal: wal::Wal,
-}
 
 /// Why the data cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -105,103 +71,163 @@ impl From<OpenError> for Fatal {
     }
 }
 
-/// Opens the log and every group.
-pub async fn open(site: Site, adopted: Adopted) -> Result<Opened, OpenError> {
-    let incarnation = site.registry.identity().incarnation;
-    let identity = wal::Identity { cluster: adopted.cluster_id, incarnation };
-    let (map_bytes, must_exist) = (map_bytes(&site, &adopted), adopted.has_log());
-    let options = wal::Options { map_bytes, must_exist, ..wal::Options::default() };
-    let (on_fault, states) = (Arc::clone(&site.on_fault), site.data.join(STATE_FOLDER));
-    let replication = site.data.join(LOG_FOLDER);
-    let disk = Arc::clone(&site.disk);
-    let wal = blocking(move || {
-        if !must_exist {
-            wal::LmdbStore::forget_torn(&replication)?;
-        }
-        let store = disk.open_log(&replication, options.map_bytes)?;
-        let on_fault = move |fault: &Fault| {
-            // First: whoever is told ends the process.
-            state::recovery::distrust_all(&states, fault);
-            on_fault(fault);
+impl Node {
+    /// Opens the log, the meta group, and the data groups that it knows.
+    pub(crate) async fn open_all(
+        &self,
+        cluster: &Arc<Cluster>,
+        adopted: &Adopted,
+    ) -> Result<(), OpenError> {
+        // An environment for each data group, the meta group and the log.
+        let (bound, addresses) = (self.options.storage.map_bytes, disk::machine::addresses());
+        let map_bytes = maps::opened_bytes(bound, adopted.groups + 2, addresses);
+        let wal = self.open_log(adopted, map_bytes).await?;
+        self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes });
+        self.open_group(GroupId::META).await?;
+        let groups = match cluster.meta() {
+            Ok(meta) if meta.cluster().is_some() => Arc::clone(&meta.groups),
+            _ => Arc::new((1..=adopted.groups).map(GroupId).collect()),
         };
-        wal::Wal::on_store(store, identity, options, disk.log_driver(), on_fault)
-    })
-    .await?;
-    site.disk.log_opened(&wal);
-    let registry = Arc::clone(&site.registry);
-    // From here on a missing log means that it was lost (I3).
-    let noted = blocking(move || registry.note(|adopted| adopted.started = true)).await;
-    noted.map_err(|what| Fault::corrupt("note that Raft runs here", &site.data, what))?;
-    CrashPoint::RaftNoted.reached();
-    let mut groups = BTreeMap::new();
-    for gid in (0..=adopted.groups).map(GroupId) {
-        let group = open_group(&site, &wal, &adopted, gid).await?;
-        groups.insert(gid, group);
+        for gid in &*groups {
+            self.open_group(*gid).await?;
+        }
+        self.switchboard.0.store(Some(Arc::clone(cluster)));
+        Ok(())
     }
-    Ok(Opened { groups, wal })
+
+    async fn open_log(&self, adopted: &Adopted, map_bytes: usize) -> Result<wal::Wal, OpenError> {
+        let incarnation = self.registry.identity().incarnation;
+        let identity = wal::Identity { cluster: adopted.cluster_id, incarnation };
+        let (data, must_exist) = (&self.options.data, adopted.has_log());
+        let options = wal::Options { map_bytes, must_exist, ..wal::Options::default() };
+        let (replication, states) = (data.join(LOG_FOLDER), data.join(STATE_FOLDER));
+        let (disk, on_fault) = (Arc::clone(&self.world.disk), self.world.on_fault());
+        let wal = blocking(move || {
+            if !must_exist {
+                wal::LmdbStore::forget_torn(&replication)?;
+            }
+            let store = disk.open_log(&replication, map_bytes)?;
+            let on_fault = move |fault: &Fault| {
+                // First, because `on_fault` ends the process.
+                state::recovery::distrust_all(&states, fault);
+                on_fault(fault);
+            };
+            wal::Wal::on_store(store, identity, options, disk.log_driver(), on_fault)
+        })
+        .await?;
+        self.world.disk.log_opened(&wal);
+        let registry = Arc::clone(&self.registry);
+        // From here on a missing log means that it was lost (I3).
+        let noted = blocking(move || registry.note(|adopted| adopted.started = true)).await;
+        noted.map_err(|what| Fault::corrupt("note that Raft runs here", data, what))?;
+        CrashPoint::RaftNoted.reached();
+        Ok(wal)
+    }
+
+    /// Opens a group and puts it into the view, unless it is there.
+    ///
+    /// # Panics
+    ///
+    /// If the node has not opened its log yet.
+    pub async fn open_group(&self, gid: GroupId) -> Result<(), OpenError> {
+        let Opened { cluster, wal, map_bytes } = self.opened.get().expect("the log is open");
+        let _alone = self.opening.acquire().await;
+        if cluster.group(gid).is_ok() {
+            return Ok(());
+        }
+        // Requests may still hold the replica that was closed.
+        while wal.is_open(gid) {
+            tokio::time::sleep(self.options.timers.heartbeat).await;
+        }
+        let (disk, flushed, wal) = (&self.world.disk, wal.flushed(gid), wal.clone());
+        let log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
+        let watermark = Arc::new(Watermark { flushed, log: log.reader() });
+        let incarnation = self.registry.identity().incarnation;
+        let options = state::OpenOptions {
+            map_bytes: *map_bytes,
+            driver: disk.state_driver(),
+            flush: disk.flush(),
+            on_fault: Arc::new(self.world.on_fault()),
+            ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, watermark)
+        };
+        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
+        let store = blocking(move || state::Store::open(&folder, options)).await;
+        let store = store.map_err(|error| OpenError::State { group: gid, error })?;
+        let config = Arc::new(config(&self.options, cluster.id, gid));
+        let space = Arc::clone(&self.space);
+        let network =
+            Network { group: gid, cluster: Arc::clone(cluster), log: log.reader(), space };
+        let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
+        let raft =
+            raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
+        let group = Group::new(network, Handle(raft), store, Arc::clone(&self.clock));
+        // Only groups that open with the node count for its readiness.
+        if self.switchboard.cluster().is_none() {
+            self.behind.lock().insert(gid);
+        }
+        cluster.update(|view| drop(view.groups.insert(gid, group)));
+        Ok(())
+    }
+
+    /// Takes a data group out of the view and closes it. Its files stay.
+    ///
+    /// # Panics
+    ///
+    /// For the meta group, which is open as long as the node runs.
+    pub async fn close_group(&self, gid: GroupId) {
+        assert_ne!(gid, GroupId::META, "the view needs the meta group");
+        let _alone = self.opening.acquire().await;
+        let Ok(cluster) = self.cluster() else { return };
+        let Ok(group) = cluster.group(gid) else { return };
+        cluster.update(|view| drop(view.groups.remove(&gid)));
+        group.closed.store(true, Ordering::SeqCst);
+        self.behind.lock().remove(&gid);
+        close(&group).await;
+        group.stopped().await;
+        cluster.update(|view| drop(view.memberships.remove(&gid)));
+    }
 }
 
-async fn open_group(
-    site: &Site,
-    wal: &wal::Wal,
-    adopted: &Adopted,
-    gid: GroupId,
-) -> Result<Arc<Group>, OpenError> {
-    let (wal_, options) = (wal.clone(), state_options(site, adopted, gid)?);
-    let log = blocking(move || wal_.group::<Types, _>(gid, Codec)).await?;
-    let reader = log.reader();
-    let watermark = Watermark { flushed: wal.flushed(gid), log: reader.clone() };
-    let options = state::OpenOptions { log: Arc::new(watermark), ..options };
-    let folder = site.data.join(STATE_FOLDER).join(gid.to_string());
-    let config = Arc::new(config(site, gid));
-    let network =
-        Network::new(gid, Arc::clone(&site.roster), reader.clone(), Arc::clone(&site.space));
-    let me = adopted.node_id;
-    let failed = |error| OpenError::State { group: gid, error };
-    let fatal = |error: openraft::errors::Fatal<Types>| OpenError::Consensus {
-        group: gid,
-        what: error.to_string(),
-    };
-    let store = blocking(move || state::Store::open(&folder, options)).await.map_err(failed)?;
-    let raft = Raft::new(me, config, network, log, store.clone()).await.map_err(fatal)?;
-    let handle = Handle(raft);
-    let parts = Parts { gid, handle, store, log: reader };
-    let (roster, clock) = (Arc::clone(&site.roster), Arc::clone(&site.clock));
-    Ok(Group::new(parts, roster, clock, Arc::clone(&site.space)))
+/// The log, and the cluster whose groups are in it.
+pub(super) struct Opened {
+    cluster: Arc<Cluster>,
+    pub(super) wal: wal::Wal,
+    /// How large the log's map and each state's are opened.
+    map_bytes: usize,
 }
 
-fn state_options(
-    site: &Site,
-    adopted: &Adopted,
-    gid: GroupId,
-) -> Result<state::OpenOptions, OpenError> {
-    let boot = site.disk.boot_id()?;
-    let incarnation = site.registry.identity().incarnation;
-    let nowhere = Arc::new(NoLog);
-    let options = state::OpenOptions::new(adopted.cluster_id, gid, incarnation, boot, nowhere);
-    let on_fault = Arc::clone(&site.on_fault);
-    Ok(state::OpenOptions {
-        map_bytes: map_bytes(site, adopted),
-        driver: site.disk.state_driver(),
-        flush: site.disk.flush(),
-        on_fault,
-        ..options
-    })
+impl Opened {
+    /// Closes the groups, then the log.
+    pub(super) async fn close(&self) {
+        futures::future::join_all(self.cluster.view().groups.values().map(close)).await;
+        let wal = self.wal.clone();
+        if let Err(stop) = blocking(move || wal.close()).await {
+            tracing::error!(%stop, "log was not closed cleanly");
+        }
+    }
 }
 
-/// How large the maps are opened, of the log and of each group's state.
-fn map_bytes(site: &Site, adopted: &Adopted) -> usize {
-    // The meta group has a state as well.
-    let environments = adopted.groups + 2;
-    maps::opened_bytes(site.storage.map_bytes, environments, disk::machine::addresses())
+impl Drop for Opened {
+    /// The view holds the groups, and they hold the cluster.
+    fn drop(&mut self) {
+        self.cluster.update(|view| view.groups.clear());
+    }
 }
 
-/// openraft's settings (raft-library note 4.3 says why each).
-fn config(site: &Site, gid: GroupId) -> Config {
+async fn close(group: &Arc<Group>) {
+    group.handle.shutdown().await;
+    let store = group.store.clone();
+    if let Err(fault) = blocking(move || store.close()).await {
+        tracing::error!(%fault, "state was not closed cleanly");
+    }
+}
+
+/// openraft's settings.
+fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let timers = site.timers;
+    let timers = options.timers;
     let config = Config {
-        cluster_name: format!("{}/{gid}", site.roster.cluster),
+        cluster_name: format!("{cluster}/{gid}"),
         heartbeat_interval: ms(timers.heartbeat),
         heartbeat_min_interval: Some(ms(timers.heartbeat)),
         election_timeout_min: ms(timers.election_min),
@@ -216,7 +242,7 @@ fn config(site: &Site, gid: GroupId) -> Config {
         api_channel_size: Some(API_QUEUE),
         // Snapshots are started by housekeeping, one at a time per node.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: site.storage.log_keep_entries,
+        max_in_snapshot_log_to_keep: options.storage.log_keep_entries,
         purge_batch_size: 1,
         install_snapshot_timeout: ms(crate::snapshot::STALL_MAX),
         allow_log_reversion: None,
@@ -227,18 +253,13 @@ fn config(site: &Site, gid: GroupId) -> Config {
 
 /// Writes the first membership, unless some member has by now. Every member
 /// writes the same one, so it does not matter who is first.
-pub async fn initialize(
-    group: Arc<Group>,
-    members: BTreeMap<NodeId, Member>,
-    rank: usize,
-    stop: CancellationToken,
-) {
-    let wait = INITIALIZE_AFTER * u32::try_from(rank).unwrap_or(u32::MAX);
-    tokio::select! {
-        biased;
-        () = tokio::time::sleep(wait) => {}
-        () = stop.cancelled() => return,
+pub(super) async fn initialize(group: &Group, adopted: &Adopted) {
+    if adopted.founded {
+        return;
     }
+    let members = adopted.founders();
+    let rank = members.range(..adopted.node_id).count();
+    tokio::time::sleep(INITIALIZE_AFTER * u32::try_from(rank).unwrap_or(u32::MAX)).await;
     if !matches!(group.handle.is_initialized().await, Ok(false)) {
         return;
     }
@@ -250,35 +271,6 @@ pub async fn initialize(
         }
         // Somebody else was first.
         Err(error) => tracing::debug!(group = %group.gid, %error, "not initialized here"),
-    }
-}
-
-impl Opened {
-    /// The log under all groups.
-    #[must_use]
-    pub fn wal(&self) -> &wal::Wal {
-        &self.wal
-    }
-
-    /// Stops the groups, then closes their state, then the log.
-    pub async fn close(self) {
-        for group in self.groups.values() {
-            group.handle.shutdown().await;
-        }
-        let stores: Vec<_> = self.groups.values().map(|group| group.store.clone()).collect();
-        drop(self.groups);
-        let wal = self.wal;
-        blocking(move || {
-            for store in stores {
-                if let Err(fault) = store.close() {
-                    tracing::error!(%fault, "state was not closed cleanly");
-                }
-            }
-            if let Err(stop) = wal.close() {
-                tracing::error!(%stop, "log was not closed cleanly");
-            }
-        })
-        .await;
     }
 }
 
@@ -295,15 +287,6 @@ impl state::LogWatermark for Watermark {
 
     fn purged(&self) -> Option<u64> {
         self.log.purged_index()
-    }
-}
-
-/// Stands in until the log is open.
-struct NoLog;
-
-impl state::LogWatermark for NoLog {
-    fn wait_until(&self, _: u64, _: Duration) -> bool {
-        false
     }
 }
 

@@ -16,135 +16,73 @@
 //! One step at a time, on a thread of the runtime's pool.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use disk::blocking;
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 
-use api::figures::ScrubFigures;
-use api::meter::Counter;
-
-use crate::node::clock::ClusterClock;
-use crate::node::group::Group;
-use crate::transport::switchboard::Running;
+use crate::membership::view::Cluster;
+use crate::node::Node;
 
 /// Between two steps at least, however short the window.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// A group whose state cannot be looked at, because a snapshot takes its place,
-/// is tried again after this.
+/// Steps are counted again after this if a state was closed or being replaced.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What was read, and when a pass ended last.
-#[derive(Debug, Default)]
-pub struct Progress {
-    rows: Counter,
-    passes: AtomicU64,
-    last_pass_ms: Mutex<Option<u64>>,
-}
-
-impl Progress {
-    /// The figures, as they stand.
-    #[must_use]
-    pub fn figures(&self) -> ScrubFigures {
-        ScrubFigures {
-            rows: self.rows.get(),
-            passes: self.passes.load(Ordering::Relaxed),
-            last_pass_ms: *self.last_pass_ms.lock(),
-        }
+/// Scrubs until damage is found, which the log or the state reports by itself.
+pub(super) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
+    loop {
+        let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
+        let Some(()) = pass(&node, &cluster, &wal).await else { return };
+        let mut figures = node.scrubbed.lock();
+        figures.last_pass_ms = Some(node.wall_ms());
+        figures.passes += 1;
+        let (rows, seconds) = (figures.rows - before, started.elapsed().as_secs());
+        drop(figures);
+        tracing::info!(rows, seconds, "scrubbed: everything is as it was");
     }
 }
 
-/// Reads a node's files again and again.
-pub struct Scrubber {
-    /// The groups.
-    pub running: Arc<Running>,
-    /// The log under them.
-    pub wal: wal::Wal,
-    /// Within it, everything was read again.
-    pub window: Duration,
-    /// What time a pass ended at.
-    pub clock: Arc<ClusterClock>,
-    /// Where to note what was done.
-    pub progress: Arc<Progress>,
-}
-
-impl Scrubber {
-    /// Scrubs until `stop`, or until damage is found.
-    pub async fn run(self, stop: CancellationToken) {
-        tokio::select! {
-            biased;
-            () = self.scrub() => {}
-            () = stop.cancelled() => {}
-        }
+/// Reads everything once; `None` after a fault.
+async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
+    let pause = pace(node.options.storage.scrub_window, steps(cluster, wal).await?);
+    let mut pass = wal::scrub::Pass::default();
+    while !pass.is_over() {
+        sleep(pause).await;
+        let wal = wal.clone();
+        let (read, next) = blocking::run(move || (wal.scrub(&mut pass), pass)).await.ok()?;
+        node.scrubbed.lock().rows += read.ok()?;
+        pass = next;
     }
-
-    async fn scrub(&self) {
-        loop {
-            let started = Instant::now();
-            let before = self.progress.rows.get();
-            // Whoever met the fault has told of it.
-            let Some(()) = self.pass().await else { return };
-            let wall_ms = self.clock.wall_ms();
-            *self.progress.last_pass_ms.lock() = Some(wall_ms);
-            self.progress.passes.fetch_add(1, Ordering::Relaxed);
-            let (rows, took) = (self.progress.rows.get() - before, started.elapsed());
-            tracing::info!(rows, seconds = took.as_secs(), "scrubbed: everything is as it was");
-        }
-    }
-
-    /// Reads everything once; `None` if that has no use any more.
-    async fn pass(&self) -> Option<()> {
-        let pause = pace(self.window, self.steps().await?);
-        let mut pass = wal::scrub::Pass::default();
-        while !pass.is_over() {
-            sleep(pause).await;
-            let wal = self.wal.clone();
-            let step = move || {
-                let read = wal.scrub(&mut pass);
-                read.map(|read| (read, pass))
-            };
-            let (read, next) = disk::blocking::run(step).await.ok()?.ok()?;
-            self.progress.rows.add_many(read);
-            pass = next;
-        }
-        for group in self.running.groups.values() {
-            self.group(group, pause).await?;
-        }
-        Some(())
-    }
-
-    async fn group(&self, group: &Arc<Group>, pause: Duration) -> Option<()> {
+    for gid in cluster.gids() {
         let mut pass = state::scrub::Pass::default();
         while !pass.is_over() {
             sleep(pause).await;
-            let group = Arc::clone(group);
-            let step = move || {
-                let read = group.store.scrub(&mut pass);
-                read.map(|read| (read, pass))
-            };
-            let (read, next) = disk::blocking::run(step).await.ok()?.ok()?;
-            self.progress.rows.add_many(read);
+            let Ok(group) = cluster.group(gid) else { break };
+            let store = group.store.clone();
+            let (read, next) = blocking::run(move || (store.scrub(&mut pass), pass)).await.ok()?;
+            if group.is_closed() {
+                break;
+            }
+            node.scrubbed.lock().rows += read.ok()?;
             pass = next;
         }
-        Some(())
     }
+    Some(())
+}
 
-    /// Steps of a whole pass, about.
-    async fn steps(&self) -> Option<u64> {
-        loop {
-            let (wal, running) = (self.wal.clone(), Arc::clone(&self.running));
-            let count = move || {
-                let groups = running.groups.values();
-                let states: Result<u64, _> = groups.map(|group| group.store.scrub_steps()).sum();
-                states.map(|states| states + wal.scrub_steps())
-            };
-            match disk::blocking::run(count).await.ok()? {
-                Ok(steps) => return Some(steps),
-                Err(_closed) => sleep(RETRY).await,
-            }
+/// Steps of a whole pass, about.
+async fn steps(cluster: &Cluster, wal: &wal::Wal) -> Option<u64> {
+    loop {
+        let (wal, view) = (wal.clone(), cluster.view());
+        let count = move || {
+            let states = view.groups.values().map(|group| group.store.scrub_steps());
+            states.sum::<Result<u64, _>>().map(|states| states + wal.scrub_steps())
+        };
+        match blocking::run(count).await.ok()? {
+            Ok(steps) => return Some(steps),
+            Err(_closed) => sleep(RETRY).await,
         }
     }
 }

@@ -1,81 +1,40 @@
 //! Sizes: how many bytes do the log and the states of this node hold?
 //!
-//! Measured once a second beside the runtime, and kept. So who asks for a
-//! node's status never waits for its disk: one asks most when the disk stands
-//! still, and then wants to hear the rest.
+//! They are measured once a second and kept, so that a request for the status never waits for
+//! the disk: it is asked for most when the disk stands still.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
-
 use api::GroupId;
 
-use crate::node::space::Space;
-use crate::transport::switchboard::Running;
-
-/// How often they are measured.
-const EVERY: Duration = Duration::from_secs(1);
-
-/// What was measured last.
-#[derive(Debug, Default)]
-pub struct Sizes(Mutex<Measured>);
+use crate::membership::view::{Cluster, View};
+use crate::node::Node;
 
 /// One measurement. What could not be measured is absent.
-#[derive(Debug, Default)]
-struct Measured {
-    log: Option<u64>,
-    states: BTreeMap<GroupId, u64>,
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sizes {
+    pub(super) log: Option<u64>,
+    pub(super) states: BTreeMap<GroupId, u64>,
 }
 
-impl Sizes {
-    /// Bytes of the log, of all groups.
-    #[must_use]
-    pub fn log_bytes(&self) -> Option<u64> {
-        self.0.lock().log
-    }
-
-    /// Bytes of a group's state.
-    #[must_use]
-    pub fn state_bytes(&self, group: GroupId) -> Option<u64> {
-        self.0.lock().states.get(&group).copied()
-    }
-
-    /// Blocks on the disk, and on a state whose place a snapshot takes.
-    fn measure(&self, running: &Running, wal: &wal::Wal, space: &Space) {
-        let states = running.groups.values();
-        let states = states.filter_map(|group| Some((group.gid, group.store.used_bytes().ok()?)));
-        let measured = Measured { states: states.collect(), log: wal.figures().used_bytes };
-        let fullest = measured.states.values().copied().max();
-        if let (Some(log), Some(state)) = (measured.log, fullest) {
-            space.maps.note_used(log, state);
-        }
-        *self.0.lock() = measured;
-    }
-}
-
-/// Measures until `stop`.
-pub async fn follow(
-    (sizes, space): (Arc<Sizes>, Arc<Space>),
-    running: Arc<Running>,
-    wal: wal::Wal,
-    stop: CancellationToken,
-) {
+/// Measures again and again.
+pub(super) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
-        let (sizes, space) = (Arc::clone(&sizes), Arc::clone(&space));
-        let (running, wal) = (Arc::clone(&running), wal.clone());
-        let measured = disk::blocking::run(move || sizes.measure(&running, &wal, &space));
-        tokio::select! {
-            biased;
-            measured = measured => if measured.is_err() { return },
-            () = stop.cancelled() => return,
+        let (view, wal) = (cluster.view(), wal.clone());
+        let Ok(sizes) = disk::blocking::run(move || measure(&view, &wal)).await else { return };
+        if let (Some(log), Some(fullest)) = (sizes.log, sizes.states.values().max()) {
+            node.space.maps.note_used(log, *fullest);
         }
-        tokio::select! {
-            biased;
-            () = tokio::time::sleep(EVERY) => {}
-            () = stop.cancelled() => return,
-        }
+        *node.sizes.lock() = sizes;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
+}
+
+/// Blocks on the disk, and on a state that a snapshot is replacing.
+fn measure(view: &View, wal: &wal::Wal) -> Sizes {
+    let states = view.groups.values();
+    let states = states.filter_map(|group| Some((group.gid, group.store.used_bytes().ok()?)));
+    Sizes { states: states.collect(), log: wal.figures().used_bytes }
 }

@@ -12,8 +12,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api::Refusal;
 use api::figures::SpaceFigures;
+use api::majority::Voters;
+use api::{NodeId, Refusal};
 use disk::Fault;
 
 use crate::node::disks::Disks;
@@ -70,10 +71,10 @@ impl Space {
         self.maps.admit()
     }
 
-    /// Refuses commands of so many bytes if a group of so many `voters`, which this node
+    /// Refuses commands of so many bytes if a group of these `voters`, which this node
     /// leads, has no room for them. They count from here on.
-    pub fn admit(&self, bytes: u64, voters: usize) -> Result<(), Refusal> {
-        self.disks.admit(self.figures(), voters)?;
+    pub fn admit(&self, bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Refusal> {
+        self.disks.admit(me, self.figures(), voters)?;
         self.maps.admit()?;
         self.maps.count(bytes);
         Ok(())
@@ -104,7 +105,10 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let space = measure(data.path(), (u64::MAX, 0));
         assert!(matches!(space.own(), Err(Refusal::DiskFull { .. })));
-        assert!(matches!(space.admit(1, 1), Err(Refusal::DiskFull { .. })));
+        assert!(matches!(
+            space.admit(1, NodeId(1), &[[NodeId(1)].into()]),
+            Err(Refusal::DiskFull { .. })
+        ));
         assert_eq!(space.refresh().unwrap(), Ok(()));
     }
 

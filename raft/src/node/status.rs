@@ -4,94 +4,63 @@
 
 use openraft::ServerState;
 
-use api::GroupId;
 use api::figures::SpaceFigures;
 use api::status::{
     GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
 };
+use api::{GroupId, NodeId};
 use state::SnapshotFile;
 
-use crate::membership::identity::Adopted;
+use crate::membership::view::Cluster;
+use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::sizes::Sizes;
-use crate::request::router::Router;
-use crate::transport::peers::Seeds;
-use crate::transport::switchboard::Running;
 
-/// What a node says of itself.
-pub struct Own<'n> {
-    /// Its name.
-    pub name: &'n str,
-    /// Why it takes no requests, if it takes none.
-    pub reason: Option<String>,
-    /// What its log and states hold.
-    pub sizes: &'n Sizes,
-    /// What its disk has left.
-    pub space: SpaceFigures,
-}
-
-/// The status of a node with a cluster.
-#[must_use]
-pub fn of(own: Own<'_>, running: &Running) -> Status {
-    let roster = &running.roster;
-    let nodes = roster.members.iter().map(|(id, member)| NodeStatus {
-        name: member.name.clone(),
-        node_id: id.0,
-        reachable: roster.peer(*id).is_none_or(|peer| peer.is_reachable()),
-    });
-    Status {
-        cluster_id: roster.cluster.to_string(),
-        node_id: roster.me.0,
-        nodes: nodes.collect(),
-        groups: running.groups.values().map(|group| of_group(own.sizes, running, group)).collect(),
-        ready: own.reason.is_none(),
-        ..of_itself(own)
+impl Node {
+    /// What this node knows of the cluster.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let reason = self.readiness().into_iter().find_map(|check| check.failure);
+        let SpaceFigures { free_bytes, reserve_bytes } = self.space.figures();
+        let (sizes, adopted) = (self.sizes.lock().clone(), self.registry.membership());
+        let of_node = |name: &String, id: Option<NodeId>| NodeStatus {
+            name: name.clone(),
+            node_id: id.map_or(0, |id| id.0),
+            reachable: self.peers.named(name).is_none_or(|peer| peer.is_reachable()),
+        };
+        let (nodes, groups) = if let Some(cluster) = self.switchboard.cluster() {
+            let view = cluster.view();
+            let nodes = view.nodes.iter().map(|(id, node)| of_node(&node.name, Some(*id)));
+            let groups = view.groups.values().map(|group| of_group(&sizes, &cluster, group));
+            (nodes.collect(), groups.collect())
+        } else {
+            let id = |name| Some(adopted.as_ref()?.members().find(|(_, it)| &it.name == name)?.0);
+            (self.peers.seeds.keys().map(|name| of_node(name, id(name))).collect(), Vec::new())
+        };
+        Status {
+            cluster_id: adopted.as_ref().map(|it| it.cluster_id.to_string()).unwrap_or_default(),
+            node: self.options.name.clone(),
+            node_id: adopted.map_or(0, |adopted| adopted.node_id.0),
+            ready: reason.is_none() && !groups.is_empty(),
+            reason,
+            storage: Some(StorageStatus { log_bytes: sizes.log, free_bytes, reserve_bytes }),
+            nodes,
+            groups,
+        }
     }
 }
 
-/// The status of a node whose groups are not open: it has no cluster, or is not ready
-/// for it.
-#[must_use]
-pub fn alone(own: Own<'_>, seeds: &Seeds, adopted: Option<&Adopted>) -> Status {
-    let member = |name: &str| {
-        adopted?.members().find_map(|(id, member)| (member.name == name).then_some(id))
-    };
-    let nodes = seeds.addresses.keys().map(|seed| NodeStatus {
-        name: seed.clone(),
-        node_id: member(seed).map_or(0, |id| id.0),
-        reachable: seeds.named(seed).is_none_or(|peer| peer.is_reachable()),
-    });
-    Status {
-        cluster_id: adopted.map_or_else(String::new, |adopted| adopted.cluster_id.to_string()),
-        node_id: adopted.map_or(0, |adopted| adopted.node_id.0),
-        nodes: nodes.collect(),
-        ..of_itself(own)
-    }
-}
-
-fn of_itself(own: Own<'_>) -> Status {
-    let SpaceFigures { free_bytes, reserve_bytes } = own.space;
-    let log_bytes = own.sizes.log_bytes();
-    Status {
-        node: own.name.to_owned(),
-        reason: own.reason,
-        storage: Some(StorageStatus { log_bytes, free_bytes, reserve_bytes }),
-        ..Status::default()
-    }
-}
-
-fn of_group(sizes: &Sizes, running: &Running, group: &Group) -> GroupStatus {
-    // Whoever looks again sees that nothing is left to apply.
+fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
+    // So that the next status shows everything applied.
     group.freshen();
-    let roster = &running.roster;
     let metrics = group.handle.metrics();
     let shards = match group.gid {
         GroupId::META => 0,
-        gid => Router::meta_view(running).map_or(0, |view| view.shards_of(gid).len()),
+        gid => cluster.meta().map_or(0, |view| view.shards_of(gid).len()),
     };
     let replicas = metrics.membership_config.nodes().map(|(id, member)| {
         let matched = metrics.replication.as_ref().and_then(|all| all.get(id).copied().flatten());
-        let here = *id == roster.me;
+        let here = *id == cluster.me;
         let own = group.applied_index();
         ReplicaStatus {
             node: member.name.clone(),
@@ -106,12 +75,12 @@ fn of_group(sizes: &Sizes, running: &Running, group: &Group) -> GroupStatus {
     });
     GroupStatus {
         gid: group.gid.0,
-        leader: metrics.current_leader.map(|id| roster.name(id)),
+        leader: metrics.current_leader.map(|id| cluster.name(id)),
         term: metrics.current_term,
         committed: metrics.local_committed.map_or(0, |at| at.index),
         applied: group.applied_index(),
         shards,
-        state_bytes: sizes.state_bytes(group.gid),
+        state_bytes: sizes.states.get(&group.gid).copied(),
         snapshot: group.store.listed_snapshot().as_ref().and_then(of_snapshot),
         replicas: replicas.collect(),
     }

@@ -1,6 +1,5 @@
 //! Heartbeat: tells a follower that its leader is there, and what is committed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
@@ -14,11 +13,11 @@ use crate::node::binding::Types;
 use crate::replication::AppendResults;
 use crate::transport::exchange::Exchange;
 use crate::transport::message;
-use crate::transport::network::{Line, unreachable};
+use crate::transport::network::{Link, unreachable};
 
 /// Sends the one request of a heartbeat.
 pub async fn send<'a, S>(
-    line: &'a mut Line,
+    link: &'a mut Link,
     mut requests: S,
     ttl: Duration,
 ) -> Result<AppendResults<'a>, RPCError<Types>>
@@ -26,15 +25,15 @@ where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
     let Some(request) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
-    let message = message::append(line.route(), &request);
-    let peer = Arc::clone(line.peer()?);
+    let message = message::append(link.route(), &request);
+    let peer = link.peer()?;
     let open = async |beats| ReplicationClient::new(peer.control.clone()).heartbeat(beats).await;
-    let answer = Exchange::ask(&mut line.heartbeats, message, open);
+    let answer = Exchange::ask(&mut link.heartbeats, message, open);
     let answer = tokio::time::timeout(ttl, answer).await.map_err(unreachable)?;
     let result = message::read_append_result(answer.map_err(unreachable)?).map_err(unreachable)?;
     if result.is_err() {
         // openraft ends the stream at the other end after such an answer.
-        line.heartbeats = None;
+        link.heartbeats = None;
     }
     Ok(Box::pin(stream::once(async { Ok(result) })))
 }

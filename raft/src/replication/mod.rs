@@ -34,7 +34,7 @@ use api::wire::peer::replication_server::Replication;
 
 use crate::node::binding::{AppendResult, Types};
 use crate::transport::message;
-use crate::transport::network::{Line, unreachable};
+use crate::transport::network::{Link, unreachable};
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 use crate::transport::switchboard::{PeerName, Switchboard, peer_name};
 
@@ -50,7 +50,7 @@ pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>
 
 /// Opens the stream to a follower and feeds it.
 pub async fn send_stream<'a, S>(
-    line: &'a Line,
+    link: &'a Link,
     mut requests: S,
     ttl: Duration,
 ) -> Result<AppendResults<'a>, RPCError<Types>>
@@ -60,13 +60,13 @@ where
     // After a failure openraft holds the first request back for a while. Who opened the
     // stream before it asks for one would dial a dead follower without a pause.
     let Some(first) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
-    let leads = line.leads_by(&first.vote);
+    let leads = link.leads_by(&first.vote);
     let requests = holding_commits(while_leading(requests, leads));
     let requests = stream::once(ready(first)).chain(requests);
-    let mut client = ReplicationClient::new(line.peer()?.bulk.clone())
+    let mut client = ReplicationClient::new(link.peer()?.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let route = line.route();
+    let route = link.route();
     let messages = requests.map(move |request| {
         if !request.entries.is_empty() {
             CrashPoint::EntriesSending.reached();
@@ -181,7 +181,7 @@ async fn open(
     });
     // Nor does a group that stops take any more.
     let taken =
-        move |request: &Option<_>| ready(request.is_some() && switchboard.running().is_some());
+        move |request: &Option<_>| ready(request.is_some() && switchboard.cluster().is_some());
     let whole = requests.take_while(taken).filter_map(ready);
     let results = group.handle.append(Box::pin(whole)).map(|result| match result {
         Ok(result) => Ok(message::append_result(&result)),

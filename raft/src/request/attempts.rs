@@ -170,15 +170,15 @@ impl Attempts {
         Err(if self.ambiguous { self.unknown(group) } else { refusal.into() })
     }
 
-    /// Waits before the next attempt: for a change of leader, or a moment. None comes
-    /// after the group has stopped here: this node cannot know any more who leads it.
+    /// Waits before the next attempt: for a change of leader, or a moment. Fails if the
+    /// group has stopped with its node.
     pub(super) async fn pause(&self, group: &Group) -> Result<(), Failure> {
         if self.left() <= RETRY_PAUSE {
             return Err(self.out_of_time(group.gid));
         }
         let mut leadership = group.leadership.clone();
         leadership.mark_unchanged();
-        if change_or_pause(&mut leadership).await {
+        if change_or_pause(&mut leadership).await || group.is_closed() {
             return Ok(());
         }
         Err(if self.ambiguous { self.unknown(group.gid) } else { Refusal::Stopping.into() })
@@ -224,6 +224,7 @@ pub(super) async fn attempt(
     let result = group.writer.write(vec![command], Origin::Here, attempts.left()).await;
     let answer = match result {
         Ok(answers) => answers.into_iter().next(),
+        Err(Refusal::Stopping) if group.is_closed() => return Ok(Tried::Again),
         Err(refusal) => {
             let was_ambiguous = attempts.ambiguous;
             attempts.refused(group.gid, refusal)?;

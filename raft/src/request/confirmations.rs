@@ -2,13 +2,16 @@
 //!
 //! Half of ReadIndex (Raft thesis, 6.4). openraft would find out by heartbeats, but a
 //! follower answers those only when all entries that it took are on its disk, so that reads
-//! would wait for the writes of others. Here it answers by its last vote alone: whoever has
-//! followed nobody newer by now has elected nobody newer before the reader came.
+//! would wait for the writes of others. Here it answers by its last vote alone: a follower
+//! that has not voted for a newer leader cannot have elected one before the read.
+//!
+//! Each round takes the effective membership from openraft's core. One sample is enough: the
+//! majorities of neighbouring memberships share a member, which would say no.
 //!
 //! # Invariants
 //!
-//! * R3: a leader is confirmed by members that make a majority with it, each asked after
-//!   the reader came.
+//! * R3: a leader is confirmed by a majority of each voter set of its effective membership,
+//!   each asked after the reader came.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +24,12 @@ use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId};
 
 use super::quorum::Quorum;
+use crate::membership::view::Cluster;
 use crate::node::binding::{LeaderId, Vote};
 use crate::node::group::LogReader;
+use crate::node::handle::Handle;
 use crate::transport::exchange::Exchange;
 use crate::transport::message;
-use crate::transport::peers::Roster;
 
 type Questions = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
 
@@ -38,40 +42,42 @@ pub fn follows(last: Option<&Vote>, leader: &Vote) -> bool {
 /// What one group's other members say.
 pub struct Confirmations {
     group: GroupId,
-    roster: Arc<Roster>,
+    cluster: Arc<Cluster>,
     log: LogReader,
     quorum: Quorum,
     /// Held to take one out or to put it back, never across an await.
-    questions: BTreeMap<NodeId, Mutex<Option<Questions>>>,
+    questions: Mutex<BTreeMap<NodeId, Questions>>,
 }
 
 impl Confirmations {
     /// Nobody was asked yet. `log` is this node's log of the group.
     #[must_use]
-    pub fn new(group: GroupId, roster: Arc<Roster>, log: LogReader) -> Self {
-        let quorum = Quorum::among(roster.peers().map(|(id, _)| id));
-        let questions = roster.peers().map(|(id, _)| (id, Mutex::default())).collect();
-        Self { group, roster, log, quorum, questions }
+    pub fn new(group: GroupId, cluster: Arc<Cluster>, log: LogReader) -> Self {
+        Self { group, cluster, log, quorum: Quorum::default(), questions: Mutex::default() }
     }
 
     /// As whom this node led the group at some moment after the call, if it did.
-    pub async fn confirm(&self) -> Option<LeaderId> {
-        let mine = self.log.vote().filter(|vote| vote.leader_id.node_id == self.roster.me)?;
+    pub async fn confirm(&self, handle: &Handle) -> Option<LeaderId> {
+        let mine = self.log.vote().filter(|vote| vote.leader_id.node_id == self.cluster.me)?;
         let vote = message::vote(&mine);
         let ask = async |member| self.ask(member, vote).await.is_ok_and(|answer| answer.follows);
-        self.quorum.agrees(ask).await.then_some(mine.leader_id)
+        let membership = handle.effective_membership().await?;
+        self.questions.lock().retain(|id, _| membership.get_node(id).is_some());
+        self.quorum
+            .agrees(self.cluster.me, membership.get_joint_config(), ask)
+            .await
+            .then_some(mine.leader_id)
     }
 
     async fn ask(&self, member: NodeId, vote: peer::Vote) -> Result<peer::ConfirmResponse, Status> {
         let stranger = || Status::not_found("no member");
-        let peer = self.roster.peer(member).ok_or_else(stranger)?;
-        let place = self.questions.get(&member).ok_or_else(stranger)?;
-        let route = Some(self.roster.route(self.group, member));
+        let peer = self.cluster.peer(member).ok_or_else(stranger)?;
+        let route = Some(self.cluster.route(self.group, member));
         let question = peer::ConfirmRequest { route, vote: Some(vote) };
-        let mut questions = place.lock().take();
+        let mut questions = self.questions.lock().remove(&member);
         let open = async |asked| CampaignClient::new(peer.control.clone()).confirm(asked).await;
         let answer = Exchange::ask(&mut questions, question, open).await;
-        *place.lock() = questions;
+        self.questions.lock().extend(questions.map(|questions| (member, questions)));
         answer
     }
 }

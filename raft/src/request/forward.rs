@@ -18,29 +18,30 @@ use api::wire::peer::request_client::RequestClient;
 use api::{Answer, Answers, GroupId, NodeId, Refusal};
 use state::membership::decode_log_id;
 
+use crate::membership::view::Cluster;
 use crate::node::group::Leadership;
 use crate::request::read_index::ReadIndex;
-use crate::transport::peers::{MESSAGE_BYTES_MAX, Roster};
+use crate::transport::peers::MESSAGE_BYTES_MAX;
 
 /// How long one read round may take on the leader before a reader asks again.
 const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Has the leader propose the commands.
 pub async fn propose(
-    roster: Arc<Roster>,
+    cluster: Arc<Cluster>,
     group: GroupId,
     leader: NodeId,
     leadership: watch::Receiver<Leadership>,
     commands: Vec<Bytes>,
     deadline: Instant,
 ) -> Result<Vec<Answer>, Refusal> {
-    let Some(peer) = roster.peer(leader) else { return Err(Refusal::NoLeader { group }) };
+    let Some(peer) = cluster.peer(leader) else { return Err(Refusal::NoLeader { group }) };
     let mut client = RequestClient::new(peer.request.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let timeout = deadline.saturating_duration_since(Instant::now());
     let request = peer::ProposeRequest {
-        route: Some(roster.route(group, leader)),
+        route: Some(cluster.route(group, leader)),
         commands,
         timeout_ms: millis(timeout),
     };
@@ -60,16 +61,16 @@ pub async fn propose(
 
 /// Asks the leader for a read index. A read that fails was never applied.
 pub async fn read_index(
-    roster: Arc<Roster>,
+    cluster: Arc<Cluster>,
     group: GroupId,
     leader: NodeId,
     leadership: watch::Receiver<Leadership>,
 ) -> Result<ReadIndex, Refusal> {
     let no_leader = Refusal::NoLeader { group };
-    let Some(peer) = roster.peer(leader) else { return Err(no_leader) };
+    let Some(peer) = cluster.peer(leader) else { return Err(no_leader) };
     let mut client = RequestClient::new(peer.control.clone());
     let request = peer::ReadIndexRequest {
-        route: Some(roster.route(group, leader)),
+        route: Some(cluster.route(group, leader)),
         timeout_ms: millis(READ_ROUND_TIMEOUT),
     };
     let call = client.read_index(request);

@@ -5,11 +5,13 @@
 //! ("thrifty" in Moraru, Andersen, Kaminsky, SOSP 2013). All are asked when an answer is
 //! late or says no, and once a second, to see who is quick by now.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
 use api::NodeId;
+use api::majority::{self, Voters};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -23,24 +25,24 @@ const LATE: Duration = Duration::from_millis(10);
 const RANKED_FOR: Duration = Duration::from_secs(1);
 
 /// The followers of one group's leader.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Quorum(Mutex<Followers>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Followers {
     quickest_first: Vec<NodeId>,
     ranked_at: Option<Instant>,
 }
 
 impl Quorum {
-    /// Every member but the leader.
-    pub fn among(followers: impl Iterator<Item = NodeId>) -> Self {
-        Self(Mutex::new(Followers { quickest_first: followers.collect(), ranked_at: None }))
-    }
-
-    /// Asks until as many have agreed as make a majority with the leader. `false`: everybody
-    /// was asked, and too few did.
-    pub async fn agrees<F>(&self, ask: impl Fn(NodeId) -> F) -> bool
+    /// Asks until a majority of `voters` has agreed, the leader included where it is one.
+    /// `false`: all were asked, and too few did.
+    pub async fn agrees<F>(
+        &self,
+        leader: NodeId,
+        voters: &Voters,
+        ask: impl Fn(NodeId) -> F,
+    ) -> bool
     where
         F: Future<Output = bool>,
     {
@@ -48,11 +50,15 @@ impl Quorum {
             let agrees = ask(follower);
             async move { (follower, agrees.await) }
         };
-        let (needed, first, mut others) = self.0.lock().to_ask();
+        let enough =
+            |agreed: &[NodeId]| majority::agrees(voters, |id| id == leader || agreed.contains(&id));
+        let mut followers = majority::ids(voters);
+        followers.remove(&leader);
+        let (first, mut others) = self.0.lock().choose(followers, enough);
         let mut answers: FuturesUnordered<_> = first.into_iter().map(&ask).collect();
-        let mut agreed = Vec::with_capacity(needed);
+        let mut agreed = Vec::new();
         let mut late = pin!(sleep(LATE));
-        while agreed.len() < needed {
+        while !enough(&agreed) {
             let hurry = tokio::select! {
                 biased;
                 Some((follower, agrees)) = answers.next() => {
@@ -76,13 +82,20 @@ impl Quorum {
 }
 
 impl Followers {
-    /// How many must agree, whom to ask at once, and whom if those do not.
-    fn to_ask(&self) -> (usize, Vec<NodeId>, Vec<NodeId>) {
-        let needed = self.quickest_first.len().div_ceil(2);
+    /// Whom of these to ask at once, and whom if those do not agree.
+    fn choose(
+        &mut self,
+        mut followers: BTreeSet<NodeId>,
+        enough: impl Fn(&[NodeId]) -> bool,
+    ) -> (Vec<NodeId>, Vec<NodeId>) {
+        self.quickest_first.retain(|id| followers.remove(id));
+        self.quickest_first.extend(followers);
         let ranked = self.ranked_at.is_some_and(|at| at.elapsed() < RANKED_FOR);
-        let at_once = if ranked { needed } else { self.quickest_first.len() };
-        let (first, others) = self.quickest_first.split_at(at_once);
-        (needed, first.to_vec(), others.to_vec())
+        let (mut first, mut others) = (Vec::new(), Vec::new());
+        for id in &self.quickest_first {
+            if ranked && enough(&first) { others.push(*id) } else { first.push(*id) }
+        }
+        (first, others)
     }
 
     fn rank(&mut self, quickest: &[NodeId]) {
@@ -99,7 +112,29 @@ mod tests {
 
     use super::*;
 
-    const FOUR: [NodeId; 4] = [NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
+    const LEADER: NodeId = NodeId(1);
+    static FIVE: std::sync::LazyLock<[BTreeSet<NodeId>; 1]> =
+        std::sync::LazyLock::new(|| [set(&[1, 2, 3, 4, 5])]);
+
+    fn set(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn r3_both_halves_of_a_joint_membership_count_and_nobody_else() {
+        let quorum = Quorum::default();
+        let agrees = async |voters: &Voters, yes: &[u64]| {
+            quorum.agrees(LEADER, voters, |id| ready(yes.contains(&id.0))).await
+        };
+        let joint = [set(&[1, 2, 3]), set(&[4, 5, 6])];
+        assert!(agrees(&joint[..1], &[2]).await);
+        assert!(!agrees(&joint, &[2, 3, 4]).await, "the old half alone");
+        assert!(!agrees(&joint, &[4, 5, 6]).await, "the new half alone");
+        assert!(agrees(&joint, &[3, 5, 6]).await);
+        assert!(!agrees(&joint[1..], &[2, 3, 4]).await, "the leader and 2 and 3 are learners");
+        assert!(agrees(&joint[1..], &[4, 5]).await);
+        assert!(!agrees(&[], &[2, 3]).await, "no membership");
+    }
 
     /// Runs a round in which only `quick` answer, with yes. Who was asked, and how long it took.
     async fn round(quorum: &Quorum, quick: [u64; 2]) -> (Vec<u64>, Duration) {
@@ -108,13 +143,13 @@ mod tests {
             Vec::push(&mut asked.lock(), follower);
             async move { if quick.contains(&follower) { true } else { pending().await } }
         };
-        assert!(quorum.agrees(ask).await);
+        assert!(quorum.agrees(LEADER, &*FIVE, ask).await);
         (asked.into_inner(), start.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_quickest_are_asked_until_one_is_late_or_a_second_has_passed() {
-        let quorum = Quorum::among(FOUR.into_iter());
+        let quorum = Quorum::default();
         assert_eq!(round(&quorum, [3, 5]).await, (vec![2, 3, 4, 5], Duration::ZERO));
         assert_eq!(round(&quorum, [3, 5]).await, (vec![3, 5], Duration::ZERO));
         assert_eq!(round(&quorum, [2, 5]).await, (vec![3, 5, 2, 4], LATE));
@@ -126,13 +161,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn r3_a_minority_is_not_enough_whatever_the_others_do() {
-        let quorum = Quorum::among(FOUR.into_iter());
-        assert!(!quorum.agrees(|follower| ready(follower == NodeId(4))).await);
+        let quorum = Quorum::default();
+        assert!(!quorum.agrees(LEADER, &*FIVE, |follower| ready(follower == NodeId(4))).await);
         let silent =
             |follower| async move { if follower == NodeId(4) { true } else { pending().await } };
-        assert!(timeout(RANKED_FOR, quorum.agrees(silent)).await.is_err());
-        let two = quorum.agrees(|follower| ready(follower < NodeId(4)));
+        assert!(timeout(RANKED_FOR, quorum.agrees(LEADER, &*FIVE, silent)).await.is_err());
+        let two = quorum.agrees(LEADER, &*FIVE, |follower| ready(follower < NodeId(4)));
         assert!(two.await, "with the leader they are three of five");
-        assert!(Quorum::among(std::iter::empty()).agrees(|_| ready(false)).await, "one node");
+        assert!(quorum.agrees(LEADER, &[set(&[1])], |_| ready(false)).await, "one node");
     }
 }

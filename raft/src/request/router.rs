@@ -31,14 +31,13 @@ use api::{
     CollectionId, Command, GroupId, MetaCommand, MetaOperation, Operation, Outcome, Refusal,
     ShardId, Verdict,
 };
-use disk::Fault;
 use state::MetaView;
 
+use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::request::attempts::{Attempts, RequestIds, Tried, attempt, header};
 use crate::request::scan;
-use crate::transport::switchboard::Running;
 
 /// Serves requests on one node.
 pub struct Router {
@@ -47,16 +46,15 @@ pub struct Router {
 }
 
 /// Where a row lives now.
-struct Place {
+struct Owner {
     group: Arc<Group>,
     shard: ShardId,
-    collection: CollectionId,
 }
 
-impl Place {
-    fn route(&self, running: &Running) -> Route {
+impl Owner {
+    fn route(&self, cluster: &Cluster) -> Route {
         let leader = self.group.leadership.borrow().leader;
-        let leader = leader.map(|leader| running.roster.name(leader));
+        let leader = leader.map(|leader| cluster.name(leader));
         Route { shard: self.shard, group: self.group.gid, leader }
     }
 }
@@ -65,72 +63,80 @@ impl Router {
     /// Routes for `node`. `nonce` is random per process start.
     #[must_use]
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
-        Self { ids: RequestIds::new(nonce, Arc::clone(&node.seeds.upgrade)), node }
+        Self { ids: RequestIds::new(nonce, Arc::clone(&node.peers.upgrade)), node }
     }
 
     fn attempts(&self, call: Call) -> Attempts {
         Attempts::new(call, &self.ids)
     }
 
-    fn running(&self) -> Result<Arc<Running>, Failure> {
-        self.node.running().map_err(Failure::from)
-    }
-
-    /// The catalogue and map as this node knows them.
-    pub fn meta_view(running: &Running) -> Result<MetaView, Refusal> {
-        let meta = meta_group(running)?;
-        let view = meta.store.meta().map(|view| view.borrow().clone());
-        view.ok_or(Refusal::NoLeader { group: GroupId::META })
-    }
-
     /// The catalogue and map, no older than this call (U1).
     async fn fresh_meta_view(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<MetaView, Failure> {
-        let meta = meta_group(running)?;
+        let meta = &cluster.group(GroupId::META)?;
         self.linearize(meta, attempts).await?;
-        Ok(Self::meta_view(running)?)
+        Ok(cluster.meta()?)
     }
 
     /// Returns once this node's view has all that the meta group decided before the call.
-    pub async fn catch_up_with_meta(&self, running: &Running) -> Result<(), Failure> {
+    pub async fn catch_up_with_meta(&self, cluster: &Cluster) -> Result<(), Failure> {
         let call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
-        self.linearize(meta_group(running)?, &mut self.attempts(call)).await
+        self.linearize(&*cluster.group(GroupId::META)?, &mut self.attempts(call)).await
     }
 
-    /// Returns once this replica of `group` has applied everything that was
-    /// acknowledged before the call.
-    async fn linearize(&self, group: &Arc<Group>, attempts: &mut Attempts) -> Result<(), Failure> {
-        loop {
+    /// Returns once this replica has applied everything that was acknowledged before the
+    /// call, or is closed, so that it cannot be read.
+    async fn linearize(&self, group: &Group, attempts: &mut Attempts) -> Result<(), Failure> {
+        while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
-                Ok(read) => return Ok(group.wait_applied(read, attempts.deadline).await?),
+                Ok(read) => match group.wait_applied(read, attempts.deadline).await {
+                    Err(refusal) if !group.is_closed() => return Err(refusal.into()),
+                    _ => break,
+                },
+                Err(_) if group.is_closed() => break,
                 Err(refusal) => attempts.refused(group.gid, refusal)?,
             }
             attempts.pause(group).await?;
         }
+        Ok(())
+    }
+
+    /// Brings the replica as far as a read of this consistency needs it.
+    async fn prepare(
+        &self,
+        group: &Group,
+        stale: bool,
+        mut attempts: Attempts,
+    ) -> Result<(), Failure> {
+        if stale {
+            group.fresh().await;
+            return Ok(());
+        }
+        self.linearize(group, &mut attempts).await
     }
 
     /// The collection's id, made if it must exist; `None` if there is none.
     async fn collection(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         name: &str,
         create: bool,
         attempts: &mut Attempts,
     ) -> Result<Option<CollectionId>, Failure> {
-        if let Some(found) = Self::meta_view(running)?.active(name) {
+        if let Some(found) = cluster.meta()?.active(name) {
             return Ok(Some(found));
         }
         if !create {
-            return self.existing(running, name, attempts).await;
+            return self.existing(cluster, name, attempts).await;
         }
         // The inner request has an id of its own: the collection may be made by
         // anyone, and making it twice is making it once.
         let operation = MetaOperation::CreateCollection { name: name.to_owned() };
         let call = Call { request_id: None, timeout: attempts.left() };
-        let (outcome, _) = self.meta_write(running, call, operation).await?;
+        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
         match outcome.verdict {
             Verdict::TooLarge => Err(too_many_collections()),
             _ => Ok(Some(collection_of(&outcome))),
@@ -140,38 +146,42 @@ impl Router {
     /// The collection's id as of now, waiting out a drop that is under way.
     async fn existing(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         name: &str,
         attempts: &mut Attempts,
     ) -> Result<Option<CollectionId>, Failure> {
         loop {
-            let view = self.fresh_meta_view(running, attempts).await?;
+            let view = self.fresh_meta_view(cluster, attempts).await?;
             if !view.is_dropping(name) {
                 return Ok(view.active(name));
             }
-            attempts.pause(meta_group(running)?).await?;
+            attempts.pause(&*cluster.group(GroupId::META)?).await?;
         }
     }
 
-    /// Where `key` of the collection lives by the map this node has.
-    fn place(
-        running: &Running,
+    /// Where `key` of the collection lives, by the newest view. Waits until that group is open.
+    async fn place(
+        cluster: &Cluster,
         name: &str,
-        collection: CollectionId,
         key: &[u8],
-    ) -> Result<Place, Refusal> {
+        attempts: &mut Attempts,
+    ) -> Result<Owner, Failure> {
         let shard = api::shard::of_key(name, key);
-        let view = Self::meta_view(running)?;
-        let owner = view.owner(shard).unwrap_or(GroupId::META);
-        let group = running.groups.get(&owner).filter(|group| group.gid != GroupId::META);
-        let group = group.cloned().ok_or(Refusal::NoLeader { group: owner })?;
-        Ok(Place { group, shard, collection })
+        loop {
+            let owner =
+                cluster.meta()?.owner(shard).ok_or(Refusal::NoLeader { group: GroupId::META });
+            match owner.and_then(|owner| cluster.group(owner)) {
+                Ok(group) => return Ok(Owner { group, shard }),
+                Err(refusal) => attempts.refused(GroupId::META, refusal)?,
+            }
+            attempts.pause(&*cluster.group(GroupId::META)?).await?;
+        }
     }
 
     /// Runs a data command to its answer.
     async fn run(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         write: &Write,
         attempts: &mut Attempts,
     ) -> Result<Written, Failure> {
@@ -185,7 +195,7 @@ impl Router {
             // another incarnation: neither may speak for a request that is out.
             let collection = match sent_to {
                 Some(collection) if attempts.ambiguous => Some(collection),
-                _ => self.collection(running, &write.collection, creates, attempts).await?,
+                _ => self.collection(cluster, &write.collection, creates, attempts).await?,
             };
             sent_to = collection;
             let Some(collection) = collection else {
@@ -193,25 +203,18 @@ impl Router {
                 return Ok(Written { outcome, replay: false, route: None });
             };
             let key = write.operation.key();
-            let place = match Self::place(running, &write.collection, collection, key) {
-                Ok(place) => place,
-                Err(refusal) => {
-                    attempts.refused(GroupId::META, refusal)?;
-                    attempts.pause(meta_group(running)?).await?;
-                    continue;
-                }
-            };
+            let place = Self::place(cluster, &write.collection, key, attempts).await?;
             let issued = *issued_at_ms.get_or_insert_with(|| {
                 attempts.issue_time(place.group.time.now_ms(), self.node.wall_ms())
             });
             let wall_ms = self.node.wall_ms();
             let command = Command {
-                header: header(attempts, issued, fingerprint, place.shard, place.collection),
+                header: header(attempts, issued, fingerprint, place.shard, collection),
                 operation: write.operation.clone(),
             };
             match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
                 Tried::Executed { outcome, replay } => {
-                    let route = place.route(running);
+                    let route = place.route(cluster);
                     return Ok(Written { outcome, replay, route: Some(route) });
                 }
                 Tried::Again => {}
@@ -231,11 +234,11 @@ impl Router {
     /// Runs a meta command to its outcome, and says whether it was a replay.
     pub async fn meta_write(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         call: Call,
         operation: MetaOperation,
     ) -> Result<(Outcome, bool), Failure> {
-        let meta = meta_group(running)?;
+        let meta = &cluster.group(GroupId::META)?;
         let mut attempts = self.attempts(call);
         let fingerprint = operation.fingerprint();
         let mut issued = attempts.issue_time(meta.time.now_ms(), self.node.wall_ms());
@@ -261,36 +264,36 @@ impl Router {
     /// first time. Returns once they know of it.
     async fn index_values(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         name: &str,
         collection: CollectionId,
         attempts: &mut Attempts,
     ) -> Result<(), Failure> {
-        if Self::meta_view(running)?.is_indexed(name) {
+        if cluster.meta()?.is_indexed(name) {
             return Ok(());
         }
         let call = Call { request_id: None, timeout: attempts.left() };
         let operation = MetaOperation::IndexValues { collection };
-        let (outcome, _) = self.meta_write(running, call, operation).await?;
+        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
         if outcome.verdict == Verdict::Done {
             tracing::info!(name, %collection, "searched by value from now on: indexing its values");
         }
-        self.linearize(meta_group(running)?, attempts).await
+        self.linearize(&*cluster.group(GroupId::META)?, attempts).await
     }
 
     /// Returns once the groups have indexed the collection, as far as this node knows. It
     /// looks without read rounds: the work makes way for those.
     async fn indexed(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         collection: CollectionId,
         attempts: &Attempts,
     ) -> Result<(), Failure> {
         loop {
-            let pause = attempts.pause(meta_group(running)?);
-            pause.await.map_err(|_late| Failure::Indexing)?;
-            let indexed = scan::is_indexed(running, collection);
-            if indexed.map_err(|fault| self.node.broken(&fault))? {
+            let pause = attempts.pause(&*cluster.group(GroupId::META)?).await;
+            pause.map_err(|_late| Failure::Indexing)?;
+            let indexed = scan::is_indexed(&cluster.view(), collection);
+            if indexed.map_err(|fault| self.node.fault(&fault))? {
                 return Ok(());
             }
         }
@@ -298,30 +301,26 @@ impl Router {
 
     async fn read_row(
         &self,
-        running: &Running,
+        cluster: &Cluster,
         get: &Get,
         attempts: &mut Attempts,
     ) -> Result<Found, Failure> {
         let stale = get.consistency == Consistency::Stale;
         loop {
             let collection = if stale {
-                Self::meta_view(running)?.active(&get.collection)
+                cluster.meta()?.active(&get.collection)
             } else {
-                self.collection(running, &get.collection, false, attempts).await?
+                self.collection(cluster, &get.collection, false, attempts).await?
             };
             let Some(collection) = collection else { return Ok(Found { row: None, route: None }) };
-            let place = Self::place(running, &get.collection, collection, &get.key)?;
-            if stale {
-                place.group.fresh().await;
-            } else {
-                self.linearize(&place.group, attempts).await?;
-            }
-            let view = place.group.store.view().map_err(|fault| self.node.broken(&fault))?;
-            let read = view.get(place.shard, place.collection, &get.key);
-            drop(view);
-            match read.map_err(|fault| self.node.broken(&fault))? {
+            let place = Self::place(cluster, &get.collection, &get.key, attempts).await?;
+            self.prepare(&place.group, stale, attempts.clone()).await?;
+            let state = place.group.state().map_err(|fault| self.node.fault(&fault))?;
+            let read = state.map(|state| state.get(place.shard, collection, &get.key));
+            let Some(read) = read else { continue };
+            match read.map_err(|fault| self.node.fault(&fault))? {
                 Ok(row) => {
-                    let route = place.route(running);
+                    let route = place.route(cluster);
                     return Ok(Found { row, route: Some(route) });
                 }
                 // The shard moved or the collection goes: look again.
@@ -334,51 +333,46 @@ impl Router {
 
 impl Service for Router {
     async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
-        let running = self.running()?;
-        self.run(&running, &write, &mut self.attempts(call)).await
+        let cluster = self.node.cluster()?;
+        self.run(&cluster, &write, &mut self.attempts(call)).await
     }
 
     async fn get(&self, call: Call, get: Get) -> Result<Found, Failure> {
-        let running = self.running()?;
-        self.read_row(&running, &get, &mut self.attempts(call)).await
+        let cluster = self.node.cluster()?;
+        self.read_row(&cluster, &get, &mut self.attempts(call)).await
     }
 
     async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Failure> {
-        let running = self.running()?;
+        let cluster = self.node.cluster()?;
         let mut attempts = self.attempts(call);
         loop {
             let stale = scan.consistency == Consistency::Stale;
             let collection = if stale {
-                Self::meta_view(&running)?.active(&scan.collection)
+                cluster.meta()?.active(&scan.collection)
             } else {
-                self.collection(&running, &scan.collection, false, &mut attempts).await?
+                self.collection(&cluster, &scan.collection, false, &mut attempts).await?
             };
             let Some(collection) = collection else { return Ok(Page::default()) };
             if scan.range.is_by_value() {
-                self.index_values(&running, &scan.collection, collection, &mut attempts).await?;
+                self.index_values(&cluster, &scan.collection, collection, &mut attempts).await?;
             }
             let page = async {
-                if stale {
-                    let groups = data_groups(&running).map(|group| group.fresh());
-                    futures::future::join_all(groups).await;
-                } else {
-                    let rounds = data_groups(&running).map(|group| {
-                        let mut attempts = attempts.clone();
-                        async move { self.linearize(group, &mut attempts).await }
-                    });
-                    futures::future::try_join_all(rounds).await?;
-                }
-                scan::page(&self.node, &running, collection, &scan, attempts.left()).await
+                // One view for both, so that no group is read without its round.
+                let view = cluster.view();
+                let rounds = view.data_groups().map(|it| self.prepare(it, stale, attempts.clone()));
+                futures::future::try_join_all(rounds).await?;
+                scan::page(&self.node, &cluster, view, collection, &scan, attempts.left()).await
             };
             match page.await {
                 Ok(Some(page)) => return Ok(page),
-                Ok(None) => attempts.pause(meta_group(&running)?).await?,
-                Err(Failure::Indexing) => self.indexed(&running, collection, &attempts).await?,
+                Ok(None) => attempts.pause(&*cluster.group(GroupId::META)?).await?,
+                Err(Failure::Indexing) => self.indexed(&cluster, collection, &attempts).await?,
                 // Groups that have a leader are slow because they make the index.
                 Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
                     if scan.range.is_by_value()
-                        && data_groups(&running).all(|group| group.leader().is_some())
-                        && scan::is_indexed(&running, collection).is_ok_and(|done| !done) =>
+                        && cluster.view().data_groups().all(|group| group.leader().is_some())
+                        && scan::is_indexed(&cluster.view(), collection)
+                            .is_ok_and(|done| !done) =>
                 {
                     return Err(Failure::Indexing);
                 }
@@ -388,9 +382,9 @@ impl Service for Router {
     }
 
     async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
-        let running = self.running()?;
+        let cluster = self.node.cluster()?;
         let operation = MetaOperation::CreateCollection { name };
-        let (outcome, replay) = self.meta_write(&running, call, operation).await?;
+        let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         match outcome.verdict {
             Verdict::TooLarge => Err(too_many_collections()),
             _ => Ok(Ran { replay }),
@@ -398,10 +392,10 @@ impl Service for Router {
     }
 
     async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
-        let running = self.running()?;
+        let cluster = self.node.cluster()?;
         let started = Instant::now();
         let operation = MetaOperation::BeginDrop { name };
-        let (outcome, replay) = self.meta_write(&running, call, operation).await?;
+        let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         if outcome.verdict == Verdict::NotFound {
             return Ok(Ran { replay });
         }
@@ -411,7 +405,7 @@ impl Service for Router {
         let left = call.timeout.saturating_sub(started.elapsed());
         let mut attempts = self.attempts(Call { request_id: None, timeout: left });
         // This node may not have seen the drop begin yet.
-        let meta = meta_group(&running)?;
+        let meta = &cluster.group(GroupId::META)?;
         self.linearize(meta, &mut attempts).await.map_err(|_| unknown())?;
         let mut views = meta.store.meta().ok_or_else(unknown)?;
         let gone = views.wait_for(|view| !view.is_collection_dropping(dropping));
@@ -427,8 +421,8 @@ impl Service for Router {
     }
 
     async fn list_collections(&self, call: Call) -> Result<Vec<String>, Failure> {
-        let running = self.running()?;
-        let view = self.fresh_meta_view(&running, &mut self.attempts(call)).await?;
+        let cluster = self.node.cluster()?;
+        let view = self.fresh_meta_view(&cluster, &mut self.attempts(call)).await?;
         Ok(view.collection_names())
     }
 
@@ -449,15 +443,6 @@ impl Service for Router {
     }
 }
 
-fn meta_group(running: &Running) -> Result<&Arc<Group>, Refusal> {
-    let meta = running.groups.get(&GroupId::META);
-    meta.ok_or(Refusal::NoLeader { group: GroupId::META })
-}
-
-fn data_groups(running: &Running) -> impl Iterator<Item = &Arc<Group>> {
-    running.groups.values().filter(|group| group.gid != GroupId::META)
-}
-
 /// The meta group answers with the collection's id where others have a version.
 fn collection_of(outcome: &Outcome) -> CollectionId {
     CollectionId(u32::try_from(outcome.version).expect("the meta machine puts an id here"))
@@ -465,12 +450,4 @@ fn collection_of(outcome: &Outcome) -> CollectionId {
 
 fn too_many_collections() -> Failure {
     Failure::TooManyCollections { limit: api::limits::COLLECTIONS_MAX }
-}
-
-/// Reading the state failed: the process is about to stop.
-impl Node {
-    fn broken(&self, fault: &Fault) -> Failure {
-        self.fault(fault);
-        Refusal::Stopping.into()
-    }
 }

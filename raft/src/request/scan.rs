@@ -24,17 +24,16 @@ use disk::Fault;
 use state::read::ReadRejection;
 use state::scan::{Position, ScanPart, ScanRequest};
 
+use crate::membership::view::{Cluster, View};
 use crate::node::Node;
-use crate::node::group::Group;
 use crate::request::cursor::{self, Place};
-use crate::request::router::Router;
-use crate::transport::switchboard::Running;
 
-/// Reads one page. `None`: the shards were on the move, read again;
+/// Reads one page from the groups of `view`. `None`: shards or groups changed, read again;
 /// [`Failure::Indexing`]: the same, once the groups have indexed the collection.
 pub async fn page(
     node: &Node,
-    running: &Arc<Running>,
+    cluster: &Arc<Cluster>,
+    view: Arc<View>,
     collection: CollectionId,
     scan: &Scan,
     timeout: Duration,
@@ -42,30 +41,28 @@ pub async fn page(
     let group = GroupId::META;
     let busy = Refusal::Busy { group };
     let permit = Arc::clone(&node.scans).try_acquire_owned().map_err(|_| busy)?;
-    let (running_, scan_) = (Arc::clone(running), scan.clone());
+    let (cluster, scan) = (Arc::clone(cluster), scan.clone());
     let reading = disk::blocking::run(move || {
         let _permit = permit;
-        read(&running_, collection, &scan_)
+        read(&cluster, &view, collection, &scan)
     });
     let expired = Refusal::Expired { group, waited: timeout };
     let read = tokio::time::timeout(timeout, reading).await.map_err(|_| expired)?;
-    let read = read.map_err(|_| Refusal::Stopping)?;
-    match read {
-        Ok(page) => page,
-        Err(fault) => {
-            node.fault(&fault);
-            Err(Refusal::Stopping.into())
-        }
-    }
+    read.map_err(|_| Refusal::Stopping)?.map_err(|fault| node.fault(&fault))?
 }
 
 type Read = Result<Option<Page>, Failure>;
 
-fn read(running: &Running, collection: CollectionId, scan: &Scan) -> Result<Read, Fault> {
+fn read(
+    cluster: &Cluster,
+    view: &View,
+    collection: CollectionId,
+    scan: &Scan,
+) -> Result<Read, Fault> {
     let begin = match &scan.cursor {
         None => Begin::default(),
         Some(text) => match cursor::read(text, collection, &scan.range) {
-            Some(place) => resume(running, collection, scan, place)?,
+            Some(place) => resume(view, collection, scan, place)?,
             None => return Ok(Err(Failure::BadCursor)),
         },
     };
@@ -77,14 +74,15 @@ fn read(running: &Running, collection: CollectionId, scan: &Scan) -> Result<Read
         shards: None,
     };
     let mut parts = Vec::new();
-    for group in data_groups(running) {
-        match group.store.view()?.scan(&request)? {
+    for group in view.data_groups() {
+        let Some(state) = group.state()? else { return Ok(Ok(None)) };
+        match state.scan(&request)? {
             Ok(part) => parts.push(part),
             Err(ReadRejection::Unindexed) => return Ok(Err(Failure::Indexing)),
             Err(ReadRejection::NotOwner { .. } | ReadRejection::Dropping) => return Ok(Ok(None)),
         }
     }
-    let map = match Router::meta_view(running) {
+    let map = match cluster.meta() {
         Ok(map) => map,
         Err(refusal) => return Ok(Err(refusal.into())),
     };
@@ -97,19 +95,15 @@ fn read(running: &Running, collection: CollectionId, scan: &Scan) -> Result<Read
 }
 
 /// Whether no group has rows of the collection left to index, as far as this node knows.
-pub fn is_indexed(running: &Running, collection: CollectionId) -> Result<bool, Fault> {
-    for group in data_groups(running) {
+pub fn is_indexed(view: &View, collection: CollectionId) -> Result<bool, Fault> {
+    for group in view.data_groups() {
         group.freshen();
-        let view = group.store.view()?;
-        if !view.is_indexed(collection)? && view.fence(collection)?.is_none() {
+        let Some(state) = group.state()? else { continue };
+        if !state.is_indexed(collection)? && state.fence(collection)?.is_none() {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-fn data_groups(running: &Running) -> impl Iterator<Item = &Arc<Group>> {
-    running.groups.values().filter(|group| group.gid != GroupId::META)
 }
 
 /// Where a page begins.
@@ -147,7 +141,7 @@ impl Begin {
 
 /// Where the page behind a place begins.
 fn resume(
-    running: &Running,
+    view: &View,
     collection: CollectionId,
     scan: &Scan,
     place: Place,
@@ -155,8 +149,9 @@ fn resume(
     let mut now = None;
     if place.version.is_some() {
         let shard = api::shard::of_key(&scan.collection, &place.position.key);
-        for group in data_groups(running) {
-            let found = group.store.view()?.get(shard, collection, &place.position.key)?;
+        for group in view.data_groups() {
+            let Some(state) = group.state()? else { continue };
+            let found = state.get(shard, collection, &place.position.key)?;
             now = now.or(found.ok().flatten());
         }
     }

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use api::GroupId;
 use api::snapshot::Goal;
 
-use crate::transport::switchboard::Running;
+use crate::membership::view::View;
 
 /// The marks.
 #[derive(Debug, Default)]
@@ -30,8 +30,8 @@ pub struct Asked {
 impl Asked {
     /// Marks every group for a snapshot of what is applied now, unless there is
     /// one, and says what that is. A group without anything has nothing to save.
-    pub fn mark_all(&self, running: &Running) -> Vec<Goal> {
-        let goals = running.groups.values().filter_map(|group| {
+    pub fn mark_all(&self, view: &View) -> Vec<Goal> {
+        let goals = view.groups.values().filter_map(|group| {
             let index = group.applied.borrow().index()?;
             if group.newest_snapshot() < Some(index) {
                 self.mark(group.gid, index);

@@ -21,16 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tokio_util::sync::CancellationToken;
 
-use api::GroupId;
+use api::{GroupId, majority};
 
+use crate::membership::view::Cluster;
 use crate::node::group::Group;
 use crate::node::space::Space;
 use crate::node::storage::SnapshotTrigger;
 use crate::snapshot::asked::Asked;
-use crate::transport::peers::Roster;
-use crate::transport::switchboard::Running;
 
 /// How often each group is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -52,7 +50,7 @@ const LONG_DIVISOR: u64 = 4;
 
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
-    running: Arc<Running>,
+    cluster: Arc<Cluster>,
     space: Arc<Space>,
     trigger: SnapshotTrigger,
     asked: Arc<Asked>,
@@ -63,24 +61,16 @@ impl Housekeeper {
     /// Nothing is done before [`Housekeeper::run`].
     #[must_use]
     pub fn new(
-        running: Arc<Running>,
+        cluster: Arc<Cluster>,
         space: Arc<Space>,
         trigger: SnapshotTrigger,
         asked: Arc<Asked>,
     ) -> Self {
-        Self { running, space, trigger, asked, resting: Resting::default() }
+        Self { cluster, space, trigger, asked, resting: Resting::default() }
     }
 
-    /// Takes snapshots until `stop`.
-    pub async fn run(mut self, stop: CancellationToken) {
-        tokio::select! {
-            biased;
-            () = self.keep() => {}
-            () = stop.cancelled() => {}
-        }
-    }
-
-    async fn keep(&mut self) {
+    /// Takes snapshots when they are due or asked for.
+    pub async fn run(mut self) {
         let asked = Arc::clone(&self.asked);
         let mut look = Instant::now() + LOOK_EVERY;
         loop {
@@ -99,7 +89,8 @@ impl Housekeeper {
     /// Looks at each group once, so that no group, however often it is asked
     /// for, keeps the others waiting.
     async fn take_asked(&mut self) {
-        for group in Arc::clone(&self.running).groups.values() {
+        for gid in self.cluster.gids() {
+            let Ok(group) = &self.cluster.group(gid) else { continue };
             let Some(goal) = self.asked.goal(group.gid) else { continue };
             if step(goal, &Indexes::of(group)) == Step::Build {
                 self.build(group).await;
@@ -113,11 +104,12 @@ impl Housekeeper {
 
     async fn take_due(&mut self) {
         let longest = self.longest_log();
-        for group in Arc::clone(&self.running).groups.values() {
+        for gid in self.cluster.gids() {
+            let Ok(group) = &self.cluster.group(gid) else { continue };
             self.take_asked().await;
             // Measuring touches the disk, which may stand still.
             let (looked_at, free_bytes) = (Arc::clone(group), self.space.figures().free_bytes);
-            let (trigger, turn) = (self.trigger, Turn::of(&self.running.roster));
+            let (trigger, turn) = (self.trigger, Turn::of(&self.cluster, gid));
             let look = move || is_due(&looked_at, free_bytes, trigger, turn);
             let is_due = disk::blocking::run(look).await.unwrap_or(false);
             if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_news() {
@@ -149,8 +141,8 @@ impl Housekeeper {
         if !self.space.maps.log_is_long() {
             return None;
         }
-        let groups = self.running.groups.values();
-        let groups = groups.filter(|group| !self.resting.holds(group.gid));
+        let view = self.cluster.view();
+        let groups = view.groups.values().filter(|group| !self.resting.holds(group.gid));
         let behind = groups.map(|group| {
             let next = Indexes::of(group).covered().map_or(0, |index| index + 1);
             (group.log.bytes_from(next), group.gid)
@@ -259,9 +251,13 @@ struct Turn {
 }
 
 impl Turn {
-    fn of(roster: &Roster) -> Self {
-        let before = roster.members.range(..roster.me).count() as u64;
-        Self { before, replicas: roster.members.len() as u64 }
+    fn of(cluster: &Cluster, group: GroupId) -> Self {
+        let mut replicas = majority::ids(cluster.view().voters(group));
+        replicas.insert(cluster.me);
+        Self {
+            before: replicas.range(..cluster.me).count() as u64,
+            replicas: replicas.len() as u64,
+        }
     }
 
     fn delay(self, log_bytes: u64) -> u64 {
@@ -305,7 +301,12 @@ async fn build(group: &Group) -> Built {
     if group.handle.build_snapshot().await.is_err() {
         return Built::Begun; // The group has stopped.
     }
-    match end_of_build(before, ends).await {
+    let built = tokio::select! {
+        biased;
+        built = end_of_build(before, ends) => built,
+        () = group.stopped() => return Built::Begun,
+    };
+    match built {
         Some(Built::Deferred) => return Built::Deferred,
         Some(Built::Begun) => {}
         None => tracing::warn!(group = %group.gid, "a snapshot takes very long"),

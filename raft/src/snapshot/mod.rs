@@ -44,7 +44,7 @@ use state::SnapshotFile;
 use crate::node::binding::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::node::group::Group;
 use crate::transport::message;
-use crate::transport::network::Line;
+use crate::transport::network::Link;
 use crate::transport::switchboard::{Switchboard, peer_name, refuse};
 
 /// Bytes of file in one message.
@@ -55,27 +55,27 @@ pub const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Sends a snapshot and has it installed.
 pub async fn send(
-    line: &Line,
+    link: &Link,
     vote: Vote,
     snapshot: Snapshot,
     cancel: impl Future<Output = ReplicationClosed>,
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
     tokio::select! {
         biased;
-        sent = transfer(line, vote, &snapshot.snapshot) => sent,
+        sent = transfer(link, vote, &snapshot.snapshot) => sent,
         closed = cancel => Err(StreamingError::Closed(closed)),
     }
 }
 
 async fn transfer(
-    line: &Line,
+    link: &Link,
     vote: Vote,
     file: &SnapshotFile,
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-    let channel = line.peer().map_err(StreamingError::Unreachable)?.transfer.clone();
+    let channel = link.peer().map_err(StreamingError::Unreachable)?.transfer.clone();
     let mut client = SnapshotClient::new(channel).max_encoding_message_size(4 * CHUNK_BYTES);
     let offer = peer::SnapshotOfferRequest {
-        route: Some(line.route()),
+        route: Some(link.route()),
         file: file.name(),
         bytes: file.bytes(),
     };
@@ -83,7 +83,7 @@ async fn transfer(
     let have_bytes = offered.map_err(stalled)?.map_err(failed)?.into_inner().have_bytes;
     tracing::info!(file = file.name(), bytes = file.bytes(), have_bytes, "sending a snapshot");
     let header = peer::SnapshotHeader {
-        route: Some(line.route()),
+        route: Some(link.route()),
         vote: Some(message::vote(&vote)),
         file: file.name(),
         bytes: file.bytes(),

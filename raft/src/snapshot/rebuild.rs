@@ -14,12 +14,13 @@ use state::{BadSnapshot, SnapshotFile};
 use wal::inspect::Inspector;
 
 use crate::membership::identity::Identity;
+use crate::membership::view::Cluster;
 use crate::node::Options;
 use crate::node::claim::StartError;
 use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::snapshot::{self, CHUNK_BYTES};
 use crate::transport::Transport;
-use crate::transport::peers::{Roster, Seeds};
+use crate::transport::peers::Peers;
 
 /// Why a group's state was not rebuilt. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
@@ -70,24 +71,22 @@ pub async fn rebuild(
         return Err(RebuildError::NoGroup { group, last: adopted.groups });
     }
     let at_least = if adopted.has_log() { purged(&options.data, group)? } else { 0 };
-    let seeds = Seeds::new(&transport, &options.name, options.seeds.clone());
-    let members = adopted.members().map(|(id, member)| (id, member.clone())).collect();
-    let roster = Roster::new(adopted.cluster_id, adopted.node_id, members, &transport, &seeds);
+    let peers = Peers::new(transport, &options.name, options.seeds.clone());
+    let cluster = Cluster::new(&adopted, Arc::new(peers));
     let folder = options.data.join(STATE_FOLDER).join(group.to_string());
     let mut answers = Vec::new();
-    for (id, member) in roster.members.iter().filter(|(id, _)| **id != roster.me) {
-        let Some(peer) = roster.peer(*id) else { continue };
+    for (id, peer) in &cluster.view().peers {
         let mut client =
             SnapshotClient::new(peer.transfer.clone()).max_decoding_message_size(4 * CHUNK_BYTES);
-        let route = Some(roster.route(group, *id));
+        let route = Some(cluster.route(group, *id));
         let request = peer::SnapshotFetchRequest { route, at_least };
         match fetch(&mut client, request, &folder).await {
             Ok((path, name)) => {
                 state::recovery::rebuild(&folder, adopted.cluster_id, group, &path)?;
-                tracing::info!(%group, from = member.name, snapshot = name, "state rebuilt");
+                tracing::info!(%group, from = peer.name, snapshot = name, "state rebuilt");
                 return Ok(name);
             }
-            Err(status) => answers.push(format!("{}: {}", member.name, status.message())),
+            Err(status) => answers.push(format!("{}: {}", peer.name, status.message())),
         }
     }
     Err(RebuildError::NoSnapshot { group, answers })

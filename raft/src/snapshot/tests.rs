@@ -8,18 +8,14 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use super::*;
-use crate::membership::generations::Generations;
 use crate::membership::identity::{Adopted, Founder, Identity};
-use crate::membership::registry::Registry;
+use crate::membership::view::Cluster;
 use crate::node::Timers;
-use crate::node::clock::{ClusterClock, SystemClock};
-use crate::node::maps::Maps;
-use crate::node::opening::{self, Opened, Site};
-use crate::node::space::Space;
+use crate::node::clock::{SystemClock, SystemEntropy};
 use crate::node::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::transport::peers::{Roster, Seeds};
-use crate::transport::switchboard::{PeerName, Running};
+use crate::transport::switchboard::PeerName;
 use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
+use crate::{Claim, Node, Options, World};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const GROUP: GroupId = GroupId(1);
@@ -74,7 +70,7 @@ impl Transport for Nowhere {
 struct Stand {
     group: Arc<Group>,
     transferring: Transferring,
-    opened: Opened,
+    node: Arc<Node>,
     _data: TempDir,
 }
 
@@ -99,29 +95,27 @@ impl Stand {
             founded: false,
         };
         identity.adopted = Some(adopted.clone());
-        let generations = Generations::load(data.path(), 1).unwrap();
-        let transport: Arc<dyn Transport> = Arc::new(Nowhere);
-        let seeds = Seeds::new(&transport, "n1", BTreeMap::new());
-        let roster = Arc::new(Roster::new(CLUSTER, ME, members, &transport, &seeds));
-        let (disk, maps) = (Arc::new(MachineStorage), Maps::of(1 << 26));
-        let space = Space::measure(disk.clone(), data.path().to_owned(), (0, 0), maps).unwrap();
-        let no_fault = |fault: &disk::Fault| panic!("{fault}");
-        let site = Site {
+        identity.store(data.path()).unwrap();
+        let options = Options {
+            name: "n1".to_owned(),
             data: data.path().to_owned(),
+            seeds: BTreeMap::new(),
+            groups: 1,
             timers: TIMERS,
             storage: STORAGE,
-            roster: Arc::clone(&roster),
-            clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
-            space: Arc::new(space),
-            disk,
-            registry: Registry::new(data.path().to_owned(), identity, generations, no_fault),
-            on_fault: Arc::new(no_fault),
         };
-        let opened = opening::open(site, adopted).await.unwrap();
-        let switchboard = Arc::<Switchboard>::default();
-        switchboard.connect(Arc::new(Running { roster, groups: opened.groups.clone() }));
-        let group = Arc::clone(&opened.groups[&GROUP]);
-        Self { group, transferring: Transferring(switchboard), opened, _data: data }
+        let world = World {
+            transport: Arc::new(Nowhere),
+            clock: Arc::new(SystemClock),
+            entropy: Arc::new(SystemEntropy),
+            disk: Arc::new(MachineStorage),
+            on_fatal: Arc::new(|fatal| panic!("{fatal:?}")),
+        };
+        let node = Node::open(Claim::take(options, &SystemEntropy).unwrap(), world).unwrap();
+        let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&node.peers)));
+        node.open_all(&cluster, &adopted).await.unwrap();
+        let transferring = Transferring(Arc::clone(&node.switchboard));
+        Self { group: cluster.group(GROUP).unwrap(), transferring, node, _data: data }
     }
 
     async fn offer(&self, name: &str) -> Result<u64, Status> {
@@ -131,9 +125,7 @@ impl Stand {
     }
 
     async fn close(self) {
-        let Self { group, transferring, opened, _data } = self;
-        drop((group, transferring));
-        opened.close().await;
+        self.node.stop().await;
     }
 }
 
@@ -207,4 +199,39 @@ async fn a_group_without_a_snapshot_takes_one_for_who_lost_its_state() {
     assert_eq!(header.file, stand.group.store.newest_snapshot().unwrap().unwrap().name());
     drop(chunks);
     stand.close().await;
+}
+
+/// openraft panics if it purges entries that wait to be applied (its issue 2116). That takes a
+/// second install while the first one's purge waits, and ours come one after the other.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_that_overtake_commits_are_installed() {
+    use openraft::entry::RaftEntry;
+    use openraft::raft::AppendEntriesRequest;
+
+    use crate::node::binding::{Entry, EntryContent};
+
+    let (ahead, behind) = (Stand::open().await, Stand::open().await);
+    let vote = Vote::new_committed(1, PEER);
+    let id = |index| state::membership::log_id(1, PEER, index);
+    let commit = async |stand: &Stand, first: u64, last: u64| {
+        let entries = (first..=last).map(|at| Entry::new(id(at), EntryContent::Blank)).collect();
+        let (prev_log_id, leader_commit) = (first.checked_sub(1).map(id), Some(id(last)));
+        let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+        stand.group.handle.append(stream::iter([request])).next().await.unwrap().unwrap().unwrap();
+    };
+    for first in (0..1_000).step_by(50) {
+        commit(&ahead, first, first + 49).await;
+        let deadline = tokio::time::Instant::now() + STALL_MAX;
+        ahead.group.wait_applied(id(first + 49).into(), deadline).await.unwrap();
+        let file = take(&ahead.group).await.unwrap();
+        std::fs::copy(file.path(), behind.group.store.incoming(&file.name()).unwrap()).unwrap();
+        let snapshot = accept(&behind.group, file.name()).await.unwrap();
+        let install = async {
+            tokio::time::sleep(Duration::from_micros(first % 200 * 10)).await;
+            behind.group.handle.install(vote, snapshot).await.unwrap();
+        };
+        tokio::join!(commit(&behind, first, first + 20), install);
+        assert_eq!(behind.group.applied_index(), first + 49);
+    }
+    tokio::join!(ahead.close(), behind.close());
 }

@@ -58,7 +58,7 @@ mod tests {
     use tonic::transport::Server;
 
     use super::*;
-    use crate::transport::peers::Peer;
+    use crate::transport::peers::Peers;
     use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -120,7 +120,8 @@ mod tests {
         let incoming = ReceiverStream::new(accepted);
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         let transport: Arc<dyn Transport> = Arc::new(Wires(wires));
-        let peer = Peer::new(&transport, "n2", "n2:7402");
+        let peer =
+            Peers::new(transport, "me", [].into()).register("n2", Some("n2:7402".to_owned()));
         let open =
             async |asked| ReplicationClient::new(peer.control.clone()).heartbeat(asked).await;
         let question =

@@ -1,4 +1,4 @@
-//! Door: where the other nodes come in.
+//! Listener: where the other nodes come in.
 //!
 //! Handshakes run each in its own task, so that a slow or hostile caller holds
 //! up nobody; only connections that have shown a node's certificate reach gRPC.
@@ -28,8 +28,8 @@ use crate::membership::founding::Greeting;
 use crate::replication::Replicating;
 use crate::request::Requesting;
 use crate::snapshot::{CHUNK_BYTES, Transferring};
-use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer, Seeds};
-use crate::transport::switchboard::{PeerName, Switchboard};
+use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer, Peers};
+use crate::transport::switchboard::PeerName;
 use crate::transport::{BoxStream, Incoming, Transport};
 
 /// Handshakes at once. Beyond, a caller waits in the listener's backlog.
@@ -51,14 +51,10 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
-pub async fn serve(
-    transport: Arc<dyn Transport>,
-    switchboard: Arc<Switchboard>,
-    greeting: Greeting,
-    stop: CancellationToken,
-) {
+pub async fn serve(transport: Arc<dyn Transport>, greeting: Greeting, stop: CancellationToken) {
+    let switchboard = Arc::clone(&greeting.switchboard);
     let (sender, connections) = mpsc::channel::<io::Result<PeerStream>>(HANDSHAKES_MAX);
-    tokio::spawn(accept(transport, (sender, Arc::clone(&greeting.seeds)), stop.clone()));
+    tokio::spawn(accept(transport, (sender, Arc::clone(&greeting.peers)), stop.clone()));
     let replicating = ReplicationServer::new(Replicating(Arc::clone(&switchboard)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -102,7 +98,7 @@ pub async fn serve(
 /// Accepts connections until `stop`.
 async fn accept(
     transport: Arc<dyn Transport>,
-    (connections, seeds): (mpsc::Sender<io::Result<PeerStream>>, Arc<Seeds>),
+    (connections, peers): (mpsc::Sender<io::Result<PeerStream>>, Arc<Peers>),
     stop: CancellationToken,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -121,9 +117,9 @@ async fn accept(
                 return;
             }
         };
-        let (connections, seeds, log) = (connections.clone(), Arc::clone(&seeds), Arc::clone(&log));
+        let (connections, peers, log) = (connections.clone(), Arc::clone(&peers), Arc::clone(&log));
         tokio::spawn(async move {
-            admit(incoming, (&connections, &seeds), &log).await;
+            admit(incoming, (&connections, &peers), &log).await;
             drop(permit);
         });
     }
@@ -131,13 +127,13 @@ async fn accept(
 
 async fn admit(
     incoming: Box<dyn Incoming>,
-    (connections, seeds): (&mpsc::Sender<io::Result<PeerStream>>, &Seeds),
+    (connections, peers): (&mpsc::Sender<io::Result<PeerStream>>, &Peers),
     log: &Throttle,
 ) {
     let remote = incoming.remote();
     match incoming.handshake().await {
         Ok(accepted) => {
-            let peer = seeds.named(&accepted.name).cloned();
+            let peer = peers.named(&accepted.name);
             let stream =
                 PeerStream { stream: accepted.stream, name: PeerName(accepted.name), peer };
             let _closing = connections.send(Ok(stream)).await;

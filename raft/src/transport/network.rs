@@ -1,6 +1,6 @@
 //! Network: hands each of openraft's calls to the conversation it belongs to.
 //!
-//! One [`Line`] goes to one member for one group. openraft makes separate lines
+//! One [`Link`] goes to one member for one group. openraft makes separate links
 //! for entries, heartbeats and snapshots; they differ in the connection used.
 
 use std::future::Future;
@@ -23,85 +23,67 @@ use openraft::raft::{
 use api::wire::peer;
 use api::{GroupId, Member, NodeId};
 
+use crate::membership::view::Cluster;
 use crate::node::binding::{Snapshot, Types, Vote};
 use crate::node::group::LogReader;
 use crate::node::space::Space;
 use crate::replication::AppendResults;
 use crate::replication::heartbeat;
 use crate::transport::exchange::Exchange;
-use crate::transport::peers::{Peer, Roster};
+use crate::transport::peers::Peer;
 use crate::{campaign, replication, snapshot};
 
 /// How long openraft waits before it calls an unreachable member again.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Makes the lines of one group.
+/// Makes the links of one group.
 #[derive(Clone)]
 pub struct Network {
-    group: GroupId,
-    roster: Arc<Roster>,
-    log: LogReader,
-    space: Arc<Space>,
-}
-
-impl Network {
-    /// The lines of `group`, whose log here is `log`, on the disk of `space`.
-    #[must_use]
-    pub fn new(group: GroupId, roster: Arc<Roster>, log: LogReader, space: Arc<Space>) -> Self {
-        Self { group, roster, log, space }
-    }
-
-    fn line(&self, to: NodeId, heartbeat: bool) -> Line {
-        let peer = self.roster.peer(to).cloned();
-        let (roster, log) = (Arc::clone(&self.roster), self.log.clone());
-        let space = Arc::clone(&self.space);
-        Line { group: self.group, to, roster, log, space, peer, heartbeat, heartbeats: None }
-    }
+    pub(crate) group: GroupId,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) log: LogReader,
+    pub(crate) space: Arc<Space>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Line;
+    type Network = Link;
 
-    async fn new_client(&mut self, target: NodeId, _: &Member) -> Line {
-        self.line(target, false)
+    async fn new_client(&mut self, target: NodeId, _: &Member) -> Link {
+        Link { network: self.clone(), to: target, heartbeat: false, heartbeats: None }
     }
 
-    async fn new_heartbeat_client(&mut self, target: NodeId, _: &Member) -> Line {
-        self.line(target, true)
+    async fn new_heartbeat_client(&mut self, target: NodeId, _: &Member) -> Link {
+        Link { network: self.clone(), to: target, heartbeat: true, heartbeats: None }
     }
 }
 
 /// The way to one member for one group.
-pub struct Line {
-    group: GroupId,
+pub struct Link {
+    network: Network,
     to: NodeId,
-    roster: Arc<Roster>,
-    log: LogReader,
-    space: Arc<Space>,
-    peer: Option<Arc<Peer>>,
     heartbeat: bool,
     /// How the last heartbeat went, for the next one.
     pub(crate) heartbeats: Option<Exchange<peer::AppendRequest, peer::AppendResponse>>,
 }
 
-impl Line {
-    /// The member, if the roster knows it.
-    pub fn peer(&self) -> Result<&Arc<Peer>, Unreachable<Types>> {
+impl Link {
+    /// The member, if the view knows it.
+    pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
         let unknown = || Unreachable::from_string(format!("node {} is no member", self.to));
-        self.peer.as_ref().ok_or_else(unknown)
+        self.network.cluster.peer(self.to).ok_or_else(unknown)
     }
 
     /// Whether a leader of this node's that leads by `vote` still does, as far as its log
     /// knows.
     pub fn leads_by(&self, vote: &Vote) -> impl Fn() -> bool + Send + use<> {
-        let (log, leader) = (self.log.clone(), vote.leader_id);
+        let (log, leader) = (self.network.log.clone(), vote.leader_id);
         move || log.vote().is_some_and(|vote| vote.leader_id == leader)
     }
 
-    /// The route of a message on this line.
+    /// The route of a message on this link.
     #[must_use]
     pub fn route(&self) -> peer::Route {
-        self.roster.route(self.group, self.to)
+        self.network.cluster.route(self.network.group, self.to)
     }
 }
 
@@ -110,13 +92,13 @@ pub fn unreachable(why: impl ToString) -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::from_string(why))
 }
 
-impl NetBackoff<Types> for Line {
+impl NetBackoff<Types> for Link {
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }
 
-impl NetStreamAppend<Types> for Line {
+impl NetStreamAppend<Types> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
@@ -134,7 +116,7 @@ impl NetStreamAppend<Types> for Line {
     }
 }
 
-impl NetVote<Types> for Line {
+impl NetVote<Types> for Link {
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
@@ -151,7 +133,7 @@ impl NetVote<Types> for Line {
         let mut ttl = option.hard_ttl();
         // With a disk that is nearly full this node stands later than others would, and
         // still in time for an answer: it may be the only one that can be elected.
-        if self.space.figures().is_short() {
+        if self.network.space.figures().is_short() {
             ttl /= 2;
             tokio::time::sleep(ttl).await;
         }
@@ -159,7 +141,7 @@ impl NetVote<Types> for Line {
     }
 }
 
-impl NetTransferLeader<Types> for Line {
+impl NetTransferLeader<Types> for Link {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
@@ -169,7 +151,7 @@ impl NetTransferLeader<Types> for Line {
     }
 }
 
-impl NetSnapshot<Types> for Line {
+impl NetSnapshot<Types> for Link {
     type SnapshotData = state::SnapshotFile;
 
     async fn full_snapshot(

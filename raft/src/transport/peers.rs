@@ -11,13 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
-use api::wire::peer;
-use api::{ClusterId, GroupId, Member, NodeId};
 
 use crate::request::upgrade::Upgrade;
 use crate::transport::{BoxStream, Transport, is_refusal};
@@ -58,22 +57,22 @@ pub struct Peer {
     pub request: Channel,
     /// Snapshots.
     pub transfer: Channel,
-    way: Way,
+    dialer: Dialer,
     reachable: AtomicBool,
     hung_up: Notify,
 }
 
 impl Peer {
-    pub(crate) fn new(transport: &Arc<dyn Transport>, name: &str, address: &str) -> Self {
+    fn new(transport: &Arc<dyn Transport>, name: &str) -> Self {
         let transport = Arc::clone(transport);
-        let way = Way { transport, name: name.to_owned(), address: address.to_owned() };
+        let dialer = Dialer { transport, name: name.to_owned(), addresses: Arc::default() };
         Self {
             name: name.to_owned(),
-            control: way.channel(),
-            bulk: way.channel(),
-            request: way.channel(),
-            transfer: way.channel(),
-            way,
+            control: dialer.channel(),
+            bulk: dialer.channel(),
+            request: dialer.channel(),
+            transfer: dialer.channel(),
+            dialer,
             reachable: AtomicBool::new(false),
             hung_up: Notify::new(),
         }
@@ -90,6 +89,11 @@ impl Peer {
         self.reachable.swap(reachable, Ordering::Relaxed) != reachable
     }
 
+    /// Its hello named this address.
+    pub(crate) fn set_address(&self, address: String) {
+        self.dialer.addresses.lock().greeted = Some(address);
+    }
+
     /// A connection that it had made to this node has ended.
     pub(crate) fn note_hung_up(&self) {
         self.hung_up.notify_one();
@@ -100,12 +104,11 @@ impl Peer {
         self.hung_up.notified().await;
     }
 
-    /// Whether nobody is there who takes a connection within `patience`. Whoever refuses one
-    /// with a reason is there.
+    /// Whether its process is gone: it neither takes a connection in time nor refuses it in TLS.
     pub(crate) async fn is_gone(&self, patience: Duration) -> bool {
-        match tokio::time::timeout(patience, self.way.dial()).await {
+        match tokio::time::timeout(patience, self.dialer.dial()).await {
             Ok(dialled) => dialled.is_err_and(|error| !is_refusal(&error)),
-            // Where names and addresses go with their process, nothing says no.
+            // A container's address vanishes with it, so the dial hangs.
             Err(_) => true,
         }
     }
@@ -113,15 +116,26 @@ impl Peer {
 
 /// How a node is connected to.
 #[derive(Clone)]
-struct Way {
+struct Dialer {
     transport: Arc<dyn Transport>,
     name: String,
-    address: String,
+    addresses: Arc<Mutex<Addresses>>,
 }
 
-impl Way {
+/// Where a node listens, by the settings, by its own hello, and by the meta group. The first
+/// that is known counts.
+#[derive(Clone, Default)]
+struct Addresses {
+    configured: Option<String>,
+    greeted: Option<String>,
+    registered: Option<String>,
+}
+
+impl Dialer {
     async fn dial(&self) -> io::Result<BoxStream> {
-        self.transport.dial(&self.name, &self.address).await
+        let Addresses { configured, greeted, registered } = self.addresses.lock().clone();
+        let address = configured.or(greeted).or(registered).ok_or(io::ErrorKind::NotFound)?;
+        self.transport.dial(&self.name, &address).await
     }
 
     fn channel(&self) -> Channel {
@@ -134,148 +148,53 @@ impl Way {
             .keep_alive_while_idle(true)
             .http2_reset_stream_duration(GIVEN_UP_KEPT)
             .http2_max_concurrent_reset_streams(GIVEN_UP_MAX);
-        let way = self.clone();
+        let dialer = self.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let way = way.clone();
-            async move { Ok::<_, io::Error>(TokioIo::new(way.dial().await?)) }
+            let dialer = dialer.clone();
+            async move { Ok::<_, io::Error>(TokioIo::new(dialer.dial().await?)) }
         }))
     }
 }
 
-/// The expected nodes by name, before and after there is a cluster.
-pub struct Seeds {
-    peers: BTreeMap<String, Arc<Peer>>,
-    /// Every expected node and its peer address, this one included.
-    pub addresses: BTreeMap<String, String>,
+/// The other nodes by name: the seeds, and every node that was in the view.
+pub struct Peers {
+    transport: Arc<dyn Transport>,
+    known: Mutex<BTreeMap<String, Arc<Peer>>>,
+    /// The configured nodes and their addresses, this one included.
+    pub seeds: BTreeMap<String, String>,
     /// Whether one of them runs an older release.
     pub(crate) upgrade: Arc<Upgrade>,
 }
 
-impl Seeds {
-    /// `addresses` names every expected node, `me` included.
+impl Peers {
+    /// Knows the seeds, of which `me` is one.
     #[must_use]
-    pub fn new(
-        transport: &Arc<dyn Transport>,
-        me: &str,
-        addresses: BTreeMap<String, String>,
-    ) -> Self {
-        let others = addresses.iter().filter(|(name, _)| *name != me);
-        let peers = others
-            .map(|(name, address)| (name.clone(), Arc::new(Peer::new(transport, name, address))))
-            .collect();
-        Self { peers, addresses, upgrade: Arc::new(Upgrade::new()) }
-    }
-
-    /// All other expected nodes.
-    pub fn others(&self) -> impl Iterator<Item = &Arc<Peer>> {
-        self.peers.values()
-    }
-
-    /// The expected node of that name.
-    #[must_use]
-    pub fn named(&self, name: &str) -> Option<&Arc<Peer>> {
-        self.peers.get(name)
-    }
-}
-
-/// The members of this node's cluster.
-pub struct Roster {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// This node.
-    pub me: NodeId,
-    /// Every member, this one included.
-    pub members: BTreeMap<NodeId, Member>,
-    peers: BTreeMap<NodeId, Arc<Peer>>,
-}
-
-/// Why a message is not for this node, or not from who it says.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum WrongRoute {
-    /// It names no route, or one that is not whole.
-    #[error("message has no route")]
-    Missing,
-    /// It belongs to another cluster.
-    #[error("message is for cluster {0}")]
-    OtherCluster(String),
-    /// It is for another node: an old address, or a wiped node's.
-    #[error("message is for node {0}")]
-    OtherNode(NodeId),
-    /// The sender is no member.
-    #[error("message is from node {0}, which is no member")]
-    Stranger(NodeId),
-    /// The connection's certificate names another node.
-    #[error("message says it is from {claimed}, but the certificate says {shown}")]
-    OtherName {
-        /// Who it says it is.
-        claimed: String,
-        /// Who the certificate says it is.
-        shown: String,
-    },
-}
-
-impl Roster {
-    /// Joins what the identity says with the configured addresses.
-    #[must_use]
-    pub fn new(
-        cluster: ClusterId,
-        me: NodeId,
-        members: BTreeMap<NodeId, Member>,
-        transport: &Arc<dyn Transport>,
-        seeds: &Seeds,
-    ) -> Self {
-        let others = members.iter().filter(|(id, _)| **id != me);
-        let peers = others
-            .map(|(id, member)| {
-                // A configured address is newer than the one it was founded with.
-                let known = seeds.named(&member.name).cloned();
-                let peer = known
-                    .unwrap_or_else(|| Arc::new(Peer::new(transport, &member.name, &member.peer)));
-                (*id, peer)
-            })
-            .collect();
-        Self { cluster, me, members, peers }
-    }
-
-    /// All other members.
-    pub(crate) fn peers(&self) -> impl Iterator<Item = (NodeId, &Arc<Peer>)> {
-        self.peers.iter().map(|(id, peer)| (*id, peer))
-    }
-
-    /// The other member with this id.
-    #[must_use]
-    pub fn peer(&self, id: NodeId) -> Option<&Arc<Peer>> {
-        self.peers.get(&id)
-    }
-
-    /// A member's name, or its number if it is none.
-    #[must_use]
-    pub fn name(&self, id: NodeId) -> String {
-        self.members.get(&id).map_or_else(|| format!("node {id}"), |member| member.name.clone())
-    }
-
-    /// The route of a message from this node.
-    #[must_use]
-    pub fn route(&self, group: GroupId, to: NodeId) -> peer::Route {
-        peer::Route::between(self.cluster, group, self.me, to)
-    }
-
-    /// Checks that a message is for this node and from the member whose
-    /// certificate the connection showed. Returns its group.
-    pub fn check(&self, route: Option<&peer::Route>, shown: &str) -> Result<GroupId, WrongRoute> {
-        let route = route.ok_or(WrongRoute::Missing)?;
-        if route.cluster != self.cluster.0.as_slice() {
-            return Err(WrongRoute::OtherCluster(hex::encode(&route.cluster)));
+    pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
+        let upgrade = Arc::new(Upgrade::new());
+        let peers = Self { transport, known: Mutex::default(), seeds, upgrade };
+        for (name, address) in peers.seeds.iter().filter(|(name, _)| *name != me) {
+            peers.register(name, None).dialer.addresses.lock().configured = Some(address.clone());
         }
-        if route.to != self.me.0 {
-            return Err(WrongRoute::OtherNode(NodeId(route.to)));
-        }
-        let from = NodeId(route.from);
-        let member = self.members.get(&from).ok_or(WrongRoute::Stranger(from))?;
-        if member.name != shown {
-            let (claimed, shown) = (member.name.clone(), shown.to_owned());
-            return Err(WrongRoute::OtherName { claimed, shown });
-        }
-        Ok(GroupId(route.group))
+        peers
+    }
+
+    /// The node of that name, with the address that the meta group has of it.
+    pub(crate) fn register(&self, name: &str, address: Option<String>) -> Arc<Peer> {
+        let new = || Arc::new(Peer::new(&self.transport, name));
+        let peer = Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new));
+        peer.dialer.addresses.lock().registered = address;
+        peer
+    }
+
+    /// All of them.
+    #[must_use]
+    pub fn all(&self) -> Vec<Arc<Peer>> {
+        self.known.lock().values().cloned().collect()
+    }
+
+    /// The node of that name.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<Arc<Peer>> {
+        self.known.lock().get(name).cloned()
     }
 }

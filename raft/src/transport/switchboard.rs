@@ -3,51 +3,31 @@
 //! The peer door opens before the node belongs to a cluster, so that nodes can
 //! find each other. Until then every message but hello and adopt is refused.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use tonic::{Request, Status};
 
-use api::GroupId;
 use api::wire::{BadMessage, peer};
+use api::{GroupId, Member, NodeId};
 
+use crate::membership::view::Cluster;
 use crate::node::group::Group;
-use crate::transport::peers::Roster;
-
-/// The running groups of this node.
-pub struct Running {
-    /// Who is in the cluster.
-    pub roster: Arc<Roster>,
-    /// The groups with a replica here.
-    pub groups: BTreeMap<GroupId, Arc<Group>>,
-}
 
 /// The name that the peer's certificate showed.
 #[derive(Clone, Debug)]
 pub struct PeerName(pub String);
 
-/// Finds groups for incoming messages.
+/// Finds groups for incoming messages. It has the cluster from when the node's groups are open
+/// until the node stops.
 #[derive(Default)]
-pub struct Switchboard {
-    running: ArcSwapOption<Running>,
-}
+pub struct Switchboard(pub(crate) ArcSwapOption<Cluster>);
 
 impl Switchboard {
-    /// Connects the groups: from now on messages reach them.
-    pub fn connect(&self, running: Arc<Running>) {
-        self.running.store(Some(running));
-    }
-
-    /// Disconnects the groups: from now on messages are refused.
-    pub fn disconnect(&self) {
-        self.running.store(None);
-    }
-
-    /// The running groups, once there are any.
+    /// The cluster, while its messages are taken.
     #[must_use]
-    pub fn running(&self) -> Option<Arc<Running>> {
-        self.running.load_full()
+    pub fn cluster(&self) -> Option<Arc<Cluster>> {
+        self.0.load_full()
     }
 
     /// The group a message is for, if it comes from who it says and is for us.
@@ -66,15 +46,31 @@ impl Switchboard {
         route: Option<&peer::Route>,
         name: &PeerName,
     ) -> Result<Arc<Group>, Status> {
-        let running = self.running.load();
-        let running =
-            running.as_ref().ok_or(Status::failed_precondition("node has no cluster yet"))?;
-        let gid = running
-            .roster
-            .check(route, &name.0)
-            .map_err(|wrong| Status::permission_denied(wrong.to_string()))?;
-        let group = running.groups.get(&gid);
-        group.cloned().ok_or(Status::failed_precondition(format!("group {gid} is not here")))
+        let no_cluster = || Status::failed_precondition("node has no cluster yet");
+        let cluster = self.cluster().ok_or_else(no_cluster)?;
+        let gid = check(&cluster, route, &name.0).map_err(Status::permission_denied)?;
+        let not_here = |_| Status::failed_precondition(format!("group {gid} is not here"));
+        cluster.group(gid).map_err(not_here)
+    }
+}
+
+/// The group of a message that is for this node, and from the member that the certificate names.
+fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<GroupId, String> {
+    let route = route.ok_or("message has no route")?;
+    if route.cluster != cluster.id.0.as_slice() {
+        return Err(format!("message is for cluster {}", hex::encode(&route.cluster)));
+    }
+    if route.to != cluster.me.0 {
+        return Err(format!("message is for node {}", route.to));
+    }
+    let (view, gid, from) = (cluster.view(), GroupId(route.group), NodeId(route.from));
+    // A group may have a new member before this node's meta group has heard of it.
+    match view.registered.get(&from).or_else(|| view.memberships.get(&gid)?.get_node(&from)) {
+        None => Err(format!("message is from node {from}, which is no member")),
+        Some(Member { name, .. }) if name != shown => {
+            Err(format!("message says it is from {name}, but the certificate says {shown}"))
+        }
+        Some(_) => Ok(gid),
     }
 }
 

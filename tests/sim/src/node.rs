@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::node::clock::{Clock, Entropy};
+use raft::transport::BoxFuture;
 use raft::{Claim, Fatal, Node, Options, Router, SnapshotTrigger, StorageOptions, Timers, World};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -58,6 +59,9 @@ pub struct SimNode {
     pub disk: SimDisk,
     /// How far its wall clock is off, milliseconds; wraps below zero.
     skew_ms: AtomicU64,
+    /// What a scenario has the node do on its own host.
+    errands: Mutex<Vec<BoxFuture<'static, ()>>>,
+    has_errands: Notify,
     /// Tells the node to stop.
     pub stop: Notify,
     up: Up,
@@ -86,6 +90,8 @@ impl SimNode {
             name: name.to_owned(),
             disk: SimDisk::default(),
             skew_ms: AtomicU64::new(0),
+            errands: Mutex::default(),
+            has_errands: Notify::new(),
             stop: Notify::new(),
             up,
             wire,
@@ -125,12 +131,26 @@ impl SimNode {
         tokio::select! {
             biased;
             () = self.stop.notified() => {}
+            () = self.run_errands() => {}
             served = door::serve(router) => return Ok(served?),
         }
         self.up.set(&self.name, false);
         node.stop().await;
         // The host lives on, as a machine does.
         std::future::pending().await
+    }
+
+    /// Starts a task on the node's host.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.errands.lock().push(Box::pin(task));
+        self.has_errands.notify_one();
+    }
+
+    async fn run_errands(&self) {
+        loop {
+            self.has_errands.notified().await;
+            self.errands.lock().drain(..).for_each(|errand| drop(tokio::spawn(errand)));
+        }
     }
 
     /// The machine under the node, which is down, loses its power.

@@ -13,8 +13,8 @@ use crate::stand::Stand;
 pub fn compare(stand: &mut Stand<'_>) {
     let mut violations = Vec::new();
     for node in &stand.nodes {
-        let Some(running) = node.running().and_then(|node| node.running().ok()) else { continue };
-        for group in running.groups.values() {
+        let Some(cluster) = node.running().and_then(|node| node.cluster().ok()) else { continue };
+        for group in cluster.view().groups.values() {
             match scrub(group) {
                 Ok(scrubbed) => {
                     let described = scrubbed.problems.into_iter();

@@ -117,8 +117,8 @@ pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
     let mut equal = true;
     let mut seen = BTreeMap::new();
     for node in &stand.nodes {
-        let running = node.running()?.running().ok()?;
-        for group in running.groups.values() {
+        let cluster = node.running()?.cluster().ok()?;
+        for group in cluster.view().groups.values() {
             let leader = group.leadership.borrow().leader?;
             let last = group.applied.borrow().last;
             let (first_leader, first_last) = *seen.entry(group.gid).or_insert((leader, last));

@@ -12,6 +12,7 @@ pub mod crashes;
 pub mod disks;
 pub mod elections;
 pub mod machine;
+pub mod members;
 pub mod ordeals;
 pub mod snapshots;
 pub mod store;
@@ -19,7 +20,7 @@ pub mod store;
 use crate::scenario::Scenario;
 
 /// All of them, by what they are about.
-pub static ALL: [&[Scenario]; 11] = [
+pub static ALL: [&[Scenario]; 12] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -27,6 +28,7 @@ pub static ALL: [&[Scenario]; 11] = [
     &disks::ALL,
     &churn::ALL,
     &clocks::ALL,
+    &members::ALL,
     &snapshots::ALL,
     &machine::ALL,
     &store::ALL,

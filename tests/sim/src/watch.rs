@@ -45,10 +45,14 @@ impl Watch {
     /// Looks at every node that runs.
     pub fn look(&mut self, at: Duration, nodes: &[Arc<SimNode>], trace: &Trace) {
         for node in nodes {
-            let Some(running) = node.running().and_then(|node| node.running().ok()) else {
+            let Some(cluster) = node.running().and_then(|node| node.cluster().ok()) else {
                 continue;
             };
-            for group in running.groups.values() {
+            let view = cluster.view();
+            // A replica that is opened again may begin behind where it was.
+            self.replicas
+                .retain(|(name, gid), _| *name != node.name || view.groups.contains_key(gid));
+            for group in view.groups.values() {
                 let key = (node.name.clone(), group.gid);
                 let before = self.replicas.get(&key).cloned().unwrap_or_default();
                 let now = self.replica(node, group, &before);

@@ -166,7 +166,7 @@ fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
     for (node, replica) in readers {
         let late = replica.store.view().err();
         ensure(late.is_some(), || "the state of a node that stopped is open".to_owned())?;
-        late.iter().for_each(|closed| node.fault(closed));
+        late.iter().for_each(|closed| assert_eq!(node.fault(closed), api::Refusal::Stopping));
     }
     all_end(scene, &calls)?;
     scene.restart_all();

@@ -9,7 +9,7 @@ use raft::node::group::Group;
 use crate::scene::{Broken, Held, Scene, ensure};
 
 /// The one data group.
-const GROUP: GroupId = GroupId(1);
+pub const GROUP: GroupId = GroupId(1);
 
 /// How often it is looked for a leader, and how long between.
 const POLLS: usize = 10;
@@ -33,12 +33,14 @@ impl Scene<'_, '_> {
     /// The node's replica of the data group, if it runs.
     #[must_use]
     pub fn replica(&self, n: usize) -> Option<Arc<Group>> {
-        let running = self.stand.nodes.get(n)?.running()?.running().ok()?;
-        running.groups.get(&GROUP).cloned()
+        let cluster = self.stand.nodes.get(n)?.running()?.cluster().ok()?;
+        cluster.view().groups.get(&GROUP).cloned()
     }
 
-    fn id(&self, n: usize) -> Option<NodeId> {
-        Some(self.stand.nodes.get(n)?.running()?.running().ok()?.roster.me)
+    /// The node's id, if it runs.
+    #[must_use]
+    pub fn id(&self, n: usize) -> Option<NodeId> {
+        Some(self.stand.nodes.get(n)?.running()?.cluster().ok()?.me)
     }
 
     /// The term in which the node says that it leads.

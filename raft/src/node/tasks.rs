@@ -1,0 +1,177 @@
+//! Tasks: what runs on a node, from its start until it stops?
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use api::majority;
+use state::MetaView;
+
+use crate::campaign::{failover, handover};
+use crate::membership::founding::{self, Greeting};
+use crate::membership::identity::Adopted;
+use crate::membership::reconciler::Reconciler;
+use crate::membership::view::{Cluster, View};
+use crate::node::group::Group;
+use crate::node::{Fatal, Node, opening, scrubber, sizes};
+use crate::request::router::Router;
+use crate::snapshot::housekeeping::Housekeeper;
+use crate::transport::listener;
+
+/// How often free space is measured.
+const SPACE_EVERY: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Starts the node's tasks. They run until [`Node::stop`].
+    pub fn start(self: &Arc<Self>, router: Arc<Router>) {
+        let greeting = Greeting {
+            registry: Arc::clone(&self.registry),
+            clock: Arc::clone(&self.clock),
+            space: Arc::clone(&self.space),
+            peers: Arc::clone(&self.peers),
+            switchboard: Arc::clone(&self.switchboard),
+            log: Arc::default(),
+        };
+        let transport = Arc::clone(&self.world.transport);
+        self.tasks.spawn(listener::serve(transport, greeting.clone(), self.stop.clone()));
+        self.spawn(Arc::clone(self).watch_space());
+        self.spawn(Arc::clone(self).run(greeting, router));
+    }
+
+    fn spawn(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> tokio::task::JoinHandle<Option<()>> {
+        let task: futures::future::BoxFuture<'static, ()> = Box::pin(task);
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task))
+    }
+
+    /// Runs a task for each of the view's `items`, for as long as that is in the view.
+    fn spawn_each<T: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        self: &Arc<Self>,
+        cluster: &Arc<Cluster>,
+        items: fn(&View) -> Vec<Arc<T>>,
+        task: impl Fn(Arc<Self>, Arc<Cluster>, Arc<T>) -> F + Send + 'static,
+    ) {
+        let (node, cluster, mut views) =
+            (Arc::clone(self), Arc::clone(cluster), cluster.subscribe());
+        views.mark_changed();
+        self.spawn(async move {
+            let mut running = Vec::new();
+            while views.changed().await.is_ok() {
+                let items = items(&cluster.view());
+                running.retain(|(old, _)| items.iter().any(|item| Arc::ptr_eq(old, item)));
+                for item in items {
+                    if !running.iter().any(|(old, _)| Arc::ptr_eq(old, &item)) {
+                        let task = task(Arc::clone(&node), Arc::clone(&cluster), Arc::clone(&item));
+                        running.push((item, AbortOnDropHandle::new(node.spawn(task))));
+                    }
+                }
+            }
+        });
+    }
+
+    /// Finds the cluster, and opens the groups once a majority knows this directory's
+    /// generation (I6).
+    async fn run(self: Arc<Self>, greeting: Greeting, router: Arc<Router>) {
+        founding::search(&greeting, &*self.world.entropy, self.options.groups, &self.reason).await;
+        let adopted = self.registry.adopted().await;
+        let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
+        let (tell, mut known) = watch::channel(false);
+        let serve = async {
+            let needed = majority::of(cluster.view().registered.len()) - 1;
+            self.reason.send_replace(format!("waiting for {needed} other nodes to note its start"));
+            known.wait_for(|known| *known).await.expect("`tell` outlives this");
+            self.reason.send_replace("opening its data".to_owned());
+            if let Err(error) = self.open_all(&cluster, &adopted).await {
+                tracing::error!(%error, "cannot open this node's data");
+                return error.into();
+            }
+            self.reason.send_replace("catching up with the cluster".to_owned());
+            self.look_after(&cluster, adopted.clone(), router);
+            std::future::pending().await
+        };
+        (self.world.on_fatal)(tokio::select! {
+            biased;
+            why = founding::keep_in_touch(&greeting, &cluster, &adopted, &tell) => Fatal::Refused(why),
+            fatal = serve => fatal,
+        });
+    }
+
+    /// Starts what the groups need beside consensus.
+    fn look_after(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted, router: Arc<Router>) {
+        let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
+        let groups = |view: &View| view.groups.values().cloned().collect();
+        self.spawn_each(cluster, groups, move |node, cluster, group| {
+            let (router, adopted) = (Arc::clone(&router), adopted.clone());
+            let reconciler = Reconciler { group, cluster, router, adopted };
+            async move {
+                let initialize = opening::initialize(&reconciler.group, &reconciler.adopted);
+                tokio::join!(biased; initialize, reconciler.run(), node.catch_up(&reconciler.group));
+            }
+        });
+        let peers = |view: &View| view.peers.values().cloned().collect();
+        self.spawn_each(cluster, peers, |node, cluster, peer| async move {
+            failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat).await;
+        });
+        let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
+        self.spawn(cluster().follow(meta.clone()));
+        self.spawn(node().note_founded(meta));
+        self.spawn(handover::make_way(cluster(), Arc::clone(&self.space)));
+        self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
+        self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
+        let (space, asked) = (Arc::clone(&self.space), Arc::clone(&self.asked));
+        self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
+    }
+
+    /// Waits until the group has applied what was committed when it first asked.
+    async fn catch_up(&self, group: &Group) {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        const PAUSE: Duration = Duration::from_millis(50);
+        loop {
+            if let Ok(read) = group.reader.read_index(false, PATIENCE).await
+                && group.wait_applied(read, Instant::now() + PATIENCE).await.is_ok()
+            {
+                break;
+            }
+            sleep(PAUSE).await;
+        }
+        // Before the founding is applied, nobody knows who owns a shard.
+        if let Some(mut meta) = group.store.meta() {
+            let _closed = meta.wait_for(|meta| meta.cluster().is_some()).await;
+        }
+        let mut behind = self.behind.lock();
+        if behind.remove(&group.gid) && behind.is_empty() {
+            tracing::info!("ready: all groups have caught up");
+            self.reason.send_replace(String::new());
+        }
+    }
+
+    /// Notes durably that the cluster is founded, once it is.
+    async fn note_founded(self: Arc<Self>, mut meta: watch::Receiver<MetaView>) {
+        if meta.wait_for(|meta| meta.cluster().is_some()).await.is_err() {
+            return;
+        }
+        let note = move || self.registry.note(|adopted| adopted.founded = true);
+        if let Ok(Err(error)) = disk::blocking::run(note).await {
+            tracing::error!(error, "cannot note that the cluster is founded");
+        }
+    }
+
+    async fn watch_space(self: Arc<Self>) {
+        loop {
+            // A disk that stands still must not hold up the node's other tasks.
+            let space = Arc::clone(&self.space);
+            match disk::blocking::run(move || space.refresh()).await {
+                Ok(Ok(Ok(()))) => {}
+                Ok(Ok(Err(free_bytes))) => (self.world.on_fatal)(Fatal::DiskFull { free_bytes }),
+                Ok(Err(fault)) => drop(self.fault(&fault)),
+                Err(_) => return,
+            }
+            sleep(SPACE_EVERY).await;
+        }
+    }
+}
