@@ -6,48 +6,17 @@ use api::NodeId;
 use api::codec::{Malformed, Reader, put_bytes};
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::entry::RaftEntry;
-use openraft::raft::responder::Responder;
 use openraft::vote::{RaftLeaderId, RaftVote};
-use openraft::{EntryPayload, Membership, OptionalSend};
+use openraft::{EntryPayload, Membership};
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Types;
+openraft::declare_raft_types!(pub(crate) Types: D = String, R = (), NodeId = NodeId, Node = ());
 
-pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
+pub(crate) type LeaderId = openraft::alias::LeaderIdOf<Types>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 pub(crate) type Content = EntryPayload<String, NodeId, ()>;
 pub(crate) type Log = wal::Log<Types, Plain>;
-
-impl openraft::RaftTypeConfig for Types {
-    type D = String;
-    type R = ();
-    type NodeId = NodeId;
-    type Node = ();
-    type Term = u64;
-    type LeaderId = LeaderId;
-    type Vote = openraft::impls::Vote<LeaderId>;
-    type Payload = Content;
-    type Entry = openraft::Entry<<LeaderId as RaftLeaderId>::Committed, Content>;
-    type AsyncRuntime = openraft::impls::TokioRuntime;
-    type Responder<T>
-        = Silent
-    where
-        T: OptionalSend + 'static;
-    type Batch<T>
-        = openraft::impls::InlineBatch<T>
-    where
-        T: OptionalSend + 'static;
-    type ErrorSource = openraft::impls::BoxedErrorSource;
-}
-
-/// Nobody proposes anything in these tests.
-pub(crate) struct Silent;
-
-impl<T: OptionalSend + 'static> Responder<Types, T> for Silent {
-    fn on_complete(self, _result: T) {}
-}
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(LeaderId::new(term, NodeId(0)).to_committed(), index)
