@@ -14,10 +14,10 @@ use crate::codec::Codec;
 use crate::flushed::Reached;
 use crate::key::Key;
 use crate::queue::Owner;
-use crate::recovery::Found;
+use crate::recovery::Records;
 use crate::span::Span;
 use crate::store::Table;
-use crate::tail::Held;
+use crate::tail::SizedEntry;
 use crate::wal::Inner;
 
 /// One group's open log.
@@ -39,7 +39,7 @@ pub(crate) struct Budget {
 }
 
 /// What one look at the log gives a reader.
-pub(crate) enum Look<E> {
+pub(crate) enum Lookup<E> {
     /// These entries complete what was asked for.
     Memory(Vec<E>),
     /// These are on the disk only.
@@ -86,27 +86,27 @@ where
 
     /// Looks for the entries from `next` on. `begun` says that entries before
     /// `next` were read already, so that none may be missing in between.
-    pub(crate) fn look(
+    pub(crate) fn lookup(
         &self,
         next: u64,
         seen: Seen,
         begun: bool,
         budget: &mut Budget,
-    ) -> Look<C::Entry> {
+    ) -> Lookup<C::Entry> {
         let span = self.span.read();
         let purged = next < span.first;
         if span.epoch != seen.epoch || (purged && begun) {
-            return Look::Changed;
+            return Lookup::Changed;
         }
         let next = next.max(span.first);
         let end = seen.end.min(span.next());
         if next < span.tail.first().min(end) {
-            return Look::Disk(next..span.tail.first().min(end));
+            return Lookup::Disk(next..span.tail.first().min(end));
         }
         let wanted = usize::try_from(end.saturating_sub(next)).unwrap_or(usize::MAX);
         let held = span.tail.from(next).take(wanted);
         let fitting = held.take_while(|held| budget.spend(held.bytes));
-        Look::Memory(fitting.map(|held| held.entry.clone()).collect())
+        Lookup::Memory(fitting.map(|held| held.entry.clone()).collect())
     }
 
     /// Reads entries from the disk, as many as fit. Blocks.
@@ -115,7 +115,7 @@ where
         range: &Range<u64>,
         mut budget: Budget,
     ) -> Result<Fetched<C::Entry>, Fault> {
-        let found = self.found();
+        let found = self.records();
         let mut entries = Vec::new();
         let mut full = false;
         let mut outcome = Ok(());
@@ -149,7 +149,7 @@ where
     }
 
     /// Takes entries into memory, where readers see them at once.
-    pub(crate) fn accept(&self, entries: Vec<Held<C::Entry>>) -> u64 {
+    pub(crate) fn accept(&self, entries: Vec<SizedEntry<C::Entry>>) -> u64 {
         let flushed = self.owner.mark.index();
         let mut span = self.span.write();
         span.accept(entries);
@@ -182,8 +182,8 @@ where
         Key::entry(self.owner.gid, index)
     }
 
-    pub(crate) fn found(&self) -> Found<'_, K> {
-        Found { store: &*self.inner.shared.store, gid: self.owner.gid, codec: &self.codec }
+    pub(crate) fn records(&self) -> Records<'_, K> {
+        Records { store: &*self.inner.shared.store, gid: self.owner.gid, codec: &self.codec }
     }
 }
 

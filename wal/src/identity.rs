@@ -86,7 +86,7 @@ impl OpenError {
 
 /// How the logs were left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum Shutdown {
     /// Closed, or never used.
     Clean,
     /// In the middle of something.
@@ -101,7 +101,7 @@ pub struct System {
     /// Whose it is. `None` if the format is unknown, for then only the format can be read.
     pub identity: Option<Identity>,
     /// How it was left.
-    pub left: Left,
+    pub shutdown: Shutdown,
 }
 
 /// Reads table `system`. `None` in an environment without it.
@@ -115,12 +115,12 @@ pub(crate) fn read(store: &dyn Store) -> Result<Option<System>, Fault> {
     })?;
     let format = u32::from_be_bytes(format);
     if format != FORMAT {
-        return Ok(Some(System { format, identity: None, left: Left::Unclean }));
+        return Ok(Some(System { format, identity: None, shutdown: Shutdown::Unclean }));
     }
     let identity = Some(read_identity(store)?);
     let clean = store.get(Table::System, &Key::system(CLEAN_ROW))?;
-    let left = if clean.is_some() { Left::Clean } else { Left::Unclean };
-    Ok(Some(System { format, identity, left }))
+    let shutdown = if clean.is_some() { Shutdown::Clean } else { Shutdown::Unclean };
+    Ok(Some(System { format, identity, shutdown }))
 }
 
 /// Checks that the environment is `identity`'s, or makes a new one so, unless it
@@ -129,14 +129,14 @@ pub(crate) fn admit(
     store: &dyn Store,
     identity: Identity,
     must_exist: bool,
-) -> Result<Left, OpenError> {
+) -> Result<Shutdown, OpenError> {
     let path = || -> PathBuf { Path::to_owned(store.path()) };
     let Some(system) = read(store)? else {
         if must_exist {
             return Err(OpenError::Lost { path: path() });
         }
-        found(store, identity)?;
-        return Ok(Left::Clean);
+        initialize(store, identity)?;
+        return Ok(Shutdown::Clean);
     };
     match system.identity {
         None => Err(OpenError::Format { path: path(), found: system.format }),
@@ -144,11 +144,11 @@ pub(crate) fn admit(
             Err(OpenError::Foreign { path: path(), found, expected: identity })
         }
         Some(_) => {
-            if system.left == Left::Clean {
+            if system.shutdown == Shutdown::Clean {
                 let clean = Key::system(CLEAN_ROW);
                 store.apply(&[Change::Delete { table: Table::System, from: clean, to: clean }])?;
             }
-            Ok(system.left)
+            Ok(system.shutdown)
         }
     }
 }
@@ -172,7 +172,7 @@ fn read_identity(store: &dyn Store) -> Result<Identity, Fault> {
     })
 }
 
-fn found(store: &dyn Store, identity: Identity) -> Result<(), Fault> {
+fn initialize(store: &dyn Store, identity: Identity) -> Result<(), Fault> {
     let first = Key::entry(GroupId(0), 0);
     let last = Key::entry(GroupId(u32::MAX), u64::MAX);
     if store.last(Table::Log, &first, &last)?.is_some() {

@@ -86,12 +86,12 @@ pub mod reader;
 pub mod record;
 mod recovery;
 pub mod scrub;
+mod sizes;
 mod span;
 pub mod stop;
 pub mod store;
 mod tail;
 pub mod wal;
-mod weight;
 mod writer;
 
 #[cfg(test)]

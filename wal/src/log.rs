@@ -22,12 +22,12 @@ use crate::fact;
 use crate::flushed::{Flushed, Reached};
 use crate::group::Group;
 use crate::key::{Fact, Key};
-use crate::queue::{Done, Op, Place};
+use crate::queue::{Done, Op, Permit};
 use crate::reader::LogReader;
 use crate::record;
 use crate::stop::Stop;
 use crate::store::{Change, Table};
-use crate::tail::Held;
+use crate::tail::SizedEntry;
 
 /// What an operation without entries weighs in the queue.
 const OP_BYTES: usize = 64;
@@ -60,14 +60,14 @@ where
         Flushed::new(Arc::clone(&self.group.owner.mark))
     }
 
-    async fn reserve(&self, bytes: usize) -> Result<Place, Stop> {
+    async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
         self.group.inner.shared.queue.reserve(bytes).await
     }
 
-    fn op(&self, changes: Vec<Change>, place: Place) -> Op {
+    fn op(&self, changes: Vec<Change>, permit: Permit) -> Op {
         let owner = Arc::clone(&self.group.owner);
-        let place = Some(place);
-        Op { owner, changes, bytes: OP_BYTES, reached: None, sweep: None, done: None, place }
+        let permit = Some(permit);
+        Op { owner, changes, bytes: OP_BYTES, reached: None, sweep: None, done: None, permit }
     }
 
     fn push(&self, op: Op) {
@@ -92,13 +92,13 @@ where
         let key = self.group.entry_key(entry.index());
         let record =
             record::seal(&key, codec.size(&entry), |body| codec.encode_entry(&entry, body));
-        Sealed { held: Held { bytes: record.len(), entry }, key, record }
+        Sealed { held: SizedEntry { bytes: record.len(), entry }, key, record }
     }
 }
 
 /// An entry with the record it becomes.
 struct Sealed<E> {
-    held: Held<E>,
+    held: SizedEntry<E>,
     key: Key,
     record: Bytes,
 }
@@ -121,10 +121,10 @@ where
 
     /// Durable when it returns, and everything accepted before it is, too.
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
-        let place = self.reserve(OP_BYTES).await?;
+        let permit = self.reserve(OP_BYTES).await?;
         let change = fact::save_vote(self.gid(), &self.group.codec, vote);
         self.group.span.write().promise(vote.clone());
-        let op = self.op(vec![change], place);
+        let op = self.op(vec![change], permit);
         CrashPoint::VoteSaving.reached();
         if InjectedBug::VoteBeforeSync.is_active() {
             self.push(op);
@@ -144,7 +144,7 @@ where
         if self.group.span.write().commit(&committed) {
             let gid = self.gid();
             let change = fact::save_log_id(gid, &self.group.codec, Fact::Committed, &committed);
-            self.group.inner.shared.queue.ride(gid, vec![change]);
+            self.group.inner.shared.queue.piggyback(gid, vec![change]);
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ where
     {
         let sealed: Vec<_> = entries.into_iter().map(|entry| self.seal(entry)).collect();
         let bytes = OP_BYTES + sealed.iter().map(|sealed| sealed.record.len()).sum::<usize>();
-        let place = self.reserve(bytes).await?;
+        let permit = self.reserve(bytes).await?;
         self.group.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 
         let mut changes = Vec::with_capacity(sealed.len());
@@ -175,19 +175,19 @@ where
         let epoch = self.group.accept(held);
         let reached = last.map(|index| Reached { epoch, index: Some(index) });
         let done: Done = Box::new(move |result| callback.io_completed(result));
-        self.push(Op { bytes, reached, done: Some(done), ..self.op(changes, place) });
+        self.push(Op { bytes, reached, done: Some(done), ..self.op(changes, permit) });
         Ok(())
     }
 
     /// Durable when it returns: otherwise a crash could bring entries back
     /// beside a state that has applied their successors.
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<C>>) -> io::Result<()> {
-        let place = self.reserve(OP_BYTES).await?;
+        let permit = self.reserve(OP_BYTES).await?;
         let cut = self.group.cut(last_log_id.as_ref());
         let Some((from, reached)) = cut else { return Ok(()) };
         let (from, to) = (self.group.entry_key(from), self.group.entry_key(u64::MAX));
         let change = Change::Delete { table: Table::Log, from, to };
-        let op = Op { reached: Some(reached), ..self.op(vec![change], place) };
+        let op = Op { reached: Some(reached), ..self.op(vec![change], permit) };
         CrashPoint::TailCutting.reached();
         self.push_and_wait(op).await?;
         CrashPoint::TailCut.reached();
@@ -198,10 +198,10 @@ where
     /// deleted, so a crash leaves at most entries nobody reads; opening the
     /// group deletes those.
     async fn purge(&mut self, log_id: LogIdOf<C>) -> io::Result<()> {
-        let place = self.reserve(OP_BYTES).await?;
+        let permit = self.reserve(OP_BYTES).await?;
         let change = fact::save_log_id(self.gid(), &self.group.codec, Fact::Purged, &log_id);
         let Some((sweep, reached)) = self.group.purge(log_id) else { return Ok(()) };
-        self.push(Op { reached: Some(reached), sweep, ..self.op(vec![change], place) });
+        self.push(Op { reached: Some(reached), sweep, ..self.op(vec![change], permit) });
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Queue: in which order do operations reach the disk, and how many may wait?
 //!
 //! One queue for all groups, first in first out, bounded in operations and in
-//! bytes. A caller first waits for a [`Place`], asynchronously, and then pushes
+//! bytes. A caller first waits for a [`Permit`], asynchronously, and then pushes
 //! without waiting: between taking effect in memory and standing in the queue
 //! no operation can be overtaken or lost.
 
@@ -50,21 +50,21 @@ pub(crate) struct Op {
     /// Purged entries to delete later, in slices.
     pub(crate) sweep: Option<RangeInclusive<u64>>,
     pub(crate) done: Option<Done>,
-    /// Held until it is done, so that what waits in memory stays bounded.
-    pub(crate) place: Option<Place>,
+    /// SizedEntry until it is done, so that what waits in memory stays bounded.
+    pub(crate) permit: Option<Permit>,
 }
 
 /// Called once, from the writer, with what became of an operation.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// The right to push one operation.
-pub(crate) struct Place {
+pub(crate) struct Permit {
     _op: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
 
 /// A record that rides with the next batch and never causes one.
-struct Rider {
+struct Piggyback {
     changes: Vec<Change>,
     /// How many operations were pushed before it. It must not be durable
     /// before they are.
@@ -73,7 +73,7 @@ struct Rider {
 
 struct State {
     ops: VecDeque<Op>,
-    riders: BTreeMap<GroupId, Rider>,
+    piggybacked: BTreeMap<GroupId, Piggyback>,
     pushed: u64,
     taken: u64,
     phase: Phase,
@@ -88,11 +88,11 @@ enum Phase {
 
 /// What the writer finds.
 pub(crate) enum Taken {
-    /// Operations in order, and riders with them.
+    /// Operations in order, and piggybacked with them.
     Batch(Vec<Op>, Vec<Change>),
     /// Nothing waits.
     Nothing,
-    /// Nothing will come: the last riders, to be written with the clean mark.
+    /// Nothing will come: the last piggybacked, to be written with the clean mark.
     Closing(Vec<Change>),
     /// Stopped: these operations are not written.
     Stopped(Stop, Vec<Op>),
@@ -104,7 +104,7 @@ impl Queue {
         let queue_bytes = options.queue_bytes.clamp(1, u32::MAX as usize);
         let state = State {
             ops: VecDeque::new(),
-            riders: BTreeMap::new(),
+            piggybacked: BTreeMap::new(),
             pushed: 0,
             taken: 0,
             phase: Phase::Open,
@@ -122,14 +122,14 @@ impl Queue {
 
     /// Waits until one more operation of this size may wait. One larger than
     /// the whole queue waits until it is alone.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Place, Stop> {
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
         let bytes = u32::try_from(bytes.clamp(1, self.queue_bytes)).unwrap_or(u32::MAX);
-        let place = async {
+        let permit = async {
             let op = Arc::clone(&self.ops).acquire_owned().await?;
             let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes).await?;
-            Ok::<_, tokio::sync::AcquireError>(Place { _op: op, _bytes: bytes })
+            Ok::<_, tokio::sync::AcquireError>(Permit { _op: op, _bytes: bytes })
         };
-        place.await.map_err(|_closed| self.stopped().unwrap_or(Stop::Closed))
+        permit.await.map_err(|_closed| self.stopped().unwrap_or(Stop::Closed))
     }
 
     /// Puts the operation last. If the queue takes none any more, it is done at
@@ -149,11 +149,11 @@ impl Queue {
     }
 
     /// Leaves changes that the next batch takes along, once everything pushed
-    /// before is written or in it. A later rider of the group replaces it.
-    pub(crate) fn ride(&self, gid: GroupId, changes: Vec<Change>) {
+    /// before is written or in it. A later write of the group replaces it.
+    pub(crate) fn piggyback(&self, gid: GroupId, changes: Vec<Change>) {
         let mut state = self.state.lock();
         let after = state.pushed;
-        state.riders.insert(gid, Rider { changes, after });
+        state.piggybacked.insert(gid, Piggyback { changes, after });
     }
 
     /// Waits for an operation, and then until so many wait, but not longer than `patience`.
@@ -182,9 +182,9 @@ impl Queue {
                 }
                 Phase::Open | Phase::Closing if !state.ops.is_empty() => {
                     let ops = self.drain(&mut state);
-                    return Taken::Batch(ops, state.board());
+                    return Taken::Batch(ops, state.take_piggybacked());
                 }
-                Phase::Closing => return Taken::Closing(state.board()),
+                Phase::Closing => return Taken::Closing(state.take_piggybacked()),
                 Phase::Open if wait => self.arrived.wait(&mut state),
                 Phase::Open => return Taken::Nothing,
             }
@@ -242,11 +242,11 @@ impl Queue {
 }
 
 impl State {
-    /// The riders whose every predecessor is taken.
-    fn board(&mut self) -> Vec<Change> {
+    /// The piggybacked whose every predecessor is taken.
+    fn take_piggybacked(&mut self) -> Vec<Change> {
         let taken = self.taken;
-        let ready = self.riders.extract_if(.., |_, rider| rider.after <= taken);
-        ready.flat_map(|(_, rider)| rider.changes).collect()
+        let ready = self.piggybacked.extract_if(.., |_, write| write.after <= taken);
+        ready.flat_map(|(_, write)| write.changes).collect()
     }
 }
 
@@ -261,9 +261,9 @@ impl Phase {
 }
 
 impl Op {
-    /// Tells whoever waits, and frees the place.
+    /// Tells whoever waits, and frees the permit.
     pub(crate) fn finish(self, result: io::Result<()>) {
-        drop(self.place);
+        drop(self.permit);
         if let Some(done) = self.done {
             done(result);
         }

@@ -20,7 +20,7 @@ use openraft::storage::RaftLogReader;
 use openraft::{OptionalSend, RaftTypeConfig};
 
 use crate::codec::Codec;
-use crate::group::{Budget, Fetched, Group, Look};
+use crate::group::{Budget, Fetched, Group, Lookup};
 
 /// Reads one group's log while its owner writes it. Clones read the same log.
 pub struct LogReader<C: RaftTypeConfig, K> {
@@ -66,14 +66,14 @@ where
     /// Bytes of the records from the entry at `first` on, and perhaps of some before it.
     #[must_use]
     pub fn bytes_from(&self, first: u64) -> u64 {
-        self.group.span.read().weight.bytes_from(first)
+        self.group.span.read().sizes.bytes_from(first)
     }
 
     /// The last entry that has to be purged so that the others have `bytes_max` at most, if
     /// any has to. It may be past the end.
     #[must_use]
     pub fn beyond(&self, bytes_max: u64) -> Option<u64> {
-        self.group.span.read().weight.beyond(bytes_max)
+        self.group.span.read().sizes.beyond(bytes_max)
     }
 
     /// The entries of the range that the log holds: all of them, or as many as
@@ -97,13 +97,13 @@ where
         let mut entries: Vec<C::Entry> = Vec::new();
         let mut next = range.start;
         loop {
-            match self.group.look(next, seen, !entries.is_empty(), &mut budget) {
-                Look::Changed => return Ok(None),
-                Look::Memory(rest) => {
+            match self.group.lookup(next, seen, !entries.is_empty(), &mut budget) {
+                Lookup::Changed => return Ok(None),
+                Lookup::Memory(rest) => {
                     entries.extend(rest);
                     return Ok(Some(entries));
                 }
-                Look::Disk(missing) => {
+                Lookup::Disk(missing) => {
                     let fetched = self.fetch(missing.clone(), budget).await?;
                     budget = fetched.budget;
                     next = missing.start + fetched.entries.len() as u64;
@@ -140,7 +140,7 @@ where
     }
 
     fn missing(&self, index: u64) -> io::Error {
-        self.fail(self.group.found().corrupt(format!("entry {index} is missing")))
+        self.fail(self.group.records().corrupt(format!("entry {index} is missing")))
     }
 
     /// A record that is bad once is bad for ever: the node must not go on.

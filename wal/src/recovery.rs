@@ -18,8 +18,8 @@ use crate::codec::Codec;
 use crate::fact;
 use crate::key::{self, Fact, Key};
 use crate::record;
+use crate::sizes::SizeIndex;
 use crate::store::{Store, Table};
-use crate::weight::Weight;
 
 /// What was found of a group.
 pub(crate) struct Recovered<C: RaftTypeConfig> {
@@ -31,13 +31,13 @@ pub(crate) struct Recovered<C: RaftTypeConfig> {
     /// The last entry, or the last purged.
     pub(crate) last: Option<LogIdOf<C>>,
     /// What the entries weigh.
-    pub(crate) weight: Weight,
+    pub(crate) sizes: SizeIndex,
     /// Purged entries that a crash left behind.
     pub(crate) leftover: Option<RangeInclusive<u64>>,
 }
 
 /// Reads records of one group and names what is wrong with them.
-pub(crate) struct Found<'s, K> {
+pub(crate) struct Records<'s, K> {
     pub(crate) store: &'s dyn Store,
     pub(crate) gid: GroupId,
     pub(crate) codec: &'s K,
@@ -45,11 +45,11 @@ pub(crate) struct Found<'s, K> {
 
 /// Reads the group and checks W4 on what is there.
 pub(crate) fn recover<C: RaftTypeConfig, K: Codec<C>>(
-    found: &Found<'_, K>,
+    found: &Records<'_, K>,
 ) -> Result<Recovered<C>, Fault> {
     let purged = found.log_id(Fact::Purged)?;
     let begin = purged.as_ref().map_or(0, |purged: &LogIdOf<C>| purged.index + 1);
-    let (held, weight) = found.walk(begin)?;
+    let (held, sizes) = found.walk(begin)?;
     if let (Some(purged), Some((first, _))) = (&purged, &held)
         && (*first != begin)
     {
@@ -70,11 +70,11 @@ pub(crate) fn recover<C: RaftTypeConfig, K: Codec<C>>(
         purged,
         committed,
         last,
-        weight,
+        sizes,
     })
 }
 
-impl<K> Found<'_, K> {
+impl<K> Records<'_, K> {
     /// A fault that says which group is broken.
     pub(crate) fn corrupt(&self, what: String) -> Fault {
         let what = format!("group {}: {what}", self.gid);
@@ -116,8 +116,8 @@ impl<K> Found<'_, K> {
     where
         K: Codec<C>,
     {
-        let weight = Weight::default();
-        let mut walk = Walk { found: self, first: None, next: begin, last: None, weight };
+        let sizes = SizeIndex::default();
+        let mut walk = Walk { found: self, first: None, next: begin, last: None, sizes };
         let mut outcome = Ok(());
         let (from, to) = (Key::entry(self.gid, begin), Key::entry(self.gid, u64::MAX));
         self.store.scan(Table::Log, &from, &to, &mut |key, record| {
@@ -125,7 +125,7 @@ impl<K> Found<'_, K> {
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         outcome?;
-        Ok((walk.first.zip(walk.last), walk.weight))
+        Ok((walk.first.zip(walk.last), walk.sizes))
     }
 
     /// Entries below `begin`: a purge was cut short after its mark was durable.
@@ -207,15 +207,15 @@ impl<K> Found<'_, K> {
 }
 
 /// The first index and the last log id, if there is an entry, and what all weigh.
-type Walked<C> = (Option<(u64, LogIdOf<C>)>, Weight);
+type Walked<C> = (Option<(u64, LogIdOf<C>)>, SizeIndex);
 
 /// A walk over a group's entries in order.
 struct Walk<'f, 's, C: RaftTypeConfig, K> {
-    found: &'f Found<'s, K>,
+    found: &'f Records<'s, K>,
     first: Option<u64>,
     next: u64,
     last: Option<LogIdOf<C>>,
-    weight: Weight,
+    sizes: SizeIndex,
 }
 
 impl<C: RaftTypeConfig, K: Codec<C>> Walk<'_, '_, C, K> {
@@ -235,7 +235,7 @@ impl<C: RaftTypeConfig, K: Codec<C>> Walk<'_, '_, C, K> {
             return Err(self.found.corrupt(format!("{log_id} follows {:?}", self.last)));
         }
         self.last = Some(log_id);
-        self.weight.push(index, bytes);
+        self.sizes.push(index, bytes);
         Ok(())
     }
 }

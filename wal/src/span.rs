@@ -12,8 +12,8 @@ use openraft::alias::{LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftVote;
 
-use crate::tail::{Held, Tail};
-use crate::weight::Weight;
+use crate::sizes::SizeIndex;
+use crate::tail::{SizedEntry, Tail};
 
 /// One open log.
 pub(crate) struct Span<C: RaftTypeConfig> {
@@ -25,7 +25,7 @@ pub(crate) struct Span<C: RaftTypeConfig> {
     pub(crate) committed: Option<LogIdOf<C>>,
     pub(crate) vote: Option<VoteOf<C>>,
     pub(crate) tail: Tail<C::Entry>,
-    pub(crate) weight: Weight,
+    pub(crate) sizes: SizeIndex,
     /// Counts truncations: a reader that saw another epoch starts again.
     pub(crate) epoch: u64,
 }
@@ -38,7 +38,7 @@ impl<C: RaftTypeConfig> Span<C> {
 
     /// Takes entries at the end. A log that holds and purged nothing begins
     /// wherever its first entry says; openraft's begin at 0.
-    pub(crate) fn accept(&mut self, entries: Vec<Held<C::Entry>>) {
+    pub(crate) fn accept(&mut self, entries: Vec<SizedEntry<C::Entry>>) {
         for held in entries {
             let log_id = held.entry.log_id();
             match &self.last {
@@ -54,7 +54,7 @@ impl<C: RaftTypeConfig> Span<C> {
                     assert!(log_id > *last, "W4: entry {log_id} is of an older leader than {last}");
                 }
             }
-            self.weight.push(log_id.index, held.bytes);
+            self.sizes.push(log_id.index, held.bytes);
             self.tail.push(log_id.index, held);
             self.last = Some(log_id);
         }
@@ -76,7 +76,7 @@ impl<C: RaftTypeConfig> Span<C> {
             "W4: truncated after {after:?}, but the log has {held:?}"
         );
         self.tail.cut(next);
-        self.weight.cut(next);
+        self.sizes.cut(next);
         self.last = if next <= self.first { self.purged.clone() } else { after.cloned() };
         self.epoch += 1;
         self.validate();
@@ -100,11 +100,11 @@ impl<C: RaftTypeConfig> Span<C> {
         );
         if held.is_empty() || next >= held.end {
             self.tail.reset(next);
-            self.weight.clear();
+            self.sizes.clear();
             self.last = Some(upto.clone());
         } else {
             self.tail.drop_before(next);
-            self.weight.drop_before(next);
+            self.sizes.drop_before(next);
         }
         self.first = next;
         self.purged = Some(upto);

@@ -10,14 +10,14 @@ use std::collections::VecDeque;
 pub(crate) struct Tail<E> {
     /// The index of the first entry held, or of the next one if none is.
     first: u64,
-    held: VecDeque<Held<E>>,
+    held: VecDeque<SizedEntry<E>>,
     bytes: usize,
     bytes_max: usize,
 }
 
 /// An entry and what it weighs.
 #[derive(Debug)]
-pub(crate) struct Held<E> {
+pub(crate) struct SizedEntry<E> {
     pub(crate) entry: E,
     /// Encoded bytes.
     pub(crate) bytes: usize,
@@ -40,7 +40,7 @@ impl<E> Tail<E> {
     }
 
     /// Entries from `index` on.
-    pub(crate) fn from(&self, index: u64) -> impl Iterator<Item = &Held<E>> {
+    pub(crate) fn from(&self, index: u64) -> impl Iterator<Item = &SizedEntry<E>> {
         let skipped = index.saturating_sub(self.first);
         self.held.range(usize::try_from(skipped).unwrap_or(usize::MAX).min(self.held.len())..)
     }
@@ -52,7 +52,7 @@ impl<E> Tail<E> {
     }
 
     /// Adds the entry at `index`, which must be the next one.
-    pub(crate) fn push(&mut self, index: u64, held: Held<E>) {
+    pub(crate) fn push(&mut self, index: u64, held: SizedEntry<E>) {
         assert!(index == self.next(), "W4: entry {index} follows {} in the tail", self.next());
         self.bytes += held.bytes;
         self.held.push_back(held);
@@ -107,7 +107,7 @@ mod tests {
 
     fn tail(indices: std::ops::Range<u64>) -> Tail<u64> {
         let mut tail = Tail::new(indices.start, 30);
-        indices.for_each(|index| tail.push(index, Held { entry: index, bytes: 10 }));
+        indices.for_each(|index| tail.push(index, SizedEntry { entry: index, bytes: 10 }));
         tail
     }
 

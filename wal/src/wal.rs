@@ -17,12 +17,12 @@ use tokio::sync::Semaphore;
 use crate::codec::Codec;
 use crate::flushed::{Flushed, Mark};
 use crate::group::Group;
-use crate::identity::{self, Identity, Left, OpenError};
+use crate::identity::{self, Identity, OpenError, Shutdown};
 use crate::log::Log;
 use crate::meter::Meter;
 use crate::options::Options;
 use crate::queue::{Op, Owner, Queue};
-use crate::recovery::{self, Found, Recovered};
+use crate::recovery::{self, Records, Recovered};
 use crate::span::Span;
 use crate::stop::Stop;
 use crate::store::{LmdbStore, Store};
@@ -85,9 +85,9 @@ impl Wal {
         driver: Driver,
         on_fault: impl Fn(&Fault) + Send + Sync + 'static,
     ) -> Result<Self, OpenError> {
-        let left =
+        let shutdown =
             identity::admit(&store, identity, options.must_exist).map_err(OpenError::advised)?;
-        if left == Left::Unclean {
+        if shutdown == Shutdown::Unclean {
             tracing::info!(path = %store.path().display(), "the log was not closed");
         }
         let shared = Arc::new(Shared {
@@ -115,7 +115,7 @@ impl Wal {
         K: Codec<C>,
     {
         let owner = self.own(gid)?;
-        let found = Found { store: &*self.inner.shared.store, gid, codec: &codec };
+        let found = Records { store: &*self.inner.shared.store, gid, codec: &codec };
         let recovered = recovery::recover(&found).map_err(|fault| fault.advise(identity::ADVICE));
         let recovered: Recovered<C> = recovered?;
         owner.mark.restart(recovered.last.as_ref().map(|last| last.index));
@@ -267,10 +267,10 @@ fn start(shared: &Arc<Shared>, options: &Options, driver: Driver) -> Result<Runn
 
 impl<C: RaftTypeConfig> Span<C> {
     fn new(recovered: Recovered<C>, tail_bytes: usize) -> Self {
-        let Recovered { vote, purged, committed, first, last, weight, leftover: _ } = recovered;
+        let Recovered { vote, purged, committed, first, last, sizes, leftover: _ } = recovered;
         let next = last.as_ref().map_or(0, |last| last.index + 1);
         let tail = Tail::new(next, tail_bytes);
-        let span = Self { first, last, purged, committed, vote, tail, weight, epoch: 0 };
+        let span = Self { first, last, purged, committed, vote, tail, sizes, epoch: 0 };
         span.validate();
         span
     }
@@ -281,6 +281,6 @@ impl Op {
     fn sweep(owner: &Arc<Owner>, leftover: std::ops::RangeInclusive<u64>) -> Self {
         let owner = Arc::clone(owner);
         let sweep = Some(leftover);
-        Self { owner, changes: vec![], bytes: 0, reached: None, sweep, done: None, place: None }
+        Self { owner, changes: vec![], bytes: 0, reached: None, sweep, done: None, permit: None }
     }
 }

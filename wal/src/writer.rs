@@ -80,7 +80,7 @@ struct Sweep {
 pub(crate) enum Turn {
     /// Wrote something.
     Worked,
-    /// Found nothing to write.
+    /// Records nothing to write.
     Idle,
     /// Closed or failed; there will be no further turn.
     Over,
@@ -134,10 +134,10 @@ impl Writer {
             self.shared.queue.gather(self.together, GATHER_MAX.min(self.synced_in / 2));
         }
         match self.shared.queue.take(wait) {
-            Taken::Batch(ops, riders) => self.write(ops, riders),
+            Taken::Batch(ops, piggybacked) => self.write(ops, piggybacked),
             Taken::Nothing if self.sweeps.is_empty() => Turn::Idle,
             Taken::Nothing => self.write(Vec::new(), Vec::new()),
-            Taken::Closing(riders) => self.close(riders),
+            Taken::Closing(piggybacked) => self.close(piggybacked),
             Taken::Stopped(stop, ops) => {
                 refuse(ops, &stop);
                 Turn::Over
@@ -145,10 +145,10 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, mut ops: Vec<Op>, riders: Vec<Change>) -> Turn {
+    fn write(&mut self, mut ops: Vec<Op>, piggybacked: Vec<Change>) -> Turn {
         let mut changes: Vec<Change> =
             ops.iter_mut().flat_map(|op| mem::take(&mut op.changes)).collect();
-        changes.extend(riders);
+        changes.extend(piggybacked);
         let slice = self.next_slice();
         let sweeps = slice.is_some();
         changes.extend(slice);
@@ -156,7 +156,7 @@ impl Writer {
             changes = self.hold_back(changes);
         }
         let applied = self.apply(&changes);
-        self.note_company(ops.len());
+        self.note_arrivals(ops.len());
         if let Err(fault) = applied
             && !InjectedBug::GoOnAfterFailedSync.is_active()
         {
@@ -179,7 +179,7 @@ impl Writer {
 
     /// Notes who came with this batch, or while it was synced. What comes later may be what
     /// its callbacks brought about.
-    fn note_company(&mut self, ops: usize) {
+    fn note_arrivals(&mut self, ops: usize) {
         let waiting = self.shared.queue.waiting();
         if self.left_waiting == 0 {
             self.together = ops + waiting;
@@ -246,9 +246,9 @@ impl Writer {
     }
 
     /// Everything is written: leaves the mark that says so.
-    fn close(&mut self, riders: Vec<Change>) -> Turn {
+    fn close(&mut self, piggybacked: Vec<Change>) -> Turn {
         let mut changes = mem::take(&mut self.unsynced);
-        changes.extend(riders);
+        changes.extend(piggybacked);
         changes.push(identity::clean_mark());
         match self.shared.store.apply(&changes) {
             Ok(()) => {

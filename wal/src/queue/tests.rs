@@ -12,12 +12,12 @@ fn queue(queue_ops: usize, queue_bytes: usize) -> Queue {
     Queue::new(&Options { queue_ops, queue_bytes, batch_ops: 2, ..Options::default() })
 }
 
-fn op(place: Option<Place>) -> Op {
+fn op(permit: Option<Permit>) -> Op {
     let owner = Arc::new(Owner { gid: GroupId(1), mark: Arc::default() });
-    Op { owner, changes: vec![], bytes: 1, reached: None, sweep: None, done: None, place }
+    Op { owner, changes: vec![], bytes: 1, reached: None, sweep: None, done: None, permit }
 }
 
-fn rider(index: u64) -> Vec<Change> {
+fn write(index: u64) -> Vec<Change> {
     let key = Key::entry(GroupId(1), index);
     vec![Change::Delete { table: Table::Log, from: key, to: key }]
 }
@@ -75,11 +75,11 @@ fn operations_gather_until_they_are_as_many_as_expected_or_time_is_up() {
 fn w9_a_rider_waits_for_everything_pushed_before_it() {
     let queue = queue(10, 1000);
     (0..3).for_each(|_| queue.push(op(None)));
-    queue.ride(GroupId(1), rider(7));
-    let Taken::Batch(ops, riders) = queue.take(false) else { panic!("a batch") };
-    assert_eq!((ops.len(), riders.len()), (2, 0), "the third operation is not taken yet");
-    let Taken::Batch(ops, riders) = queue.take(false) else { panic!("a batch") };
-    assert_eq!((ops.len(), riders.len()), (1, 1));
+    queue.piggyback(GroupId(1), write(7));
+    let Taken::Batch(ops, piggybacked) = queue.take(false) else { panic!("a batch") };
+    assert_eq!((ops.len(), piggybacked.len()), (2, 0), "the third operation is not taken yet");
+    let Taken::Batch(ops, piggybacked) = queue.take(false) else { panic!("a batch") };
+    assert_eq!((ops.len(), piggybacked.len()), (1, 1));
     assert!(matches!(queue.take(false), Taken::Nothing));
 }
 
@@ -87,13 +87,13 @@ fn w9_a_rider_waits_for_everything_pushed_before_it() {
 fn closing_writes_what_waits_and_takes_nothing_new() {
     let queue = queue(10, 1000);
     queue.push(op(None));
-    queue.ride(GroupId(1), rider(7));
-    queue.ride(GroupId(1), rider(8));
+    queue.piggyback(GroupId(1), write(7));
+    queue.piggyback(GroupId(1), write(8));
     queue.close();
     queue.push(op(None));
     assert!(matches!(now(queue.reserve(1)), Some(Err(Stop::Closed))));
-    let Taken::Batch(ops, riders) = queue.take(true) else { panic!("a batch") };
-    assert_eq!((ops.len(), riders.len()), (1, 1));
-    queue.ride(GroupId(2), rider(9));
-    assert!(matches!(queue.take(true), Taken::Closing(riders) if riders.len() == 1));
+    let Taken::Batch(ops, piggybacked) = queue.take(true) else { panic!("a batch") };
+    assert_eq!((ops.len(), piggybacked.len()), (1, 1));
+    queue.piggyback(GroupId(2), write(9));
+    assert!(matches!(queue.take(true), Taken::Closing(piggybacked) if piggybacked.len() == 1));
 }

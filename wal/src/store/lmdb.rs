@@ -8,7 +8,7 @@
 //! ```text
 //! apply --- small, only writes ---> journal, one sync ---> recent ...... half is full
 //!    \                                                        |               |
-//!     `---- deletes, or large -----> environment <------------+--- lander <---+
+//!     `---- deletes, or large -----> environment <------------+--- checkpointer <---+
 //! ```
 //!
 //! # Invariants
@@ -20,8 +20,8 @@
 
 mod base;
 mod batch;
+mod checkpointer;
 mod journal;
-mod lander;
 mod recent;
 mod sector;
 
@@ -35,19 +35,19 @@ use disk::environment::DATA_FILE;
 use disk::{Fault, pages};
 use parking_lot::Mutex;
 
-use self::base::{Base, Landed};
+use self::base::{Base, Checkpoint};
+use self::checkpointer::Checkpointer;
 use self::journal::Journal;
-use self::lander::Lander;
 use self::recent::{Generation, Place, Recent};
 use crate::identity::ADVICE;
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
 
 /// How often an inspector looks again at a journal that is being written.
-const LOOKS_MAX: u32 = 100;
+const ATTEMPTS_MAX: u32 = 100;
 
 /// Between two looks.
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// An LMDB environment and its journal, in a directory of their own.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub struct LmdbStore {
 #[derive(Debug)]
 struct Writing {
     journal: Journal,
-    lander: Lander,
+    checkpointer: Checkpointer,
     salt: u64,
     /// The last batch.
     last: u64,
@@ -75,26 +75,26 @@ impl LmdbStore {
 
     fn open_writable(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         let base = Arc::new(Base::open(path, map_bytes)?);
-        let left = base.look()?.landed()?;
+        let left = base.view()?.checkpointed()?;
         let (salt, rest) = match left {
             None => {
                 Journal::make(path)?;
                 (rand::random(), Generation::default())
             }
-            Some(landed) => {
-                if !landed.in_use {
+            Some(checkpointed) => {
+                if !checkpointed.in_use {
                     Journal::make_if_cut(path)?;
                 }
-                (landed.salt, unlanded(path, landed)?)
+                (checkpointed.salt, replay(path, checkpointed)?)
             }
         };
         // The next number may be on a part of a batch that was never whole. With the same one
         // again, what is left of that could pass for a part of the new one.
         let last = rest.last + 1;
-        base.land(&rest.rows, &[], Landed { salt, last, in_use: true })?;
+        base.checkpoint(&rest.rows, &[], Checkpoint { salt, last, in_use: true })?;
         let recent = Arc::new(Recent::default());
-        let lander = Lander::start(Arc::clone(&base), Arc::clone(&recent), salt)?;
-        let writing = Writing { journal: Journal::open(path, salt)?, lander, salt, last };
+        let checkpointer = Checkpointer::start(Arc::clone(&base), Arc::clone(&recent), salt)?;
+        let writing = Writing { journal: Journal::open(path, salt)?, checkpointer, salt, last };
         Ok(Self { writing: Mutex::new(Some(writing)), recent, base })
     }
 
@@ -115,14 +115,16 @@ impl LmdbStore {
     /// for reading only.
     pub fn open_read_only(path: &Path) -> Result<Self, Fault> {
         let base = Arc::new(Base::open_read_only(path)?);
-        let mut looks = 1;
+        let mut attempts = 1;
         let rest = loop {
-            let Some(landed) = base.look()?.landed()? else { break Generation::default() };
-            match unlanded(path, landed) {
+            let Some(checkpointed) = base.view()?.checkpointed()? else {
+                break Generation::default();
+            };
+            match replay(path, checkpointed) {
                 // Who writes may be at what was just read.
-                Err(fault) if fault.is_corruption() && looks < LOOKS_MAX => {
-                    looks += 1;
-                    thread::sleep(LOOK_PAUSE);
+                Err(fault) if fault.is_corruption() && attempts < ATTEMPTS_MAX => {
+                    attempts += 1;
+                    thread::sleep(ATTEMPT_PAUSE);
                 }
                 read => break read?,
             }
@@ -131,19 +133,19 @@ impl LmdbStore {
     }
 
     fn write(&self, open: &mut Writing, changes: &[Change]) -> Result<(), Fault> {
-        let Writing { journal, lander, salt, last } = open;
+        let Writing { journal, checkpointer, salt, last } = open;
         let number = *last + 1;
         if let Some(batch) = batch::encode(changes) {
             if !journal.has_room(batch.len()) {
                 // J1: the other half has landed when this one begins to.
-                lander.land(self.recent.turn()?);
-                journal.turn();
+                checkpointer.checkpoint(self.recent.rotate()?);
+                journal.rotate();
             }
             journal.append(number, &batch)?;
             self.recent.add(number, changes)?;
         } else {
-            let to = Landed { salt: *salt, last: number, in_use: true };
-            self.recent.land_all(|rows| self.base.land(rows, changes, to))?;
+            let to = Checkpoint { salt: *salt, last: number, in_use: true };
+            self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, changes, to))?;
             journal.rewind();
         }
         *last = number;
@@ -152,10 +154,10 @@ impl LmdbStore {
 }
 
 /// What the journal has and the environment has not.
-fn unlanded(path: &Path, landed: Landed) -> Result<Generation, Fault> {
-    match landed.in_use {
-        true => journal::read(path, landed),
-        false => Ok(Generation { last: landed.last, ..Generation::default() }),
+fn replay(path: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
+    match checkpointed.in_use {
+        true => journal::read(path, checkpointed),
+        false => Ok(Generation { last: checkpointed.last, ..Generation::default() }),
     }
 }
 
@@ -178,25 +180,26 @@ impl Store for LmdbStore {
     }
 
     fn get(&self, table: Table, key: &Key) -> Result<Option<Bytes>, Fault> {
-        let (look, rows) = self.recent.look(&self.base, table, (key, key))?;
+        let (view, rows) = self.recent.view(&self.base, table, (key, key))?;
         if let Some(record) = rows.into_values().next() {
             return Ok(Some(record));
         }
-        Ok(look.get(table, key)?.map(Bytes::copy_from_slice))
+        Ok(view.get(table, key)?.map(Bytes::copy_from_slice))
     }
 
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
-        let (look, rows) = self.recent.look(&self.base, table, (from, to))?;
-        look.scan(table, (from, to), &rows, visit)
+        let (view, rows) = self.recent.view(&self.base, table, (from, to))?;
+        view.scan(table, (from, to), &rows, visit)
     }
 
     fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        let (look, rows) = self.recent.look(&self.base, table, (from, to))?;
-        let landed = look.last(table, (from, to))?;
+        let (view, rows) = self.recent.view(&self.base, table, (from, to))?;
+        let checkpointed = view.last(table, (from, to))?;
         let recent = rows.last_key_value();
         let recent = recent.map(|(Place { key, .. }, record)| (key.as_slice(), &record[..]));
         // Of two with the same key, the recent one.
-        let last = recent.into_iter().chain(landed).reduce(|a, b| if b.0 > a.0 { b } else { a });
+        let last =
+            recent.into_iter().chain(checkpointed).reduce(|a, b| if b.0 > a.0 { b } else { a });
         Ok(last.map(|(key, record)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(record))))
     }
 
@@ -210,9 +213,11 @@ impl Store for LmdbStore {
 
     fn close(&self, patience: Duration) -> bool {
         if let Some(Writing { salt, last, .. }) = self.writing.lock().take() {
-            let to = Landed { salt, last, in_use: false };
+            let to = Checkpoint { salt, last, in_use: false };
             // If it does not land, it is still in the journal.
-            if let Err(fault) = self.recent.land_all(|rows| self.base.land(rows, &[], to)) {
+            if let Err(fault) =
+                self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, &[], to))
+            {
                 tracing::error!(%fault, "the log is closed with a journal");
             }
         }

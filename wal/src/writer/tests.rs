@@ -61,7 +61,7 @@ impl Bench {
             reached: Some(Reached { epoch: 0, index: Some(index) }),
             sweep: None,
             done: Some(Box::new(done)),
-            place: None,
+            permit: None,
         });
     }
 
@@ -181,7 +181,7 @@ fn a_panic_of_the_writer_is_a_fault_and_nobody_waits_for_ever() {
 
 fn bare(owner: &Arc<Owner>) -> Op {
     let owner = Arc::clone(owner);
-    Op { owner, changes: vec![], bytes: 0, reached: None, sweep: None, done: None, place: None }
+    Op { owner, changes: vec![], bytes: 0, reached: None, sweep: None, done: None, permit: None }
 }
 
 /// A store that breaks an invariant.

@@ -1,6 +1,6 @@
 //! Identity: foreign and unknown logs are refused, and say so.
 
-use wal::identity::Left;
+use wal::identity::Shutdown;
 use wal::inspect::Inspector;
 use wal::key::Key;
 use wal::store::{Change, MemoryStore, Table};
@@ -56,15 +56,15 @@ fn entries_without_a_format_are_a_fault() {
 #[test]
 fn the_clean_mark_is_there_only_while_nobody_writes() {
     let store = MemoryStore::new();
-    let left = || Inspector::on_store(store.clone()).system().unwrap().unwrap().left;
+    let left = || Inspector::on_store(store.clone()).system().unwrap().unwrap().shutdown;
     let open =
         || Wal::on_store(store.clone(), identity(1), options(), Driver::Inline, no_fault).unwrap();
     let wal = open();
-    assert_eq!(left(), Left::Unclean);
+    assert_eq!(left(), Shutdown::Unclean);
     wal.close().unwrap();
-    assert_eq!(left(), Left::Clean);
+    assert_eq!(left(), Shutdown::Clean);
     drop(open());
-    assert_eq!(left(), Left::Unclean);
+    assert_eq!(left(), Shutdown::Unclean);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use api::GroupId;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use wal::Wal;
-use wal::identity::Left;
+use wal::identity::Shutdown;
 use wal::inspect::{Inspector, Wrong};
 use wal::key::Key;
 use wal::store::{Change, Table};
@@ -28,7 +28,7 @@ async fn a_closed_directory_can_be_read_without_its_owner() {
 
     let inspector = Inspector::open(dir.path()).unwrap();
     let system = inspector.system().unwrap().unwrap();
-    assert_eq!((system.identity, system.left), (Some(identity(1)), Left::Clean));
+    assert_eq!((system.identity, system.shutdown), (Some(identity(1)), Shutdown::Clean));
     let [one, two] = &inspector.groups().unwrap()[..] else { panic!("two groups") };
     assert_eq!((one.gid, one.entries, one.first), (GroupId(1), 0, None));
     assert!(one.vote.as_ref().unwrap().is_ok());
@@ -99,6 +99,6 @@ fn the_other_process() {
     let Some(dir) = std::env::var_os(CHILD_DIR) else { return };
     let inspector = Inspector::open(dir.as_ref()).unwrap();
     let verified = inspector.verify(&mut |problem| panic!("{problem}")).unwrap();
-    assert_eq!(inspector.system().unwrap().unwrap().left, Left::Unclean);
+    assert_eq!(inspector.system().unwrap().unwrap().shutdown, Shutdown::Unclean);
     println!("saw {} entries", verified.entries);
 }

@@ -25,7 +25,7 @@ const JOURNAL_ROW: &str = "journal";
 
 /// What the environment says about the journal before it: `salt:8 | last:8 | in use:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Landed {
+pub(super) struct Checkpoint {
     /// What the journal's sectors are sealed with.
     pub salt: u64,
     /// The last batch that is in the environment.
@@ -35,7 +35,7 @@ pub(super) struct Landed {
 }
 
 /// Bytes of that row's body.
-const LANDED_BYTES: usize = 8 + 8 + 1;
+const CHECKPOINT_BYTES: usize = 8 + 8 + 1;
 
 /// The environment.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ struct Tables {
 type Row<'l> = (&'l [u8], &'l [u8]);
 
 /// One moment of the environment.
-pub(super) struct Look {
+pub(super) struct View {
     txn: RoTxn<'static, WithoutTls>,
     tables: Tables,
     path: PathBuf,
@@ -133,7 +133,12 @@ impl Base {
 
     /// Writes what the journal had and then `changes`, durably, in one transaction that
     /// also says how far the journal has landed.
-    pub(super) fn land(&self, rows: &Rows, changes: &[Change], to: Landed) -> Result<(), Fault> {
+    pub(super) fn checkpoint(
+        &self,
+        rows: &Rows,
+        changes: &[Change],
+        to: Checkpoint,
+    ) -> Result<(), Fault> {
         let Open { environment, tables } = self.opened()?;
         let mut txn = environment.heed().write_txn().or_fault("begin log batch", &self.path)?;
         let put = |txn: &mut _, table: Table, key: &Key, record: &[u8]| {
@@ -157,7 +162,7 @@ impl Base {
             }
         }
         let key = Key::system(JOURNAL_ROW);
-        let record = record::seal(&key, LANDED_BYTES, |body| {
+        let record = record::seal(&key, CHECKPOINT_BYTES, |body| {
             body.put_u64(to.salt);
             body.put_u64(to.last);
             body.put_u8(to.in_use.into());
@@ -173,11 +178,11 @@ impl Base {
     }
 
     /// Looks at what is committed now.
-    pub(super) fn look(&self) -> Result<Look, Fault> {
+    pub(super) fn view(&self) -> Result<View, Fault> {
         let Open { environment, tables } = self.opened()?;
         let txn = environment.heed().clone().static_read_txn();
         let txn = txn.or_fault("begin reading log", &self.path)?;
-        Ok(Look { txn, tables, path: self.path.clone() })
+        Ok(View { txn, tables, path: self.path.clone() })
     }
 
     pub(super) fn check_pages(&self) -> Result<(), Fault> {
@@ -194,9 +199,9 @@ impl Base {
     }
 }
 
-impl Look {
+impl View {
     /// How far the journal has landed; `None` if the environment was never written to.
-    pub(super) fn landed(&self) -> Result<Option<Landed>, Fault> {
+    pub(super) fn checkpointed(&self) -> Result<Option<Checkpoint>, Fault> {
         let key = Key::system(JOURNAL_ROW);
         let Some(record) = self.get(Table::System, &key)? else { return Ok(None) };
         let bad = |what: String| {
@@ -204,11 +209,11 @@ impl Look {
         };
         let mut body =
             record::unseal(key.as_slice(), record).map_err(|error| bad(error.to_string()))?;
-        if body.len() != LANDED_BYTES {
+        if body.len() != CHECKPOINT_BYTES {
             return Err(bad(format!("it has {} bytes", body.len())));
         }
         let (salt, last, in_use) = (body.get_u64(), body.get_u64(), body.get_u8() != 0);
-        Ok(Some(Landed { salt, last, in_use }))
+        Ok(Some(Checkpoint { salt, last, in_use }))
     }
 
     pub(super) fn get(&self, table: Table, key: &Key) -> Result<Option<&[u8]>, Fault> {

@@ -28,7 +28,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use failpoints::CrashPoint;
 
-use super::base::Landed;
+use super::base::Checkpoint;
 use super::batch;
 use super::recent::Generation;
 use super::sector::{self, SECTOR_BYTES, Sector};
@@ -99,7 +99,7 @@ impl Journal {
     }
 
     /// Goes on in the other half, which has landed.
-    pub(super) fn turn(&mut self) {
+    pub(super) fn rotate(&mut self) {
         (self.half, self.free) = (1 - self.half, 0);
     }
 
@@ -110,7 +110,7 @@ impl Journal {
 }
 
 /// Reads the batches of the journal in `directory` that have not landed.
-pub(super) fn read(directory: &Path, landed: Landed) -> Result<Generation, Fault> {
+pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
     let path = directory.join(FILE);
     let damaged = |what: String| Fault::corrupt("read journal", &path, what);
     let file = match fs::read(&path) {
@@ -123,13 +123,13 @@ pub(super) fn read(directory: &Path, landed: Landed) -> Result<Generation, Fault
         return Err(damaged(format!("{} bytes, not {}", file.len(), 2 * HALF_BYTES)));
     }
     let sectors = file.chunks_exact(SECTOR_BYTES).enumerate().map(|(number, sector)| {
-        let opened = sector::open(landed.salt, number, sector);
+        let opened = sector::open(checkpointed.salt, number, sector);
         opened.map_err(|_| damaged(format!("sector {number} is not what was written")))
     });
     let sectors = sectors.collect::<Result<Vec<_>, _>>()?;
 
     let mut batches: BTreeMap<_, _> = sectors.chunks(HALF_SECTORS).flat_map(whole).collect();
-    let mut left = Generation { last: landed.last, ..Generation::default() };
+    let mut left = Generation { last: checkpointed.last, ..Generation::default() };
     while let Some(batch) = batches.remove(&(left.last + 1)) {
         let number = left.last + 1;
         let changes = batch::decode(Bytes::from(batch));

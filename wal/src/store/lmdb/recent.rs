@@ -1,7 +1,7 @@
 //! Recent: what is in the journal and not yet in the environment.
 //!
 //! Two generations: the rows that came since the journal's last turn, and those before it,
-//! while they are landing. Rows are only ever written here; whatever deletes waits until
+//! while they are checkpointing. Rows are only ever written here; whatever deletes waits until
 //! all of them have landed.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use disk::Fault;
 use parking_lot::{Condvar, Mutex};
 
-use super::base::{Base, Landed, Look};
+use super::base::{Base, Checkpoint, View};
 use crate::key::Key;
 use crate::store::{Change, Table};
 
@@ -50,13 +50,13 @@ impl Generation {
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     state: Mutex<State>,
-    landed: Condvar,
+    checkpointed: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
     new: Generation,
-    landing: Option<Arc<Generation>>,
+    checkpointing: Option<Arc<Generation>>,
     /// Why the older generation did not land. It stays, for it can still be read. Whoever
     /// is told of it writes nothing more (W6).
     fault: Option<Fault>,
@@ -64,7 +64,7 @@ struct State {
 
 impl Recent {
     pub(super) fn of(new: Generation) -> Self {
-        Self { state: Mutex::new(State { new, ..State::default() }), landed: Condvar::new() }
+        Self { state: Mutex::new(State { new, ..State::default() }), checkpointed: Condvar::new() }
     }
 
     /// Adds a batch that is durable in the journal.
@@ -75,58 +75,58 @@ impl Recent {
     }
 
     /// Waits until the older generation has landed, and makes the newer one the older.
-    pub(super) fn turn(&self) -> Result<Arc<Generation>, Fault> {
+    pub(super) fn rotate(&self) -> Result<Arc<Generation>, Fault> {
         let mut state = self.state.lock();
-        while state.landing.is_some() && state.fault.is_none() {
-            self.landed.wait(&mut state);
+        while state.checkpointing.is_some() && state.fault.is_none() {
+            self.checkpointed.wait(&mut state);
         }
         state.expect_no_fault()?;
-        let landing = Arc::new(std::mem::take(&mut state.new));
-        state.landing = Some(Arc::clone(&landing));
-        Ok(landing)
+        let checkpointing = Arc::new(std::mem::take(&mut state.new));
+        state.checkpointing = Some(Arc::clone(&checkpointing));
+        Ok(checkpointing)
     }
 
     /// The older generation has landed, or will not.
-    pub(super) fn end_turn(&self, result: Result<(), Fault>) {
+    pub(super) fn end_checkpoint(&self, result: Result<(), Fault>) {
         let mut state = self.state.lock();
         match result {
-            Ok(()) => state.landing = None,
+            Ok(()) => state.checkpointing = None,
             Err(fault) => state.fault = Some(fault),
         }
-        self.landed.notify_all();
+        self.checkpointed.notify_all();
     }
 
     /// Waits until the older generation has landed, and has `land` land the newer one.
-    pub(super) fn land_all(
+    pub(super) fn checkpoint_all(
         &self,
-        land: impl FnOnce(&Rows) -> Result<(), Fault>,
+        checkpoint: impl FnOnce(&Rows) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let new = self.turn()?;
-        self.end_turn(land(&new.rows));
+        let new = self.rotate()?;
+        self.end_checkpoint(checkpoint(&new.rows));
         self.state.lock().expect_no_fault()
     }
 
     /// One moment of the environment, and the rows of this table between two keys that it
     /// does not have yet.
-    pub(super) fn look(
+    pub(super) fn view(
         &self,
         base: &Base,
         table: Table,
         (from, to): (&Key, &Key),
-    ) -> Result<(Look, Rows), Fault> {
+    ) -> Result<(View, Rows), Fault> {
         let state = self.state.lock();
-        let look = base.look()?;
-        let landed = look.landed()?.map_or(0, |Landed { last, .. }| last);
+        let view = base.view()?;
+        let checkpointed = view.checkpointed()?.map_or(0, |Checkpoint { last, .. }| last);
         let mut rows = Rows::new();
         let places = Place { table, key: *from }..=Place { table, key: *to };
-        for generation in state.landing.as_deref().into_iter().chain([&state.new]) {
+        for generation in state.checkpointing.as_deref().into_iter().chain([&state.new]) {
             // One that has landed since may lack what was deleted with it.
-            if generation.last > landed && from <= to {
+            if generation.last > checkpointed && from <= to {
                 let found = generation.rows.range(places.clone());
                 rows.extend(found.map(|(place, record)| (*place, record.clone())));
             }
         }
-        Ok((look, rows))
+        Ok((view, rows))
     }
 }
 

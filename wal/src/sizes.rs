@@ -1,0 +1,118 @@
+//! SizeIndex: how many bytes does a group's log hold, and which of them are the oldest?
+//!
+//! Instead of each entry's size there is a sample after some [`SAMPLE_BYTES`] of records, so the
+//! answers are exact to that many bytes and one entry, and a log of a terabyte takes some
+//! megabytes here.
+
+use std::collections::VecDeque;
+
+/// Between two samples, at least.
+const SAMPLE_BYTES: u64 = 256 << 10;
+
+/// What the entries of one log weigh.
+#[derive(Debug, Default)]
+pub(crate) struct SizeIndex {
+    /// The first one is the first entry that is held.
+    samples: VecDeque<Sample>,
+    /// Bytes of everything that was ever added, and not cut off again.
+    end: u64,
+}
+
+/// An entry, and what was added before it.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    index: u64,
+    before: u64,
+}
+
+impl SizeIndex {
+    /// Bytes of the entries from the sample at or before `first` on.
+    pub(crate) fn bytes_from(&self, first: u64) -> u64 {
+        let later = self.samples.partition_point(|sample| sample.index <= first);
+        self.samples.get(later.saturating_sub(1)).map_or(0, |sample| self.end - sample.before)
+    }
+
+    /// Adds the entry at `index`, which is the next one.
+    pub(crate) fn push(&mut self, index: u64, bytes: usize) {
+        if self.samples.back().is_none_or(|last| self.end - last.before >= SAMPLE_BYTES) {
+            self.samples.push_back(Sample { index, before: self.end });
+        }
+        self.end += bytes as u64;
+    }
+
+    /// Forgets the entries from `next` on.
+    pub(crate) fn cut(&mut self, next: u64) {
+        while let Some(last) = self.samples.pop_back_if(|last| last.index >= next) {
+            self.end = last.before;
+        }
+    }
+
+    /// Forgets the entries before `first`.
+    pub(crate) fn drop_before(&mut self, first: u64) {
+        while self.samples.get(1).is_some_and(|second| second.index <= first) {
+            let _dropped = self.samples.pop_front();
+        }
+    }
+
+    /// Forgets all entries.
+    pub(crate) fn clear(&mut self) {
+        self.samples.clear();
+    }
+
+    /// The last entry that has to go so that the others weigh `bytes_max` at most, if any
+    /// has to. It may be past the end.
+    pub(crate) fn beyond(&self, bytes_max: u64) -> Option<u64> {
+        let heavy = self.samples.partition_point(|sample| self.end - sample.before > bytes_max);
+        let last_heavy = || self.samples.get(heavy).map_or(u64::MAX, |sample| sample.index - 1);
+        (heavy > 0).then(last_heavy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As many bytes as are between two samples.
+    const HEAVY: usize = 256 << 10;
+
+    fn sizes(entries: impl IntoIterator<Item = (u64, usize)>) -> SizeIndex {
+        let mut sizes = SizeIndex::default();
+        entries.into_iter().for_each(|(index, bytes)| sizes.push(index, bytes));
+        sizes
+    }
+
+    #[test]
+    fn what_is_beyond_a_bound_is_the_oldest() {
+        let sizes = sizes((5..9).map(|index| (index, HEAVY)));
+        let beyond = |entries: u64| sizes.beyond(entries * SAMPLE_BYTES);
+        assert_eq!(sizes.bytes_from(0), 4 * SAMPLE_BYTES);
+        assert_eq!([4, 3, 2, 1].map(beyond), [None, Some(5), Some(6), Some(7)]);
+        assert_eq!(beyond(0), Some(u64::MAX));
+    }
+
+    #[test]
+    fn small_entries_go_together() {
+        let sizes = sizes((0..600).map(|index| (index, 1 << 10)));
+        let from = |first| sizes.bytes_from(first) >> 10;
+        assert_eq!([0, 255, 256, 999].map(from), [600, 600, 344, 88]);
+        assert_eq!(sizes.beyond(600 << 10), None);
+        assert_eq!(sizes.beyond(600 << 10), None);
+        assert_eq!(sizes.beyond(500 << 10), Some(255));
+        assert_eq!(sizes.beyond(50 << 10), Some(u64::MAX));
+    }
+
+    #[test]
+    fn what_was_purged_or_cut_off_weighs_nothing() {
+        let mut sizes = sizes((0..6).map(|index| (index, HEAVY)));
+        sizes.drop_before(2);
+        sizes.cut(5);
+        assert_eq!(sizes.bytes_from(0), 3 * SAMPLE_BYTES);
+        sizes.push(5, 10);
+        assert_eq!(sizes.bytes_from(0), 3 * SAMPLE_BYTES + 10);
+        sizes.cut(1);
+        assert_eq!((sizes.bytes_from(0), sizes.beyond(0)), (0, None));
+        sizes.push(1, 10);
+        sizes.clear();
+        assert_eq!(sizes.bytes_from(0), 0);
+    }
+}
