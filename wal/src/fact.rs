@@ -9,11 +9,12 @@ use openraft::RaftTypeConfig;
 use openraft::alias::{LogIdOf, VoteOf};
 
 use api::GroupId;
+use disk::Fault;
 
 use crate::codec::Codec;
 use crate::key::{Fact, Key};
-use crate::record;
-use crate::store::{Change, Table};
+use crate::record::{self, BadRecord};
+use crate::store::{Change, Store, Table};
 
 /// Room for a log id or a vote. Longer ones only cost a second allocation.
 const BODY_BYTES: usize = 40;
@@ -38,6 +39,22 @@ pub(crate) fn save_log_id<C: RaftTypeConfig>(
         body.put_u64(log_id.index);
         codec.encode_log_id(log_id, body);
     })
+}
+
+/// A record that may be missing or damaged.
+pub(crate) type Stored<T> = Option<Result<T, BadRecord>>;
+
+/// Reads the body of a fact.
+pub(crate) fn read(store: &dyn Store, gid: GroupId, fact: Fact) -> Result<Stored<Bytes>, Fault> {
+    let key = Key::fact(gid, fact);
+    let Some(record) = store.get(Table::Groups, &key)? else { return Ok(None) };
+    Ok(Some(record::unseal(key.as_slice(), &record).map(|body| record.slice_ref(body))))
+}
+
+/// The last purged index, if its record is there and intact.
+pub(crate) fn purged_index(store: &dyn Store, gid: GroupId) -> Result<Option<u64>, Fault> {
+    let body = read(store, gid, Fact::Purged)?.and_then(Result::ok);
+    Ok(body.as_ref().and_then(split_index).map(|(index, _)| index))
 }
 
 /// Splits the body of a log id. `None` if it is too short to be one.

@@ -115,30 +115,24 @@ where
         range: &Range<u64>,
         mut budget: Budget,
     ) -> Result<Fetched<C::Entry>, Fault> {
-        let found = self.records();
+        let records = self.records();
         let mut entries = Vec::new();
         let mut full = false;
-        let mut outcome = Ok(());
         let (from, to) = (self.entry_key(range.start), self.entry_key(range.end - 1));
         self.inner.shared.store.scan(Table::Log, &from, &to, &mut |key, record| {
             full = !budget.spend(record.len());
             if full {
-                return ControlFlow::Break(());
+                return Ok(ControlFlow::Break(()));
             }
-            match found.entry::<C>(key, record) {
-                // A hole. The caller knows whether a purge made it, or damage.
-                Ok((entry, _)) if entry.index() != range.start + entries.len() as u64 => {
-                    return ControlFlow::Break(());
-                }
-                Ok((entry, _)) => entries.push(entry),
-                Err(fault) => {
-                    outcome = Err(fault);
-                    return ControlFlow::Break(());
-                }
+            let entry = records.entry(key, record)?;
+            // A hole. The caller knows whether a purge made it, or damage.
+            if entry.index() != range.start + entries.len() as u64 {
+                return Ok(ControlFlow::Break(()));
             }
-            ControlFlow::Continue(())
+            entries.push(entry);
+            Ok(ControlFlow::Continue(()))
         })?;
-        outcome.map(|()| Fetched { entries, full, budget })
+        Ok(Fetched { entries, full, budget })
     }
 
     /// Whether the log is still the one that was seen, and its entry `index`
@@ -182,8 +176,8 @@ where
         Key::entry(self.owner.gid, index)
     }
 
-    pub(crate) fn records(&self) -> Records<'_, K> {
-        Records { store: &*self.inner.shared.store, gid: self.owner.gid, codec: &self.codec }
+    pub(crate) fn records(&self) -> Records<'_, C, K> {
+        Records::new(&*self.inner.shared.store, self.owner.gid, &self.codec)
     }
 }
 

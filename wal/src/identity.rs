@@ -4,7 +4,7 @@
 //! the one record without a header: every release, older or newer, must be
 //! able to read it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::{ClusterId, GroupId, Incarnation};
 use bytes::{BufMut, Bytes};
@@ -130,7 +130,7 @@ pub(crate) fn admit(
     identity: Identity,
     must_exist: bool,
 ) -> Result<Shutdown, OpenError> {
-    let path = || -> PathBuf { Path::to_owned(store.path()) };
+    let path = || store.path().to_owned();
     let Some(system) = read(store)? else {
         if must_exist {
             return Err(OpenError::Lost { path: path() });
@@ -173,12 +173,9 @@ fn read_identity(store: &dyn Store) -> Result<Identity, Fault> {
 }
 
 fn initialize(store: &dyn Store, identity: Identity) -> Result<(), Fault> {
-    let first = Key::entry(GroupId(0), 0);
-    let last = Key::entry(GroupId(u32::MAX), u64::MAX);
-    if store.last(Table::Log, &first, &last)?.is_some() {
-        let what = "there are entries but no format";
-        return Err(Fault::corrupt("read log format", store.path(), what));
-    }
+    store.scan(Table::Log, &Key::entry(GroupId(0), 0), &Key::MAX, &mut |_key, _record| {
+        Err(Fault::corrupt("read log format", store.path(), "there are entries but no format"))
+    })?;
     let key = Key::system(IDENTITY_ROW);
     let record = record::seal(&key, 32, |body| {
         body.put_slice(&identity.cluster.0);

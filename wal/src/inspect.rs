@@ -9,23 +9,24 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
+use std::sync::Arc;
 
 use api::GroupId;
 use bytes::Bytes;
 use disk::Fault;
 
-use crate::fact;
+use crate::fact::{self, Stored};
 use crate::identity::{self, System};
 use crate::key::{self, Fact, Key};
 use crate::record::{self, BadRecord};
 use crate::store::{LmdbStore, Store, Table, Visit};
 
 /// Records per look.
-const LOOK_RECORDS: usize = 4_096;
+const SCAN_RECORDS: usize = 4_096;
 
 /// Looks into a log environment.
-pub struct Inspector<S = LmdbStore> {
-    store: S,
+pub struct Inspector {
+    store: Arc<dyn Store>,
 }
 
 /// What there is of one group.
@@ -54,8 +55,6 @@ pub struct Summary {
 pub struct Position {
     /// The index.
     pub index: u64,
-    /// The log id, in its codec's form.
-    pub log_id: Bytes,
 }
 
 /// One entry's record.
@@ -112,48 +111,39 @@ pub struct Verified {
 impl Inspector {
     /// Opens the environment in a directory, for reading only.
     pub fn open(dir: &Path) -> Result<Self, Fault> {
-        Ok(Self::on_store(LmdbStore::open_read_only(dir)?))
+        Ok(Self::on_store(Arc::new(LmdbStore::open_read_only(dir)?)))
     }
-}
 
-impl<S: Store> Inspector<S> {
     /// Looks into a store that is open already.
-    pub fn on_store(store: S) -> Self {
+    pub fn on_store(store: Arc<dyn Store>) -> Self {
         Self { store }
     }
 
     /// Whose logs these are, and how they were left. `None` if nobody's yet.
     /// A running node's are always unclean.
     pub fn system(&self) -> Result<Option<System>, Fault> {
-        identity::read(&self.store)
+        identity::read(&*self.store)
     }
 
     /// Every group there is something of.
     pub fn gids(&self) -> Result<Vec<GroupId>, Fault> {
         let mut gids = BTreeSet::new();
-        let (first, last) = (GroupId(0), GroupId(u32::MAX));
-        let (from, to) = (Key::fact(first, Fact::Vote), Key::entry(last, u64::MAX));
-        self.store.scan(Table::Groups, &from, &to, &mut |key, _record| {
+        let from = Key::fact(GroupId(0), Fact::Vote);
+        self.store.scan(Table::Groups, &from, &Key::MAX, &mut |key, _record| {
             gids.extend(key::parse_fact(key).map(|(gid, _)| gid));
-            ControlFlow::Continue(())
+            Ok(ControlFlow::Continue(()))
         })?;
-        let mut next = Some(first);
+        let mut next = Some(GroupId(0));
         while let Some(gid) = next {
             let mut found = None;
-            let (from, to) = (Key::entry(gid, 0), Key::entry(last, u64::MAX));
-            self.store.scan(Table::Log, &from, &to, &mut |key, _record| {
+            self.store.scan(Table::Log, &Key::entry(gid, 0), &Key::MAX, &mut |key, _record| {
                 found = key::parse_entry(key).map(|(gid, _)| gid);
-                ControlFlow::Break(())
+                Ok(ControlFlow::Break(()))
             })?;
             gids.extend(found);
             next = found.and_then(|gid| gid.0.checked_add(1)).map(GroupId);
         }
         Ok(gids.into_iter().collect())
-    }
-
-    /// What there is of each group.
-    pub fn groups(&self) -> Result<Vec<Summary>, Fault> {
-        self.gids()?.into_iter().map(|gid| self.summary(gid)).collect()
     }
 
     /// What there is of one group.
@@ -163,7 +153,7 @@ impl<S: Store> Inspector<S> {
         let begin = begin.map_or(0, |purged| purged.index + 1);
         let mut summary = Summary {
             gid,
-            vote: self.fact(gid, Fact::Vote)?,
+            vote: fact::read(&*self.store, gid, Fact::Vote)?,
             purged,
             committed: self.position(gid, Fact::Committed)?,
             first: None,
@@ -179,7 +169,7 @@ impl<S: Store> Inspector<S> {
                 summary.first.get_or_insert(index);
                 summary.last = Some(index);
             }
-            ControlFlow::Continue(())
+            Ok(ControlFlow::Continue(()))
         })?;
         Ok(summary)
     }
@@ -192,10 +182,10 @@ impl<S: Store> Inspector<S> {
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), Fault> {
         self.walk(gid, range, &mut |key, record| match key::parse_entry(key) {
-            None => ControlFlow::Continue(()),
+            None => Ok(ControlFlow::Continue(())),
             Some((_, index)) => {
                 let body = record::unseal(key, record);
-                visit(Record { index, bytes: record.len(), body })
+                Ok(visit(Record { index, bytes: record.len(), body }))
             }
         })
     }
@@ -205,64 +195,42 @@ impl<S: Store> Inspector<S> {
         let mut verified = Verified::default();
         for gid in self.gids()? {
             verified.groups += 1;
-            self.verify_facts(gid, &mut |wrong| {
+            let mut report = |index, wrong| {
                 verified.problems += 1;
-                report(Problem { gid, index: None, wrong });
+                report(Problem { gid, index, wrong });
+            };
+            for fact in Fact::ALL {
+                if let Some(bad) = self.damage(gid, fact)? {
+                    report(None, Wrong::Fact(fact, bad));
+                }
+            }
+            let mut next = None;
+            self.walk(gid, 0..u64::MAX, &mut |key, record| {
+                verified.entries += 1;
+                verified.bytes += record.len() as u64;
+                let Some((_, index)) = key::parse_entry(key) else {
+                    report(None, Wrong::Key(key.to_vec()));
+                    return Ok(ControlFlow::Continue(()));
+                };
+                if let Some(from) = self.hole(gid, next, index)? {
+                    report(Some(index), Wrong::Hole { from });
+                }
+                next = Some(index.saturating_add(1));
+                if let Err(bad) = record::unseal(key, record) {
+                    report(Some(index), Wrong::Entry(bad));
+                }
+                Ok(ControlFlow::Continue(()))
             })?;
-            self.verify_entries(gid, &mut verified, report)?;
         }
         Ok(verified)
     }
 
-    fn verify_facts(&self, gid: GroupId, report: &mut dyn FnMut(Wrong)) -> Result<(), Fault> {
-        for fact in Fact::ALL {
-            let bad = match fact {
-                Fact::Vote => self.fact(gid, fact)?.and_then(Result::err),
-                Fact::Purged | Fact::Committed => self.position(gid, fact)?.and_then(Result::err),
-            };
-            if let Some(bad) = bad {
-                report(Wrong::Fact(fact, bad));
-            }
-        }
-        Ok(())
-    }
-
-    fn verify_entries(
-        &self,
-        gid: GroupId,
-        verified: &mut Verified,
-        report: &mut dyn FnMut(Problem),
-    ) -> Result<(), Fault> {
-        let mut next = None;
-        let mut problems = 0;
-        let mut fault = None;
-        self.walk(gid, 0..u64::MAX, &mut |key, record| {
-            verified.entries += 1;
-            verified.bytes += record.len() as u64;
-            let mut report = |index, wrong| {
-                problems += 1;
-                report(Problem { gid, index, wrong });
-            };
-            let Some((_, index)) = key::parse_entry(key) else {
-                report(None, Wrong::Key(key.to_vec()));
-                return ControlFlow::Continue(());
-            };
-            match self.hole(gid, next, index) {
-                Ok(Some(from)) => report(Some(index), Wrong::Hole { from }),
-                Ok(None) => {}
-                Err(found) => {
-                    fault = Some(found);
-                    return ControlFlow::Break(());
-                }
-            }
-            next = Some(index.saturating_add(1));
-            if let Err(bad) = record::unseal(key, record) {
-                report(Some(index), Wrong::Entry(bad));
-            }
-            ControlFlow::Continue(())
-        })?;
-        verified.problems += problems;
-        fault.map_or(Ok(()), Err)
+    /// What is wrong with the record of a fact, if anything.
+    fn damage(&self, gid: GroupId, fact: Fact) -> Result<Option<BadRecord>, Fault> {
+        Ok(match fact {
+            Fact::Vote => fact::read(&*self.store, gid, fact)?.and_then(Result::err),
+            Fact::Purged | Fact::Committed => self.position(gid, fact)?.and_then(Result::err),
+        })
     }
 
     /// Whether entries that are not purged are missing before `index`. Holes
@@ -271,30 +239,17 @@ impl<S: Store> Inspector<S> {
         if next == Some(index) {
             return Ok(None);
         }
-        let purged = self.position(gid, Fact::Purged)?.and_then(Result::ok);
-        let begin = purged.map(|purged| purged.index + 1);
+        let begin = fact::purged_index(&*self.store, gid)?.map(|purged| purged + 1);
         let expected = next.max(begin);
         Ok(expected.filter(|expected| *expected < index))
     }
 
-    fn fact(&self, gid: GroupId, fact: Fact) -> Result<Option<Result<Bytes, BadRecord>>, Fault> {
-        let key = Key::fact(gid, fact);
-        let record = self.store.get(Table::Groups, &key)?;
-        Ok(record.map(|record| {
-            record::unseal(key.as_slice(), &record).map(|body| record.slice_ref(body))
-        }))
-    }
-
-    fn position(
-        &self,
-        gid: GroupId,
-        fact: Fact,
-    ) -> Result<Option<Result<Position, BadRecord>>, Fault> {
-        Ok(self.fact(gid, fact)?.map(|body| {
+    fn position(&self, gid: GroupId, fact: Fact) -> Result<Stored<Position>, Fault> {
+        Ok(fact::read(&*self.store, gid, fact)?.map(|body| {
             let body = body?;
-            let (index, log_id) =
+            let (index, _) =
                 fact::split_index(&body).ok_or(BadRecord::Short { bytes: body.len() })?;
-            Ok(Position { index, log_id })
+            Ok(Position { index })
         }))
     }
 
@@ -302,15 +257,21 @@ impl<S: Store> Inspector<S> {
     fn walk(&self, gid: GroupId, range: Range<u64>, visit: &mut Visit<'_>) -> Result<(), Fault> {
         let mut next = Some(range.start);
         while let Some(start) = next.filter(|start| range.contains(start)) {
-            let mut looked = 0;
+            let mut visited = 0;
             let mut resume = None;
             let (from, to) = (Key::entry(gid, start), Key::entry(gid, range.end - 1));
             self.store.scan(Table::Log, &from, &to, &mut |key, record| {
-                visit(key, record)?;
-                looked += 1;
+                if visit(key, record)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                visited += 1;
                 let index = key::parse_entry(key).map(|(_, index)| index);
-                resume = index.filter(|_| looked >= LOOK_RECORDS).and_then(|at| at.checked_add(1));
-                if resume.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                resume = index.filter(|_| visited >= SCAN_RECORDS).and_then(|at| at.checked_add(1));
+                Ok(if resume.is_some() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                })
             })?;
             next = resume;
         }

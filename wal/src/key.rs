@@ -17,18 +17,21 @@ pub struct Key {
     length: usize,
 }
 
-/// What the `groups` table keeps of a group.
+/// What the `groups` table keeps of a group. The number is the last byte of the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// The last vote saved.
-    Vote,
+    Vote = 1,
     /// The last log id purged.
-    Purged,
+    Purged = 2,
     /// The last log id known to be committed.
-    Committed,
+    Committed = 3,
 }
 
 impl Key {
+    /// The greatest key of any table.
+    pub const MAX: Self = Self { bytes: [u8::MAX; KEY_BYTES_MAX], length: KEY_BYTES_MAX };
+
     /// The key of an entry, in table `log`: `gid:4 | index:8`.
     #[must_use]
     pub fn entry(gid: GroupId, index: u64) -> Self {
@@ -38,7 +41,7 @@ impl Key {
     /// The key of a fact about a group, in table `groups`: `gid:4 | kind:1`.
     #[must_use]
     pub fn fact(gid: GroupId, fact: Fact) -> Self {
-        Self::join(&gid.0.to_be_bytes(), &[fact.code()])
+        Self::join(&gid.0.to_be_bytes(), &[fact as u8])
     }
 
     /// The key of a row about the whole environment, in table `system`.
@@ -69,16 +72,6 @@ impl Key {
 impl Fact {
     /// Every fact, in key order.
     pub const ALL: [Self; 3] = [Self::Vote, Self::Purged, Self::Committed];
-
-    /// The byte that stands for it in a key.
-    #[must_use]
-    pub fn code(self) -> u8 {
-        match self {
-            Self::Vote => 1,
-            Self::Purged => 2,
-            Self::Committed => 3,
-        }
-    }
 }
 
 impl fmt::Display for Fact {
@@ -110,7 +103,7 @@ pub fn parse_entry(key: &[u8]) -> Option<(GroupId, u64)> {
 pub fn parse_fact(key: &[u8]) -> Option<(GroupId, Fact)> {
     let (gid, code) = key.split_first_chunk::<4>()?;
     let [code] = code else { return None };
-    let fact = Fact::ALL.into_iter().find(|fact| fact.code() == *code)?;
+    let fact = Fact::ALL.into_iter().find(|fact| *fact as u8 == *code)?;
     Some((GroupId(u32::from_be_bytes(*gid)), fact))
 }
 

@@ -15,6 +15,7 @@ use std::ops::ControlFlow;
 use api::GroupId;
 use disk::Fault;
 
+use crate::fact;
 use crate::identity;
 use crate::key::{self, Fact, Key};
 use crate::record;
@@ -94,19 +95,15 @@ fn step(store: &dyn Store, pass: &mut Pass) -> Result<u64, Fault> {
 fn check_facts(store: &dyn Store) -> Result<u64, Fault> {
     identity::read(store)?;
     let mut read = 0;
-    let mut bad = None;
-    let (from, to) = (Key::fact(GroupId(0), Fact::Vote), Key::entry(GroupId(u32::MAX), u64::MAX));
-    store.scan(Table::Groups, &from, &to, &mut |key, record| {
+    let from = Key::fact(GroupId(0), Fact::Vote);
+    store.scan(Table::Groups, &from, &Key::MAX, &mut |key, record| {
         read += 1;
-        let known = key::parse_fact(key).map(|_| record::unseal(key, record));
-        bad = match known {
-            Some(Ok(_)) => return ControlFlow::Continue(()),
-            Some(Err(bad)) => Some(format!("fact {}: {bad}", key.escape_ascii())),
-            None => Some(format!("unknown key {}", key.escape_ascii())),
-        };
-        ControlFlow::Break(())
+        let name = key.escape_ascii();
+        key::parse_fact(key).ok_or_else(|| corrupt(store, format!("unknown key {name}")))?;
+        record::unseal(key, record).map_err(|bad| corrupt(store, format!("fact {name}: {bad}")))?;
+        Ok(ControlFlow::Continue(()))
     })?;
-    bad.map_or(Ok(read), |what| Err(corrupt(store, what)))
+    Ok(read)
 }
 
 /// The entries behind `last`. Returns the last one read, if there may be more.
@@ -118,28 +115,20 @@ fn check_entries(
         Some(next) => Key::entry(gid, next),
         None => Key::entry(GroupId(gid.0.saturating_add(1)), 0),
     });
-    let to = Key::entry(GroupId(u32::MAX), u64::MAX);
-    let (mut read, mut bad, mut previous, mut gaps) = (0, None, last, Vec::new());
-    store.scan(Table::Log, &from, &to, &mut |key, record| {
+    let (mut read, mut previous, mut gaps) = (0, last, Vec::new());
+    store.scan(Table::Log, &from, &Key::MAX, &mut |key, record| {
         read += 1;
-        let Some((gid, index)) = key::parse_entry(key) else {
-            bad = Some(format!("unknown key {}", key.escape_ascii()));
-            return ControlFlow::Break(());
-        };
-        if let Err(damage) = record::unseal(key, record) {
-            bad = Some(format!("group {gid}: entry {index}: {damage}"));
-            return ControlFlow::Break(());
-        }
+        let (gid, index) = key::parse_entry(key)
+            .ok_or_else(|| corrupt(store, format!("unknown key {}", key.escape_ascii())))?;
+        record::unseal(key, record)
+            .map_err(|bad| corrupt(store, format!("group {gid}: entry {index}: {bad}")))?;
         let before = previous.filter(|(its, _)| *its == gid).map(|(_, before)| before);
         if before.is_some_and(|before| before.checked_add(1) != Some(index)) {
             gaps.push((gid, index));
         }
         previous = Some((gid, index));
-        if read == STEP_RECORDS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        Ok(if read == STEP_RECORDS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
-    if let Some(what) = bad {
-        return Err(corrupt(store, what));
-    }
     for (gid, index) in gaps {
         expect_purged(store, gid, index)?;
     }
@@ -149,10 +138,7 @@ fn check_entries(
 /// W4: entries may be missing before `index` only if they are purged. A purge is
 /// noted before its first entry is deleted.
 fn expect_purged(store: &dyn Store, gid: GroupId, index: u64) -> Result<(), Fault> {
-    let key = Key::fact(gid, Fact::Purged);
-    let record = store.get(Table::Groups, &key)?;
-    let purged = record.as_ref().and_then(|record| record::unseal(key.as_slice(), record).ok());
-    let purged = purged.and_then(|body| Some(u64::from_be_bytes(*body.first_chunk()?)));
+    let purged = fact::purged_index(store, gid)?;
     if purged.is_some_and(|purged| purged.saturating_add(1) >= index) {
         return Ok(());
     }

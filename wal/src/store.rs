@@ -14,7 +14,6 @@ mod memory;
 
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,8 +74,8 @@ pub enum Change {
     },
 }
 
-/// What a scan calls for each key and record; it may break the scan off.
-pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
+/// What a scan calls for each key and record; a break or a fault ends the scan.
+pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Fault> + 'v;
 
 /// Three ordered tables with atomic, durable batches.
 ///
@@ -96,9 +95,6 @@ pub trait Store: Send + Sync + 'static {
     /// Visits the records between two keys, both included, in key order.
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault>;
 
-    /// The record with the greatest key between two keys, both included.
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault>;
-
     /// Checks what lies below tables and records, beside whoever writes. Reads all
     /// of it. In memory there is nothing below.
     fn check_pages(&self) -> Result<(), Fault> {
@@ -111,39 +107,4 @@ pub trait Store: Send + Sync + 'static {
     /// Ends every use, waiting for reads under way. Returns whether they ended
     /// within `patience`. Later calls are faults.
     fn close(&self, patience: Duration) -> bool;
-}
-
-/// A shared store: whoever keeps a clone can look at the disk of a running [`Wal`](crate::Wal).
-impl<S: Store + ?Sized> Store for Arc<S> {
-    fn path(&self) -> &Path {
-        (**self).path()
-    }
-
-    fn apply(&self, changes: &[Change]) -> Result<(), Fault> {
-        (**self).apply(changes)
-    }
-
-    fn get(&self, table: Table, key: &Key) -> Result<Option<Bytes>, Fault> {
-        (**self).get(table, key)
-    }
-
-    fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
-        (**self).scan(table, from, to, visit)
-    }
-
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        (**self).last(table, from, to)
-    }
-
-    fn check_pages(&self) -> Result<(), Fault> {
-        (**self).check_pages()
-    }
-
-    fn used_bytes(&self) -> Result<u64, Fault> {
-        (**self).used_bytes()
-    }
-
-    fn close(&self, patience: Duration) -> bool {
-        (**self).close(patience)
-    }
 }

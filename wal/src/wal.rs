@@ -22,11 +22,9 @@ use crate::log::Log;
 use crate::meter::Meter;
 use crate::options::Options;
 use crate::queue::{Op, Owner, Queue};
-use crate::recovery::{self, Records, Recovered};
-use crate::span::Span;
+use crate::recovery::Records;
 use crate::stop::Stop;
 use crate::store::{LmdbStore, Store};
-use crate::tail::Tail;
 use crate::writer::{Shared, Turn, Writer};
 
 /// How long a close waits for reads under way.
@@ -73,25 +71,25 @@ impl Wal {
         options: Options,
         on_fault: impl Fn(&Fault) + Send + Sync + 'static,
     ) -> Result<Self, OpenError> {
-        let store = LmdbStore::open(dir, options.map_bytes)?;
+        let store = Arc::new(LmdbStore::open(dir, options.map_bytes)?);
         Self::on_store(store, identity, options, Driver::Thread, on_fault)
     }
 
     /// Opens the logs in a store of the caller's making.
     pub fn on_store(
-        store: impl Store,
+        store: Arc<dyn Store>,
         identity: Identity,
         options: Options,
         driver: Driver,
         on_fault: impl Fn(&Fault) + Send + Sync + 'static,
     ) -> Result<Self, OpenError> {
         let shutdown =
-            identity::admit(&store, identity, options.must_exist).map_err(OpenError::advised)?;
+            identity::admit(&*store, identity, options.must_exist).map_err(OpenError::advised)?;
         if shutdown == Shutdown::Unclean {
             tracing::info!(path = %store.path().display(), "the log was not closed");
         }
         let shared = Arc::new(Shared {
-            store: Box::new(store),
+            store,
             queue: Queue::new(&options),
             marks: Mutex::default(),
             meter: Meter::default(),
@@ -115,17 +113,18 @@ impl Wal {
         K: Codec<C>,
     {
         let owner = self.own(gid)?;
-        let found = Records { store: &*self.inner.shared.store, gid, codec: &codec };
-        let recovered = recovery::recover(&found).map_err(|fault| fault.advise(identity::ADVICE));
-        let recovered: Recovered<C> = recovered?;
-        owner.mark.restart(recovered.last.as_ref().map(|last| last.index));
+        let records = Records::<C, K>::new(&*self.inner.shared.store, gid, &codec);
+        let advise = |fault: Fault| fault.advise(identity::ADVICE);
+        let span = records.recover(self.inner.options.tail_bytes).map_err(advise)?;
+        let leftover = records.leftover(&span).map_err(advise)?;
+        owner.mark.restart(span.last.as_ref().map(|last| last.index));
         if self.inner.shared.queue.stopped().is_some() {
             owner.mark.stop();
         }
-        if let Some(leftover) = recovered.leftover.clone() {
+        if let Some(leftover) = leftover {
             self.inner.shared.queue.push(Op::sweep(&owner, leftover));
         }
-        let span = RwLock::new(Span::new(recovered, self.inner.options.tail_bytes));
+        let span = RwLock::new(span);
         let inner = Arc::clone(&self.inner);
         Ok(Log { group: Arc::new(Group { inner, owner, codec, span, appended_bytes: 0.into() }) })
     }
@@ -263,17 +262,6 @@ fn start(shared: &Arc<Shared>, options: &Options, driver: Driver) -> Result<Runn
             Running::Thread(Mutex::new(Some(handle)))
         }
     })
-}
-
-impl<C: RaftTypeConfig> Span<C> {
-    fn new(recovered: Recovered<C>, tail_bytes: usize) -> Self {
-        let Recovered { vote, purged, committed, first, last, sizes, leftover: _ } = recovered;
-        let next = last.as_ref().map_or(0, |last| last.index + 1);
-        let tail = Tail::new(next, tail_bytes);
-        let span = Self { first, last, purged, committed, vote, tail, sizes, epoch: 0 };
-        span.validate();
-        span
-    }
 }
 
 impl Op {

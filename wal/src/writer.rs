@@ -45,7 +45,7 @@ const UNSYNCED_MAX: usize = 64;
 
 /// What the writer, the logs and their readers share.
 pub(crate) struct Shared {
-    pub(crate) store: Box<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     pub(crate) queue: Queue,
     pub(crate) marks: Mutex<BTreeMap<GroupId, Arc<Mark>>>,
     pub(crate) meter: Meter,

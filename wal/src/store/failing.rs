@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -13,9 +14,8 @@ use crate::store::{Change, Store, Table, Visit};
 
 /// A store whose k-th batch fails. What a real disk leaves behind then is
 /// unknown, so both answers can be had.
-#[derive(Debug)]
-pub struct FailingStore<S> {
-    inner: S,
+pub struct FailingStore {
+    inner: Arc<dyn Store>,
     applied: AtomicU64,
     fail_at: u64,
     failure: Failure,
@@ -30,16 +30,16 @@ pub enum Failure {
     Kept,
 }
 
-impl<S: Store> FailingStore<S> {
+impl FailingStore {
     /// Fails the `fail_at`-th batch, counted from 1. A later one is a panic:
     /// nobody may write after a failure.
-    pub fn new(inner: S, fail_at: u64, failure: Failure) -> Self {
+    pub fn new(inner: Arc<dyn Store>, fail_at: u64, failure: Failure) -> Self {
         assert!(fail_at > 0, "batches are counted from 1");
         Self { inner, applied: AtomicU64::new(0), fail_at, failure }
     }
 }
 
-impl<S: Store> Store for FailingStore<S> {
+impl Store for FailingStore {
     fn path(&self) -> &Path {
         self.inner.path()
     }
@@ -63,10 +63,6 @@ impl<S: Store> Store for FailingStore<S> {
 
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
         self.inner.scan(table, from, to, visit)
-    }
-
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        self.inner.last(table, from, to)
     }
 
     fn check_pages(&self) -> Result<(), Fault> {

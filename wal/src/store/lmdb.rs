@@ -38,7 +38,7 @@ use parking_lot::Mutex;
 use self::base::{Base, Checkpoint};
 use self::checkpointer::Checkpointer;
 use self::journal::Journal;
-use self::recent::{Generation, Place, Recent};
+use self::recent::{Generation, Recent};
 use crate::identity::ADVICE;
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
@@ -190,17 +190,6 @@ impl Store for LmdbStore {
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
         let (view, rows) = self.recent.view(&self.base, table, (from, to))?;
         view.scan(table, (from, to), &rows, visit)
-    }
-
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        let (view, rows) = self.recent.view(&self.base, table, (from, to))?;
-        let checkpointed = view.last(table, (from, to))?;
-        let recent = rows.last_key_value();
-        let recent = recent.map(|(Place { key, .. }, record)| (key.as_slice(), &record[..]));
-        // Of two with the same key, the recent one.
-        let last =
-            recent.into_iter().chain(checkpointed).reduce(|a, b| if b.0 > a.0 { b } else { a });
-        Ok(last.map(|(key, record)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(record))))
     }
 
     fn check_pages(&self) -> Result<(), Fault> {

@@ -1,7 +1,6 @@
 //! Memory: a disk in memory, for simulation and model tests.
 
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, RangeInclusive};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +20,7 @@ pub struct MemoryStore {
     disk: Arc<Mutex<Disk>>,
 }
 
-type Disk = BTreeMap<(Table, Vec<u8>), Bytes>;
+type Disk = BTreeMap<(Table, Key), Bytes>;
 
 impl MemoryStore {
     /// An empty disk.
@@ -47,14 +46,10 @@ impl Store for MemoryStore {
         for change in changes {
             match change {
                 Change::Put { table, key, record } => {
-                    disk.insert((*table, key.as_slice().to_vec()), record.clone());
+                    disk.insert((*table, *key), record.clone());
                 }
                 Change::Delete { table, from, to } => {
-                    let range = range(*table, from, to);
-                    let doomed: Vec<_> = disk.range(range).map(|(key, _)| key.clone()).collect();
-                    for key in doomed {
-                        disk.remove(&key);
-                    }
+                    disk.extract_if((*table, *from)..=(*table, *to), |_, _| true).for_each(drop);
                 }
             }
         }
@@ -62,40 +57,30 @@ impl Store for MemoryStore {
     }
 
     fn get(&self, table: Table, key: &Key) -> Result<Option<Bytes>, Fault> {
-        Ok(self.disk.lock().get(&(table, key.as_slice().to_vec())).cloned())
+        Ok(self.disk.lock().get(&(table, *key)).cloned())
     }
 
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
         // Visitors may take long; the disk is not locked while they run.
         let found: Vec<_> = {
             let disk = self.disk.lock();
-            let records = disk.range(range(table, from, to));
-            records.map(|((_, key), record)| (key.clone(), record.clone())).collect()
+            let records = disk.range((table, *from)..=(table, *to));
+            records.map(|((_, key), record)| (*key, record.clone())).collect()
         };
         for (key, record) in found {
-            if visit(&key, &record) == ControlFlow::Break(()) {
+            if visit(key.as_slice(), &record)?.is_break() {
                 break;
             }
         }
         Ok(())
     }
 
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        let disk = self.disk.lock();
-        let last = disk.range(range(table, from, to)).next_back();
-        Ok(last.map(|((_, key), record)| (Bytes::from(key.clone()), record.clone())))
-    }
-
     fn used_bytes(&self) -> Result<u64, Fault> {
         let disk = self.disk.lock();
-        Ok(disk.iter().map(|((_, key), record)| (key.len() + record.len()) as u64).sum())
+        Ok(disk.iter().map(|((_, key), record)| (key.as_slice().len() + record.len()) as u64).sum())
     }
 
     fn close(&self, _patience: Duration) -> bool {
         true
     }
-}
-
-fn range(table: Table, from: &Key, to: &Key) -> RangeInclusive<(Table, Vec<u8>)> {
-    (table, from.as_slice().to_vec())..=(table, to.as_slice().to_vec())
 }

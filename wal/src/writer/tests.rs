@@ -25,7 +25,7 @@ impl Bench {
         let faults = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&faults);
         let shared = Arc::new(Shared {
-            store: Box::new(store),
+            store: Arc::new(store),
             queue: Queue::new(&options),
             marks: Mutex::default(),
             meter: Meter::default(),
@@ -108,7 +108,7 @@ fn who_comes_while_the_first_batch_after_a_pause_is_synced_is_waited_for_the_nex
 #[test]
 fn w6_a_failed_batch_fails_itself_and_all_that_follows_once() {
     for failure in [Failure::Lost, Failure::Kept] {
-        let store = FailingStore::new(MemoryStore::new(), 2, failure);
+        let store = FailingStore::new(Arc::new(MemoryStore::new()), 2, failure);
         let mut bench = Bench::new(store, Options { batch_ops: 2, ..Options::default() });
         let owner = bench.owner(1);
         (0..5).for_each(|index| bench.push(&owner, index));
@@ -151,7 +151,7 @@ fn groups_take_turns_with_their_slices() {
         let (from, to) = (Key::entry(GroupId(0), 0), Key::entry(GroupId(9), 0));
         let mut visit = |key: &[u8], _record: &[u8]| {
             left.extend(crate::key::parse_entry(key).map(|(gid, index)| (gid.0, index)));
-            ControlFlow::Continue(())
+            Ok(ControlFlow::Continue(()))
         };
         store.scan(Table::Log, &from, &to, &mut visit).unwrap();
         left
@@ -202,10 +202,6 @@ impl Store for Panics {
 
     fn scan(&self, _: Table, _: &Key, _: &Key, _: &mut Visit<'_>) -> Result<(), Fault> {
         Ok(())
-    }
-
-    fn last(&self, _: Table, _: &Key, _: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        Ok(None)
     }
 
     fn used_bytes(&self) -> Result<u64, Fault> {

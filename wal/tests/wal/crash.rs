@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use api::GroupId;
 use disk::environment::DATA_FILE;
@@ -82,9 +83,10 @@ fn a_crash_after_any_slice_of_a_purge_is_harmless() {
 
 /// Opens a crashed copy. Returns how many purged entries it still had.
 fn check_purged(disk: MemoryStore, options: Options) -> u64 {
-    let inspector = Inspector::on_store(disk.clone());
+    let inspector = Inspector::on_store(Arc::new(disk.clone()));
     let before = inspector.summary(GID).unwrap().entries;
-    let wal = Wal::on_store(disk, identity(1), options, Driver::Inline, no_fault).unwrap();
+    let wal =
+        Wal::on_store(Arc::new(disk), identity(1), options, Driver::Inline, no_fault).unwrap();
     let mut log = wal.group(GID, Plain).unwrap();
     let state = now(log.get_log_state()).unwrap();
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 12)));

@@ -87,7 +87,7 @@ impl Node {
             None => Wal::on_store(Arc::clone(&store), id, options, driver, on_fault),
             Some((at, failure)) => {
                 let failing = FailingStore::new(Arc::clone(&store), at, failure);
-                Wal::on_store(failing, id, options, driver, on_fault)
+                Wal::on_store(Arc::new(failing), id, options, driver, on_fault)
             }
         };
         self.running = Some(Running { wal: wal.unwrap(), store, logs: Vec::new() });

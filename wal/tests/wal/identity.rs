@@ -1,5 +1,7 @@
 //! Identity: foreign and unknown logs are refused, and say so.
 
+use std::sync::Arc;
+
 use wal::identity::Shutdown;
 use wal::inspect::Inspector;
 use wal::key::Key;
@@ -23,8 +25,9 @@ fn another_clusters_log_is_refused_and_stays_its_own() {
 #[test]
 fn another_life_of_the_directory_is_refused() {
     let store = MemoryStore::new();
-    let open =
-        |identity| Wal::on_store(store.clone(), identity, options(), Driver::Inline, no_fault);
+    let open = |identity| {
+        Wal::on_store(Arc::new(store.clone()), identity, options(), Driver::Inline, no_fault)
+    };
     drop(open(identity(1)).unwrap());
     let mut other = identity(1);
     other.incarnation.0[0] ^= 1;
@@ -34,7 +37,8 @@ fn another_life_of_the_directory_is_refused() {
 #[test]
 fn another_releases_format_is_refused() {
     let store = MemoryStore::new();
-    let open = || Wal::on_store(store.clone(), identity(1), options(), Driver::Inline, no_fault);
+    let open =
+        || Wal::on_store(Arc::new(store.clone()), identity(1), options(), Driver::Inline, no_fault);
     drop(open().unwrap());
     let record = 3_u32.to_be_bytes().to_vec().into();
     let newer = Change::Put { table: Table::System, key: Key::system("format"), record };
@@ -49,16 +53,18 @@ fn entries_without_a_format_are_a_fault() {
     let key = Key::entry(api::GroupId(1), 0);
     let stray = Change::Put { table: Table::Log, key, record: b"stray".to_vec().into() };
     store.apply(&[stray]).unwrap();
-    let refused = Wal::on_store(store, identity(1), options(), Driver::Inline, no_fault);
+    let refused = Wal::on_store(Arc::new(store), identity(1), options(), Driver::Inline, no_fault);
     assert!(matches!(refused, Err(OpenError::Fault(fault)) if fault.is_corruption()));
 }
 
 #[test]
 fn the_clean_mark_is_there_only_while_nobody_writes() {
     let store = MemoryStore::new();
-    let left = || Inspector::on_store(store.clone()).system().unwrap().unwrap().shutdown;
-    let open =
-        || Wal::on_store(store.clone(), identity(1), options(), Driver::Inline, no_fault).unwrap();
+    let left = || Inspector::on_store(Arc::new(store.clone())).system().unwrap().unwrap().shutdown;
+    let open = || {
+        Wal::on_store(Arc::new(store.clone()), identity(1), options(), Driver::Inline, no_fault)
+            .unwrap()
+    };
     let wal = open();
     assert_eq!(left(), Shutdown::Unclean);
     wal.close().unwrap();

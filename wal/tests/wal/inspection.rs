@@ -29,7 +29,8 @@ async fn a_closed_directory_can_be_read_without_its_owner() {
     let inspector = Inspector::open(dir.path()).unwrap();
     let system = inspector.system().unwrap().unwrap();
     assert_eq!((system.identity, system.shutdown), (Some(identity(1)), Shutdown::Clean));
-    let [one, two] = &inspector.groups().unwrap()[..] else { panic!("two groups") };
+    let [one, two] = inspector.gids().unwrap()[..] else { panic!("two groups") };
+    let [one, two] = [one, two].map(|gid| inspector.summary(gid).unwrap());
     assert_eq!((one.gid, one.entries, one.first), (GroupId(1), 0, None));
     assert!(one.vote.as_ref().unwrap().is_ok());
     assert_eq!((two.gid, two.first, two.last), (GroupId(u32::MAX), Some(10), Some(4999)));

@@ -32,14 +32,17 @@ fn entry(index: u64, record: &[u8]) -> Change {
 
 /// All records of a table.
 fn records(store: &dyn Store, table: Table) -> Vec<(Bytes, Bytes)> {
+    between(store, table, &Key::entry(GroupId(0), 0), &Key::MAX)
+}
+
+fn between(store: &dyn Store, table: Table, first: &Key, last: &Key) -> Vec<(Bytes, Bytes)> {
     let mut records = Vec::new();
     let copy = Bytes::copy_from_slice;
-    let (first, last) = (Key::entry(GroupId(0), 0), Key::entry(GroupId(u32::MAX), u64::MAX));
     let mut visit = |key: &[u8], record: &[u8]| {
         records.push((copy(key), copy(record)));
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     };
-    store.scan(table, &first, &last, &mut visit).unwrap();
+    store.scan(table, first, last, &mut visit).unwrap();
     records
 }
 
@@ -201,7 +204,7 @@ fn j1_j3_reads_see_every_batch_through_turns_and_crashes() {
         let (key, to) = (Key::entry(gid, index), Key::entry(gid, index + 20));
         let got = |store: &dyn Store| store.get(Table::Log, &key).unwrap();
         assert_eq!(got(&store), got(&model), "round {round}");
-        let last = |store: &dyn Store| store.last(Table::Log, &key, &to).unwrap();
+        let last = |store: &dyn Store| between(store, Table::Log, &key, &to).pop();
         assert_eq!(last(&store), last(&model), "round {round}");
         if random.random_range(0..40) == 0 {
             for table in [Table::Groups, Table::Log] {

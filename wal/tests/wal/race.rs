@@ -24,7 +24,7 @@ fn read_while(meanwhile: impl FnOnce(&Wal, &mut Log) + Send + 'static) -> Vec<St
     let hook: Hook = Arc::default();
     let store = Interrupted { inner: MemoryStore::new(), hook: Arc::clone(&hook) };
     let small = Options { tail_bytes: 0, ..options() };
-    let wal = Wal::on_store(store, identity(1), small, Driver::Inline, no_fault).unwrap();
+    let wal = Wal::on_store(Arc::new(store), identity(1), small, Driver::Inline, no_fault).unwrap();
     let mut log = wal.group(GroupId(1), Plain).unwrap();
     for range in [0..6, 6..10] {
         now(log.append(range.map(|index| entry(1, index, "old")), callback().0)).unwrap();
@@ -92,10 +92,6 @@ impl Store for Interrupted {
         let hook = self.hook.lock().take();
         hook.into_iter().for_each(|hook| hook());
         Ok(())
-    }
-
-    fn last(&self, table: Table, from: &Key, to: &Key) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        self.inner.last(table, from, to)
     }
 
     fn used_bytes(&self) -> Result<u64, Fault> {

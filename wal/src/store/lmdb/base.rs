@@ -1,6 +1,6 @@
 //! Base: the environment itself, one with three tables. Every commit is synced.
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use heed::types::{Bytes as Raw, DecodeIgnore};
 use heed::{Database, RoTxn, WithoutTls};
 use parking_lot::RwLock;
 
-use super::recent::{Place, Rows};
+use super::recent::Rows;
 use crate::key::Key;
 use crate::record;
 use crate::store::{Change, Table, Visit};
@@ -51,15 +51,14 @@ struct Open {
     tables: Tables,
 }
 
+type RawTable = Database<Raw, Raw>;
+
 #[derive(Clone, Copy, Debug)]
 struct Tables {
-    system: Database<Raw, Raw>,
-    groups: Database<Raw, Raw>,
-    log: Database<Raw, Raw>,
+    system: RawTable,
+    groups: RawTable,
+    log: RawTable,
 }
-
-/// A key and the record under it.
-type Row<'l> = (&'l [u8], &'l [u8]);
 
 /// One moment of the environment.
 pub(super) struct View {
@@ -75,15 +74,10 @@ impl Base {
         forget_dead_readers(&environment, path)?;
         let mut txn = environment.heed().write_txn().or_fault("begin opening log", path)?;
         expect_tables(&environment, &txn, path)?;
-        let mut make = |table: Table| {
+        let tables = Tables::open(|table| {
             let made = environment.heed().create_database::<Raw, Raw>(&mut txn, Some(table.name()));
             made.or_fault("make log table", path)
-        };
-        let tables = Tables {
-            system: make(Table::System)?,
-            groups: make(Table::Groups)?,
-            log: make(Table::Log)?,
-        };
+        })?;
         txn.commit().or_fault("make log tables", path)?;
         // LMDB syncs the file but not its name. A log that a power loss takes
         // away whole would be an empty one to this node.
@@ -99,19 +93,14 @@ impl Base {
         // A map of 0 bytes takes the size the writer recorded.
         let environment = environment(path, 0, disk::Sync::ReadOnly)?;
         let txn = environment.heed().read_txn().or_fault("begin reading log", path)?;
-        let find = |table: Table| {
+        let tables = Tables::open(|table| {
             let found = environment
                 .heed()
                 .open_database::<Raw, Raw>(&txn, Some(table.name()))
                 .or_fault("open log table", path)?;
             let missing = || format!("table {} is missing", table.name());
             found.ok_or_else(|| Fault::corrupt("open log table", path, missing()))
-        };
-        let tables = Tables {
-            system: find(Table::System)?,
-            groups: find(Table::Groups)?,
-            log: find(Table::Log)?,
-        };
+        })?;
         // LMDB keeps a table's handle only if the transaction commits.
         txn.commit().or_fault("open log tables", path)?;
         Ok(Self::from_parts(path, environment, tables))
@@ -147,7 +136,7 @@ impl Base {
                 .put(txn, key.as_slice(), record)
                 .or_fault("write log record", &self.path)
         };
-        for (Place { table, key }, record) in rows {
+        for ((table, key), record) in rows {
             put(&mut txn, *table, key, record)?;
         }
         for change in changes {
@@ -231,43 +220,40 @@ impl View {
     ) -> Result<(), Fault> {
         let records = self.tables.of(table).range(&self.txn, &range(from, to));
         let records = records.or_fault("read log records", &self.path)?;
-        let mut rows = rows.iter().map(|(place, record)| (place.key, record)).peekable();
+        let mut rows = rows.iter().map(|((_, key), record)| (key, record)).peekable();
         for found in records {
             let (key, record) = found.or_fault("read log records", &self.path)?;
             let mut newer = None;
             while let Some((row, record)) = rows.next_if(|(row, _)| row.as_slice() <= key) {
                 if row.as_slice() == key {
                     newer = Some(record);
-                } else if visit(row.as_slice(), record) == ControlFlow::Break(()) {
+                } else if visit(row.as_slice(), record)?.is_break() {
                     return Ok(());
                 }
             }
-            if visit(key, newer.map_or(record, |newer| &newer[..])) == ControlFlow::Break(()) {
+            if visit(key, newer.map_or(record, |newer| &newer[..]))?.is_break() {
                 return Ok(());
             }
         }
         for (row, record) in rows {
-            if visit(row.as_slice(), record) == ControlFlow::Break(()) {
+            if visit(row.as_slice(), record)?.is_break() {
                 break;
             }
         }
         Ok(())
     }
-
-    /// The record with the greatest key between two keys.
-    pub(super) fn last(
-        &self,
-        table: Table,
-        (from, to): (&Key, &Key),
-    ) -> Result<Option<Row<'_>>, Fault> {
-        let records = self.tables.of(table).rev_range(&self.txn, &range(from, to));
-        let mut records = records.or_fault("read last log record", &self.path)?;
-        records.next().transpose().or_fault("read last log record", &self.path)
-    }
 }
 
 impl Tables {
-    fn of(&self, table: Table) -> Database<Raw, Raw> {
+    fn open(mut open: impl FnMut(Table) -> Result<RawTable, Fault>) -> Result<Self, Fault> {
+        Ok(Self {
+            system: open(Table::System)?,
+            groups: open(Table::Groups)?,
+            log: open(Table::Log)?,
+        })
+    }
+
+    fn of(&self, table: Table) -> RawTable {
         match table {
             Table::System => self.system,
             Table::Groups => self.groups,
@@ -287,14 +273,12 @@ fn environment(path: &Path, map_bytes: usize, sync: disk::Sync) -> Result<Enviro
 fn expect_tables(environment: &Environment, txn: &RoTxn<'_>, path: &Path) -> Result<(), Fault> {
     let heed = environment.heed();
     let names = heed.open_database::<Raw, DecodeIgnore>(txn, None).or_fault("find tables", path)?;
-    let mut found = 0;
-    if let Some(names) = names {
-        found = names.len(txn).or_fault("find tables", path)?;
-        for table in Table::ALL {
-            let known = names.get(txn, table.name().as_bytes()).or_fault("find tables", path)?;
-            if found > 0 && known.is_none() {
-                return Err(Fault::corrupt("find tables", path, format!("no table {table:?}")));
-            }
+    let Some(names) = names else { return Ok(()) };
+    let found = names.len(txn).or_fault("find tables", path)?;
+    for table in Table::ALL {
+        let known = names.get(txn, table.name().as_bytes()).or_fault("find tables", path)?;
+        if found > 0 && known.is_none() {
+            return Err(Fault::corrupt("find tables", path, format!("no table {table:?}")));
         }
     }
     if found != 0 && found != Table::ALL.len() as u64 {

@@ -15,15 +15,8 @@ use super::base::{Base, Checkpoint, View};
 use crate::key::Key;
 use crate::store::{Change, Table};
 
-/// Where a record belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub table: Table,
-    pub key: Key,
-}
-
-/// Records by their place, the newest of each.
-pub(super) type Rows = BTreeMap<Place, Bytes>;
+/// The newest record under each key.
+pub(super) type Rows = BTreeMap<(Table, Key), Bytes>;
 
 /// The rows of some consecutive batches.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +33,7 @@ impl Generation {
             let Change::Put { table, key, record } = change else {
                 unreachable!("what deletes is not in the journal")
             };
-            self.rows.insert(Place { table: *table, key: *key }, record.clone());
+            self.rows.insert((*table, *key), record.clone());
         }
         self.last = number;
     }
@@ -118,12 +111,12 @@ impl Recent {
         let view = base.view()?;
         let checkpointed = view.checkpointed()?.map_or(0, |Checkpoint { last, .. }| last);
         let mut rows = Rows::new();
-        let places = Place { table, key: *from }..=Place { table, key: *to };
+        let keys = (table, *from)..=(table, *to);
         for generation in state.checkpointing.as_deref().into_iter().chain([&state.new]) {
             // One that has landed since may lack what was deleted with it.
             if generation.last > checkpointed && from <= to {
-                let found = generation.rows.range(places.clone());
-                rows.extend(found.map(|(place, record)| (*place, record.clone())));
+                let found = generation.rows.range(keys.clone());
+                rows.extend(found.map(|(key, record)| (*key, record.clone())));
             }
         }
         Ok((view, rows))
