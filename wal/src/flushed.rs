@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use tokio::sync::Notify;
 
 /// Watches how far one group's log is durable. Clones watch the same group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Flushed {
-    mark: Arc<Mark>,
+    level: Arc<Mutex<Level>>,
+    changed: Arc<Condvar>,
 }
 
 /// How a wait ended.
@@ -26,55 +26,6 @@ pub enum Waited {
     TimedOut,
     /// The logs were closed or have failed: it will not become durable.
     Stopped,
-}
-
-impl Flushed {
-    pub(crate) fn new(mark: Arc<Mark>) -> Self {
-        Self { mark }
-    }
-
-    /// The last durable entry, or the last purged one if that is later. `None`
-    /// while there is neither; the first index of a log is 0.
-    #[must_use]
-    pub fn index(&self) -> Option<u64> {
-        self.mark.level.lock().flushed
-    }
-
-    /// Blocks the calling thread until the entry at `index` is durable. Not for
-    /// a thread of the async runtime.
-    #[must_use]
-    pub fn wait_until(&self, index: u64, timeout: Duration) -> Waited {
-        let deadline = Instant::now() + timeout;
-        let mut level = self.mark.level.lock();
-        loop {
-            if let Some(ended) = level.ended(index) {
-                return ended;
-            }
-            if self.mark.changed.wait_until(&mut level, deadline).timed_out() {
-                return level.ended(index).unwrap_or(Waited::TimedOut);
-            }
-        }
-    }
-
-    /// Waits until the entry at `index` is durable; never times out by itself.
-    pub async fn wait(&self, index: u64) -> Waited {
-        loop {
-            let changed = self.mark.notify.notified();
-            let ended = self.mark.level.lock().ended(index);
-            if let Some(ended) = ended {
-                return ended;
-            }
-            changed.await;
-        }
-    }
-}
-
-/// A group's mark, shared by its log, the writer and those who watch.
-#[derive(Debug, Default)]
-pub(crate) struct Mark {
-    level: Mutex<Level>,
-    changed: Condvar,
-    notify: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -93,7 +44,30 @@ pub(crate) struct Reached {
     pub(crate) index: Option<u64>,
 }
 
-impl Mark {
+impl Flushed {
+    /// The last durable entry, or the last purged one if that is later. `None`
+    /// while there is neither; the first index of a log is 0.
+    #[must_use]
+    pub fn index(&self) -> Option<u64> {
+        self.level.lock().flushed
+    }
+
+    /// Blocks the calling thread until the entry at `index` is durable. Not for
+    /// a thread of the async runtime.
+    #[must_use]
+    pub fn wait_until(&self, index: u64, timeout: Duration) -> Waited {
+        let deadline = Instant::now() + timeout;
+        let mut level = self.level.lock();
+        loop {
+            if let Some(ended) = level.ended(index) {
+                return ended;
+            }
+            if self.changed.wait_until(&mut level, deadline).timed_out() {
+                return level.ended(index).unwrap_or(Waited::TimedOut);
+            }
+        }
+    }
+
     /// Where the group stood when its log was opened.
     pub(crate) fn restart(&self, index: Option<u64>) {
         self.change(|level| *level = Level { flushed: index, epoch: 0, stopped: level.stopped });
@@ -122,14 +96,9 @@ impl Mark {
         self.change(|level| level.stopped = true);
     }
 
-    pub(crate) fn index(&self) -> Option<u64> {
-        self.level.lock().flushed
-    }
-
     fn change(&self, change: impl FnOnce(&mut Level)) {
         change(&mut self.level.lock());
         self.changed.notify_all();
-        self.notify.notify_waiters();
     }
 }
 
@@ -154,7 +123,7 @@ mod tests {
 
     #[test]
     fn w3_a_late_report_of_truncated_entries_is_ignored() {
-        let mark = Mark::default();
+        let mark = Flushed::default();
         mark.restart(Some(79));
         // Entries 80-105 wait for the disk; then the log is cut after 89.
         mark.lower(reached(1, Some(89)));
@@ -167,8 +136,8 @@ mod tests {
 
     #[test]
     fn an_empty_log_has_no_mark_and_entry_zero_counts() {
-        let mark = Arc::new(Mark::default());
-        let flushed = Flushed::new(Arc::clone(&mark));
+        let mark = Flushed::default();
+        let flushed = mark.clone();
         assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::TimedOut);
         mark.raise(reached(0, Some(0)));
         assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::Flushed);
@@ -177,8 +146,8 @@ mod tests {
 
     #[test]
     fn a_thread_wakes_when_the_mark_passes_it_or_the_log_stops() {
-        let mark = Arc::new(Mark::default());
-        let flushed = Flushed::new(Arc::clone(&mark));
+        let mark = Flushed::default();
+        let flushed = mark.clone();
         let wait = |index| {
             let flushed = flushed.clone();
             thread::spawn(move || flushed.wait_until(index, Duration::from_secs(60)))
@@ -192,9 +161,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_wakes_when_the_mark_passes_it() {
-        let mark = Arc::new(Mark::default());
-        let flushed = Flushed::new(Arc::clone(&mark));
-        let waiting = tokio::spawn(async move { flushed.wait(3).await });
+        let mark = Flushed::default();
+        let flushed = mark.clone();
+        let waiting =
+            tokio::task::spawn_blocking(move || flushed.wait_until(3, Duration::from_secs(60)));
         tokio::task::yield_now().await;
         mark.raise(reached(0, Some(3)));
         assert_eq!(waiting.await.unwrap(), Waited::Flushed);

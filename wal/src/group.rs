@@ -76,12 +76,12 @@ where
     C: RaftTypeConfig<Entry: Clone>,
     K: Codec<C>,
 {
-    /// The range a reader may have now, and the epoch it holds in.
-    pub(crate) fn clamp(&self, asked: &Range<u64>) -> (Range<u64>, Seen) {
+    /// Where a read of `asked` starts, and what it has seen of the log.
+    pub(crate) fn clamp(&self, asked: &Range<u64>) -> (u64, Seen) {
         let span = self.span.read();
         // An empty log has nothing between first and next.
         let (start, end) = (asked.start.max(span.first), asked.end.min(span.next()));
-        (start..end.max(start), Seen { epoch: span.epoch, end: end.max(start) })
+        (start, Seen { epoch: span.epoch, end: end.max(start) })
     }
 
     /// Looks for the entries from `next` on. `begun` says that entries before

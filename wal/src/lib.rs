@@ -79,7 +79,6 @@ pub mod identity;
 pub mod inspect;
 pub mod key;
 pub mod log;
-mod meter;
 pub mod options;
 mod queue;
 pub mod reader;

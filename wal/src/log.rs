@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use api::GroupId;
-use bytes::Bytes;
 use failpoints::{CrashPoint, InjectedBug};
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
@@ -21,7 +20,7 @@ use crate::codec::Codec;
 use crate::fact;
 use crate::flushed::{Flushed, Reached};
 use crate::group::Group;
-use crate::key::{Fact, Key};
+use crate::key::Fact;
 use crate::queue::{Done, Op, Permit};
 use crate::reader::LogReader;
 use crate::record;
@@ -57,7 +56,7 @@ where
     /// Watches how far this log is durable.
     #[must_use]
     pub fn flushed(&self) -> Flushed {
-        Flushed::new(Arc::clone(&self.group.owner.mark))
+        self.group.owner.mark.clone()
     }
 
     async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
@@ -66,8 +65,7 @@ where
 
     fn op(&self, changes: Vec<Change>, permit: Permit) -> Op {
         let owner = Arc::clone(&self.group.owner);
-        let permit = Some(permit);
-        Op { owner, changes, bytes: OP_BYTES, reached: None, sweep: None, done: None, permit }
+        Op { changes, bytes: OP_BYTES, permit: Some(permit), ..Op::empty(owner) }
     }
 
     fn push(&self, op: Op) {
@@ -87,20 +85,14 @@ where
         durable.await.map_err(stopped)?
     }
 
-    fn seal(&self, entry: C::Entry) -> Sealed<C::Entry> {
+    /// The entry as memory keeps it, and the write that stores it.
+    fn seal(&self, entry: C::Entry) -> (SizedEntry<C::Entry>, Change) {
         let codec = &self.group.codec;
         let key = self.group.entry_key(entry.index());
         let record =
             record::seal(&key, codec.size(&entry), |body| codec.encode_entry(&entry, body));
-        Sealed { held: SizedEntry { bytes: record.len(), entry }, key, record }
+        (SizedEntry { bytes: record.len(), entry }, Change::Put { table: Table::Log, key, record })
     }
-}
-
-/// An entry with the record it becomes.
-struct Sealed<E> {
-    held: SizedEntry<E>,
-    key: Key,
-    record: Bytes,
 }
 
 impl<C, K> RaftLogStorage<C> for Log<C, K>
@@ -144,7 +136,7 @@ where
         if self.group.span.write().commit(&committed) {
             let gid = self.gid();
             let change = fact::save_log_id(gid, &self.group.codec, Fact::Committed, &committed);
-            self.group.inner.shared.queue.piggyback(gid, vec![change]);
+            self.group.inner.shared.queue.piggyback(gid, change);
         }
         Ok(())
     }
@@ -160,19 +152,14 @@ where
         I: IntoIterator<Item = C::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let sealed: Vec<_> = entries.into_iter().map(|entry| self.seal(entry)).collect();
-        let bytes = OP_BYTES + sealed.iter().map(|sealed| sealed.record.len()).sum::<usize>();
+        let (entries, changes): (Vec<_>, _) =
+            entries.into_iter().map(|entry| self.seal(entry)).unzip();
+        let bytes = OP_BYTES + entries.iter().map(|sized| sized.bytes).sum::<usize>();
         let permit = self.reserve(bytes).await?;
         self.group.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 
-        let mut changes = Vec::with_capacity(sealed.len());
-        let mut held = Vec::with_capacity(sealed.len());
-        for Sealed { held: entry, key, record } in sealed {
-            held.push(entry);
-            changes.push(Change::Put { table: Table::Log, key, record });
-        }
-        let last = held.last().map(|held| held.entry.index());
-        let epoch = self.group.accept(held);
+        let last = entries.last().map(|sized| sized.entry.index());
+        let epoch = self.group.accept(entries);
         let reached = last.map(|index| Reached { epoch, index: Some(index) });
         let done: Done = Box::new(move |result| callback.io_completed(result));
         self.push(Op { bytes, reached, done: Some(done), ..self.op(changes, permit) });

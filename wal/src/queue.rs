@@ -16,7 +16,7 @@ use api::GroupId;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::flushed::{Mark, Reached};
+use crate::flushed::{Flushed, Reached};
 use crate::options::Options;
 use crate::stop::Stop;
 use crate::store::Change;
@@ -36,7 +36,7 @@ pub(crate) struct Queue {
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) gid: GroupId,
-    pub(crate) mark: Arc<Mark>,
+    pub(crate) mark: Flushed,
 }
 
 /// What to write for one group, and whom to tell.
@@ -65,12 +65,13 @@ pub(crate) struct Permit {
 
 /// A record that rides with the next batch and never causes one.
 struct Piggyback {
-    changes: Vec<Change>,
+    change: Change,
     /// How many operations were pushed before it. It must not be durable
     /// before they are.
     after: u64,
 }
 
+#[derive(Default)]
 struct State {
     ops: VecDeque<Op>,
     piggybacked: BTreeMap<GroupId, Piggyback>,
@@ -79,7 +80,9 @@ struct State {
     phase: Phase,
 }
 
+#[derive(Default)]
 enum Phase {
+    #[default]
     Open,
     /// What waits is still written; nothing new is taken.
     Closing,
@@ -102,15 +105,8 @@ impl Queue {
     pub(crate) fn new(options: &Options) -> Self {
         // A semaphore hands out at most a u32 of permits at once.
         let queue_bytes = options.queue_bytes.clamp(1, u32::MAX as usize);
-        let state = State {
-            ops: VecDeque::new(),
-            piggybacked: BTreeMap::new(),
-            pushed: 0,
-            taken: 0,
-            phase: Phase::Open,
-        };
         Self {
-            state: Mutex::new(state),
+            state: Mutex::default(),
             arrived: Condvar::new(),
             ops: Arc::new(Semaphore::new(options.queue_ops.clamp(1, Semaphore::MAX_PERMITS))),
             bytes: Arc::new(Semaphore::new(queue_bytes)),
@@ -124,12 +120,10 @@ impl Queue {
     /// the whole queue waits until it is alone.
     pub(crate) async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
         let bytes = u32::try_from(bytes.clamp(1, self.queue_bytes)).unwrap_or(u32::MAX);
-        let permit = async {
-            let op = Arc::clone(&self.ops).acquire_owned().await?;
-            let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes).await?;
-            Ok::<_, tokio::sync::AcquireError>(Permit { _op: op, _bytes: bytes })
-        };
-        permit.await.map_err(|_closed| self.stopped().unwrap_or(Stop::Closed))
+        let stopped = |_closed| self.stopped().unwrap_or(Stop::Closed);
+        let op = Arc::clone(&self.ops).acquire_owned().await.map_err(stopped)?;
+        let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes).await.map_err(stopped)?;
+        Ok(Permit { _op: op, _bytes: bytes })
     }
 
     /// Puts the operation last. If the queue takes none any more, it is done at
@@ -150,10 +144,10 @@ impl Queue {
 
     /// Leaves changes that the next batch takes along, once everything pushed
     /// before is written or in it. A later write of the group replaces it.
-    pub(crate) fn piggyback(&self, gid: GroupId, changes: Vec<Change>) {
+    pub(crate) fn piggyback(&self, gid: GroupId, change: Change) {
         let mut state = self.state.lock();
         let after = state.pushed;
-        state.piggybacked.insert(gid, Piggyback { changes, after });
+        state.piggybacked.insert(gid, Piggyback { change, after });
     }
 
     /// Waits for an operation, and then until so many wait, but not longer than `patience`.
@@ -246,7 +240,7 @@ impl State {
     fn take_piggybacked(&mut self) -> Vec<Change> {
         let taken = self.taken;
         let ready = self.piggybacked.extract_if(.., |_, write| write.after <= taken);
-        ready.flat_map(|(_, write)| write.changes).collect()
+        ready.map(|(_, write)| write.change).collect()
     }
 }
 
@@ -261,6 +255,12 @@ impl Phase {
 }
 
 impl Op {
+    /// An operation that writes nothing and tells nobody.
+    pub(crate) fn empty(owner: Arc<Owner>) -> Self {
+        let changes = Vec::new();
+        Self { owner, changes, bytes: 0, reached: None, sweep: None, done: None, permit: None }
+    }
+
     /// Tells whoever waits, and frees the permit.
     pub(crate) fn finish(self, result: io::Result<()>) {
         drop(self.permit);

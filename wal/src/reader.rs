@@ -92,10 +92,9 @@ where
         asked: &Range<u64>,
         bytes_max: usize,
     ) -> io::Result<Option<Vec<C::Entry>>> {
-        let (range, seen) = self.group.clamp(asked);
+        let (mut next, seen) = self.group.clamp(asked);
         let mut budget = Budget::new(bytes_max);
         let mut entries: Vec<C::Entry> = Vec::new();
-        let mut next = range.start;
         loop {
             match self.group.lookup(next, seen, !entries.is_empty(), &mut budget) {
                 Lookup::Changed => return Ok(None),

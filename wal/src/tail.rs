@@ -94,11 +94,6 @@ impl<E> Tail<E> {
         self.first += 1;
         true
     }
-
-    #[cfg(test)]
-    fn bytes(&self) -> usize {
-        self.bytes
-    }
 }
 
 #[cfg(test)]
@@ -124,7 +119,7 @@ mod tests {
         assert_eq!(entries(&tail), [7, 8, 9, 10, 11]);
         tail.evict(Some(11));
         assert_eq!(entries(&tail), [9, 10, 11]);
-        assert_eq!(tail.bytes(), 30);
+        assert_eq!(tail.bytes, 30);
     }
 
     #[test]
@@ -133,7 +128,7 @@ mod tests {
         held.cut(7);
         assert_eq!((entries(&held), held.next()), (vec![5, 6], 7));
         held.cut(3);
-        assert_eq!((entries(&held), held.next(), held.bytes()), (vec![], 3, 0));
+        assert_eq!((entries(&held), held.next(), held.bytes), (vec![], 3, 0));
     }
 
     #[test]

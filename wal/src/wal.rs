@@ -9,17 +9,18 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::figures::LogFigures;
+use api::meter::{Durations, Sizes};
 use disk::Fault;
+use disk::fault::OrFault;
 use openraft::RaftTypeConfig;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 
 use crate::codec::Codec;
-use crate::flushed::{Flushed, Mark};
+use crate::flushed::Flushed;
 use crate::group::Group;
 use crate::identity::{self, Identity, OpenError, Shutdown};
 use crate::log::Log;
-use crate::meter::Meter;
 use crate::options::Options;
 use crate::queue::{Op, Owner, Queue};
 use crate::recovery::Records;
@@ -92,7 +93,8 @@ impl Wal {
             store,
             queue: Queue::new(&options),
             marks: Mutex::default(),
-            meter: Meter::default(),
+            sync: Durations::default(),
+            entries: Sizes::default(),
             on_fault: Box::new(on_fault),
         });
         let running = start(&shared, &options, driver)?;
@@ -118,11 +120,8 @@ impl Wal {
         let span = records.recover(self.inner.options.tail_bytes).map_err(advise)?;
         let leftover = records.leftover(&span).map_err(advise)?;
         owner.mark.restart(span.last.as_ref().map(|last| last.index));
-        if self.inner.shared.queue.stopped().is_some() {
-            owner.mark.stop();
-        }
-        if let Some(leftover) = leftover {
-            self.inner.shared.queue.push(Op::sweep(&owner, leftover));
+        if leftover.is_some() {
+            self.inner.shared.queue.push(Op { sweep: leftover, ..Op::empty(Arc::clone(&owner)) });
         }
         let span = RwLock::new(span);
         let inner = Arc::clone(&self.inner);
@@ -138,16 +137,20 @@ impl Wal {
     /// Watches how far a group's log is durable, also before it is opened.
     #[must_use]
     pub fn flushed(&self, gid: GroupId) -> Flushed {
-        Flushed::new(self.mark(gid))
+        let mark = self.inner.shared.marks.lock().entry(gid).or_default().clone();
+        if self.inner.shared.queue.stopped().is_some() {
+            mark.stop();
+        }
+        mark
     }
 
     /// What the logs measure of themselves. Blocks on the disk, briefly.
     #[must_use]
     pub fn figures(&self) -> LogFigures {
-        let Shared { store, meter, .. } = &*self.inner.shared;
+        let Shared { store, sync, entries, .. } = &*self.inner.shared;
         LogFigures {
-            sync: meter.sync.read(),
-            entries: meter.entries.read(),
+            sync: sync.read(),
+            entries: entries.read(),
             // A fault that is met here will be met by the writer, who reports it.
             used_bytes: store.used_bytes().ok(),
         }
@@ -192,16 +195,8 @@ impl Wal {
         &self.inner.shared
     }
 
-    fn mark(&self, gid: GroupId) -> Arc<Mark> {
-        let mark = Arc::clone(self.inner.shared.marks.lock().entry(gid).or_default());
-        if self.inner.shared.queue.stopped().is_some() {
-            mark.stop();
-        }
-        mark
-    }
-
     fn own(&self, gid: GroupId) -> Result<Arc<Owner>, Fault> {
-        let mark = self.mark(gid);
+        let mark = self.flushed(gid);
         let mut owners = self.inner.owners.lock();
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
             let what = format!("group {gid} is open already");
@@ -255,20 +250,9 @@ fn start(shared: &Arc<Shared>, options: &Options, driver: Driver) -> Result<Runn
     Ok(match driver {
         Driver::Inline => Running::Inline(Mutex::new(writer)),
         Driver::Thread => {
-            let thread = thread::Builder::new().name("wal".into());
-            let handle = thread
-                .spawn(move || writer.run())
-                .map_err(|error| Fault::io("start log thread", shared.store.path(), error))?;
+            let thread = thread::Builder::new().name("wal".into()).spawn(move || writer.run());
+            let handle = thread.or_fault("start log thread", shared.store.path())?;
             Running::Thread(Mutex::new(Some(handle)))
         }
     })
-}
-
-impl Op {
-    /// Deletes what a purge left behind before a crash.
-    fn sweep(owner: &Arc<Owner>, leftover: std::ops::RangeInclusive<u64>) -> Self {
-        let owner = Arc::clone(owner);
-        let sweep = Some(leftover);
-        Self { owner, changes: vec![], bytes: 0, reached: None, sweep, done: None, permit: None }
-    }
 }

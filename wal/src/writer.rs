@@ -25,14 +25,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use api::GroupId;
+use api::meter::{Durations, Sizes};
 use disk::Fault;
 use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 
-use crate::flushed::Mark;
+use crate::flushed::Flushed;
 use crate::identity;
 use crate::key::Key;
-use crate::meter::{self, Meter};
 use crate::queue::{Op, Owner, Queue, Taken};
 use crate::stop::Stop;
 use crate::store::{Change, Store, Table};
@@ -47,8 +47,11 @@ const UNSYNCED_MAX: usize = 64;
 pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) queue: Queue,
-    pub(crate) marks: Mutex<BTreeMap<GroupId, Arc<Mark>>>,
-    pub(crate) meter: Meter,
+    pub(crate) marks: Mutex<BTreeMap<GroupId, Flushed>>,
+    /// How long each batch took to write and sync.
+    pub(crate) sync: Durations,
+    /// How many entries each batch held.
+    pub(crate) entries: Sizes,
     pub(crate) on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 
@@ -89,14 +92,13 @@ pub(crate) enum Turn {
 impl Shared {
     /// Stops everything because of a fault. Only the first one is reported.
     pub(crate) fn fail(&self, fault: Fault) -> Stop {
-        let stop = Stop::Faulted(Arc::new(fault));
+        let fault = Arc::new(fault);
+        let stop = Stop::Faulted(Arc::clone(&fault));
         if !self.queue.stop(stop.clone()) {
             return self.queue.stopped().unwrap_or(stop);
         }
-        if let Stop::Faulted(fault) = &stop {
-            tracing::error!(%fault, "the log stops");
-            (self.on_fault)(fault);
-        }
+        tracing::error!(%fault, "the log stops");
+        (self.on_fault)(&fault);
         self.stop_marks();
         stop
     }
@@ -197,8 +199,9 @@ impl Writer {
         self.shared.store.apply(changes)?;
         CrashPoint::LogSynced.reached();
         self.synced_in = started.elapsed();
-        self.shared.meter.sync.record(self.synced_in);
-        self.shared.meter.entries.record(meter::entries(changes));
+        self.shared.sync.record(self.synced_in);
+        let is_entry = |change: &&Change| matches!(change, Change::Put { table: Table::Log, .. });
+        self.shared.entries.record(changes.iter().filter(is_entry).count());
         Ok(())
     }
 

@@ -13,13 +13,13 @@ fn queue(queue_ops: usize, queue_bytes: usize) -> Queue {
 }
 
 fn op(permit: Option<Permit>) -> Op {
-    let owner = Arc::new(Owner { gid: GroupId(1), mark: Arc::default() });
+    let owner = Arc::new(Owner { gid: GroupId(1), mark: Flushed::default() });
     Op { owner, changes: vec![], bytes: 1, reached: None, sweep: None, done: None, permit }
 }
 
-fn write(index: u64) -> Vec<Change> {
+fn write(index: u64) -> Change {
     let key = Key::entry(GroupId(1), index);
-    vec![Change::Delete { table: Table::Log, from: key, to: key }]
+    Change::Delete { table: Table::Log, from: key, to: key }
 }
 
 fn now<F: Future>(call: F) -> Option<F::Output> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
-use crate::flushed::{Flushed, Reached, Waited};
+use crate::flushed::{Reached, Waited};
 use crate::options::Options;
 use crate::store::{FailingStore, Failure, MemoryStore, Visit};
 
@@ -28,7 +28,8 @@ impl Bench {
             store: Arc::new(store),
             queue: Queue::new(&options),
             marks: Mutex::default(),
-            meter: Meter::default(),
+            sync: Durations::default(),
+            entries: Sizes::default(),
             on_fault: Box::new(move |_fault| {
                 let _earlier = counted.fetch_add(1, Ordering::SeqCst);
             }),
@@ -39,7 +40,7 @@ impl Bench {
 
     fn owner(&self, gid: u32) -> Arc<Owner> {
         let gid = GroupId(gid);
-        let mark = Arc::clone(self.shared.marks.lock().entry(gid).or_default());
+        let mark = self.shared.marks.lock().entry(gid).or_default().clone();
         Arc::new(Owner { gid, mark })
     }
 
@@ -84,7 +85,7 @@ fn w2_callbacks_come_in_order_after_all_marks_of_their_batch() {
     assert_eq!(bench.writer.turn(false), Turn::Worked);
     assert_eq!(bench.heard(), ["2:1 ok [Some(1), Some(1)]"]);
     assert_eq!(bench.writer.turn(false), Turn::Idle);
-    let Meter { sync, entries } = &bench.shared.meter;
+    let Shared { sync, entries, .. } = &*bench.shared;
     assert_eq!((sync.read().count, entries.read().count), (2, 2));
     assert_eq!(entries.read().sum, 4.0, "three entries and one");
 }
@@ -118,7 +119,7 @@ fn w6_a_failed_batch_fails_itself_and_all_that_follows_once() {
         let heard = verdicts.map(|verdict| format!("1:{verdict} [Some(1)]"));
         assert_eq!(bench.heard(), heard, "{failure:?}");
         assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
-        let flushed = Flushed::new(Arc::clone(&owner.mark));
+        let flushed = &owner.mark;
         assert_eq!(flushed.wait_until(2, Duration::from_secs(60)), Waited::Stopped);
     }
 }
@@ -143,7 +144,7 @@ fn groups_take_turns_with_their_slices() {
     for gid in [1, 2] {
         let owner = bench.owner(gid);
         (0..3).for_each(|index| bench.push(&owner, index));
-        let op = Op { sweep: Some(0..=1), ..bare(&owner) };
+        let op = Op { sweep: Some(0..=1), ..Op::empty(owner) };
         bench.shared.queue.push(op);
     }
     let left = || {
@@ -175,13 +176,8 @@ fn a_panic_of_the_writer_is_a_fault_and_nobody_waits_for_ever() {
     assert!(writer.join().is_err());
     assert!(matches!(shared.queue.stopped(), Some(Stop::Faulted(_))));
     assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
-    let flushed = Flushed::new(Arc::clone(&owner.mark));
+    let flushed = &owner.mark;
     assert_eq!(flushed.wait_until(0, Duration::from_secs(60)), Waited::Stopped);
-}
-
-fn bare(owner: &Arc<Owner>) -> Op {
-    let owner = Arc::clone(owner);
-    Op { owner, changes: vec![], bytes: 0, reached: None, sweep: None, done: None, permit: None }
 }
 
 /// A store that breaks an invariant.

@@ -97,7 +97,8 @@ async fn write(mut log: Log, gid: u32) {
         }
     }
     let flushed = log.flushed();
-    assert_eq!(flushed.wait(next - 1).await, Waited::Flushed);
+    let wait = move || flushed.wait_until(next - 1, Duration::from_secs(60));
+    assert_eq!(tokio::task::spawn_blocking(wait).await.unwrap(), Waited::Flushed);
     stop.store(1, Ordering::Relaxed);
     assert!(reading.await.unwrap() > 0);
 }
