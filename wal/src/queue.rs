@@ -263,7 +263,8 @@ impl Op {
 
     /// Tells whoever waits, and frees the permit.
     pub(crate) fn finish(self, result: io::Result<()>) {
-        drop(self.permit);
+        // First, so that whoever is told can open the group again at once.
+        drop((self.permit, self.owner));
         if let Some(done) = self.done {
             done(result);
         }

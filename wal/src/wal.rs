@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::group::Group;
 use crate::identity::{self, Identity, OpenError, Shutdown};
 use crate::log::Log;
 use crate::options::Options;
-use crate::queue::{Op, Owner, Queue};
+use crate::queue::{Done, Op, Owner, Queue};
 use crate::recovery::Records;
 use crate::stop::Stop;
 use crate::store::{LmdbStore, Store};
@@ -105,8 +105,8 @@ impl Wal {
     }
 
     /// Opens one group's log, after checking what is there. A group is open at
-    /// most once; it can be opened again when its log, the readers made from
-    /// it and its last operations are gone.
+    /// most once; it can be opened again once its log and all readers are dropped.
+    /// Operations of the dropped log that are still queued are written first.
     ///
     /// Blocks on the disk: the whole log of the group is read.
     pub fn group<C, K>(&self, gid: GroupId, codec: K) -> Result<Log<C, K>, Fault>
@@ -195,9 +195,21 @@ impl Wal {
         &self.inner.shared
     }
 
+    /// Waits until every queued operation of `owner` is finished, and has let go of it.
+    fn drain(&self, owner: Arc<Owner>) {
+        let (alive, finished) = mpsc::sync_channel::<()>(0);
+        let done: Done = Box::new(move |_result| drop(alive));
+        self.inner.shared.queue.push(Op { done: Some(done), ..Op::empty(owner) });
+        while self.inner.is_inline() && self.drive() {}
+        let _disconnected = finished.recv();
+    }
+
     fn own(&self, gid: GroupId) -> Result<Arc<Owner>, Fault> {
         let mark = self.flushed(gid);
         let mut owners = self.inner.owners.lock();
+        if let Some(previous) = owners.get(&gid).and_then(Weak::upgrade) {
+            self.drain(previous);
+        }
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
             let what = format!("group {gid} is open already");
             return Err(Fault::corrupt("open log", self.inner.shared.store.path(), what));

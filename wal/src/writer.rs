@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use crate::flushed::Flushed;
 use crate::identity;
 use crate::key::Key;
-use crate::queue::{Op, Owner, Queue, Taken};
+use crate::queue::{Op, Queue, Taken};
 use crate::stop::Stop;
 use crate::store::{Change, Store, Table};
 
@@ -72,9 +72,10 @@ pub(crate) struct Writer {
     unsynced: Vec<Change>,
 }
 
-/// Purged entries still to be deleted. Nobody reads them any more.
+/// Purged entries still to be deleted. The purge is durable and their indices are never used
+/// again, so the deletion can go on while the group is closed and reopened.
 struct Sweep {
-    owner: Arc<Owner>,
+    gid: GroupId,
     left: RangeInclusive<u64>,
 }
 
@@ -219,14 +220,14 @@ impl Writer {
                 op.owner.mark.raise(reached);
             }
             if let Some(sweep) = &op.sweep {
-                self.add_sweep(&op.owner, sweep.clone());
+                self.add_sweep(op.owner.gid, sweep.clone());
             }
         }
     }
 
-    fn add_sweep(&mut self, owner: &Arc<Owner>, added: RangeInclusive<u64>) {
-        let Some(sweep) = self.sweeps.iter_mut().find(|sweep| sweep.owner.gid == owner.gid) else {
-            self.sweeps.push_back(Sweep { owner: Arc::clone(owner), left: added });
+    fn add_sweep(&mut self, gid: GroupId, added: RangeInclusive<u64>) {
+        let Some(sweep) = self.sweeps.iter_mut().find(|sweep| sweep.gid == gid) else {
+            self.sweeps.push_back(Sweep { gid, left: added });
             return;
         };
         let start = *sweep.left.start().min(added.start());
@@ -237,7 +238,7 @@ impl Writer {
     /// Deletes the next few purged entries of the group whose turn it is.
     fn next_slice(&mut self) -> Option<Change> {
         let mut sweep = self.sweeps.pop_front()?;
-        let gid = sweep.owner.gid;
+        let gid = sweep.gid;
         let (start, end) = sweep.left.clone().into_inner();
         let slice_end = end.min(start.saturating_add(self.purge_slice - 1));
         if slice_end < end {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::*;
 use crate::flushed::{Reached, Waited};
 use crate::options::Options;
+use crate::queue::Owner;
 use crate::store::{FailingStore, Failure, MemoryStore, Visit};
 
 /// A writer without a thread, and what its callbacks said, in order.

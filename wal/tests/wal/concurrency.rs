@@ -10,10 +10,10 @@ use futures::{StreamExt, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use wal::inspect::Inspector;
-use wal::{Options, Waited, Wal};
+use wal::{Driver, Options, Waited, Wal};
 
 use crate::binding::{Log, Plain, entry, log_id, text, vote};
-use crate::harness::{callback, identity, no_fault, options};
+use crate::harness::{Disk, callback, identity, no_fault, now, options};
 
 const GROUPS: u32 = 8;
 const ROUNDS: u64 = 60;
@@ -162,4 +162,30 @@ async fn entries_stream_reads_in_chunks_and_stops_at_the_end() {
     assert_eq!(indices, (3..12).collect::<Vec<_>>());
     drop((log, reader));
     wal.close().unwrap();
+}
+
+#[test]
+fn a_group_opens_again_while_its_last_writes_and_deletions_are_queued() {
+    for driver in [Driver::Inline, Driver::Thread] {
+        let (disk, options) = (Disk::lmdb(), Options { purge_slice: 1, ..options() });
+        let wal = Wal::on_store(disk.open(), identity(1), options, driver, no_fault).unwrap();
+        let mut log = wal.group(GroupId(1), Plain).unwrap();
+        for end in [20, 40, 60] {
+            let entries = (end - 20..end).map(|index| entry(1, index, "a"));
+            now(log.append(entries, callback().0)).unwrap();
+            now(log.purge(log_id(1, end - 3))).unwrap();
+            drop(log);
+            log = wal.group(GroupId(1), Plain).unwrap();
+            let state = now(log.get_log_state()).unwrap();
+            assert_eq!(state.last_purged_log_id, Some(log_id(1, end - 3)));
+            assert_eq!(state.last_log_id, Some(log_id(1, end - 1)));
+            assert_eq!(log.flushed().index(), Some(end - 1));
+        }
+        let reader = log.reader();
+        drop(log);
+        assert!(wal.group(GroupId(1), Plain).is_err(), "a reader keeps the group open");
+        drop(reader);
+        wal.group(GroupId(1), Plain).unwrap();
+        wal.close().unwrap();
+    }
 }
