@@ -52,8 +52,11 @@ impl Credentials {
     pub fn check_node(&self, name: &str) -> Result<(), CertificateError> {
         let own = self.chain.first().expect("an empty chain is refused when it is read");
         fits_node(own, name).map_err(|problem| {
-            let (path, node) = (self.files.chain.clone(), name.to_owned());
-            CertificateError::OfAnother { path, node, problem }
+            let problem = format!(
+                "is not the certificate of {name}: {problem}; it must have {name} as common name \
+                 (CN) and as alternative name, and node as organizational unit (OU)"
+            );
+            CertificateError::of(&self.files.chain, problem)
         })
     }
 
@@ -63,12 +66,9 @@ impl Credentials {
         clients: Clients,
         protocols: &[&[u8]],
     ) -> Result<ServerConfig, CertificateError> {
-        let builder = of_versions(ServerConfig::builder_with_provider(provider()));
-        let builder = match self.verifier(clients)? {
-            Some(verifier) => builder.with_client_cert_verifier(verifier),
-            None => builder.with_no_client_auth(),
-        };
-        let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
+        let config = of_versions(ServerConfig::builder_with_provider(provider()))
+            .with_client_cert_verifier(self.verifier(clients)?)
+            .with_single_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|source| self.unusable(source))?;
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         // Who has been here shows this instead of a certificate, on any number of connections:
@@ -87,27 +87,21 @@ impl Credentials {
         Ok(config)
     }
 
-    fn verifier(
-        &self,
-        clients: Clients,
-    ) -> Result<Option<Arc<dyn ClientCertVerifier>>, CertificateError> {
+    fn verifier(&self, clients: Clients) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
         let builder = match clients {
-            Clients::Anyone => return Ok(None),
+            Clients::Anyone => return Ok(WebPkiClientVerifier::no_client_auth()),
             Clients::AnyoneOrCertified => builder.allow_unauthenticated(),
             Clients::Certified => builder,
         };
         let path = self.files.authorities.clone().unwrap_or_default();
-        let verifier = builder
-            .build()
-            .map_err(|error| CertificateError::NoAuthority { path, problem: error.to_string() })?;
-        Ok(Some(verifier))
+        builder.build().map_err(|error| CertificateError::no_authority(&path, error))
     }
 
     fn unusable(&self, source: rustls::Error) -> CertificateError {
-        let (chain, key) = (self.files.chain.clone(), self.files.key.clone());
-        CertificateError::Unusable { chain, key, source }
+        let (chain, key) = (self.files.chain.display(), self.files.key.display());
+        CertificateError(format!("cannot use {chain} with {key}: {source}"))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Files: which PEM files there are, and what is in them; an error names the file.
 
-use std::io;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use rustls::RootCertStore;
@@ -9,7 +9,6 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::credentials::Credentials;
 use crate::expiry::Expiry;
-use crate::x509::Unreadable;
 
 /// In the first line of a key with a passphrase, or in the second, as OpenSSL's own form has it.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
@@ -25,87 +24,20 @@ pub struct Files {
     pub authorities: Option<PathBuf>,
 }
 
-/// Why certificates cannot be used; the operator mends the file.
+/// Why certificates cannot be used. The message names the file that the operator must fix.
 #[derive(Debug, thiserror::Error)]
-pub enum CertificateError {
-    /// The file cannot be read.
-    #[error("cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// The file is not PEM.
-    #[error("{} is not valid PEM: {problem}", path.display())]
-    NotPem {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        problem: String,
-    },
-    /// The file has no certificate in it.
-    #[error("{} holds no certificate (a block `BEGIN CERTIFICATE`)", path.display())]
-    NoCertificate {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The first certificate in the file is none.
-    #[error("{}: {source}", path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: Unreadable,
-    },
-    /// The file has no private key in it.
-    #[error("{} holds no private key (a block `BEGIN ... PRIVATE KEY`)", path.display())]
-    NoKey {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The private key in the file has a passphrase.
-    #[error(
-        "the key in {file} has a passphrase, and nobody is asked for it; `openssl pkey -in {file} \
-         -out NEW` writes it without one",
-        file = path.display()
-    )]
-    EncryptedKey {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The certificate is good, and another's.
-    #[error(
-        "{} is not the certificate of {node}: {problem}; it must have {node} as common name (CN) \
-         and as alternative name, and node as organizational unit (OU)",
-        path.display()
-    )]
-    OfAnother {
-        /// The file.
-        path: PathBuf,
-        /// The node that is to use it.
-        node: String,
-        /// What is wrong with it.
-        problem: String,
-    },
-    /// A certificate in the file cannot be an authority.
-    #[error("{} cannot be trusted as an authority: {problem}", path.display())]
-    NoAuthority {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        problem: String,
-    },
-    /// Certificate and key are each readable, but cannot be used together.
-    #[error("cannot use {} with {}: {source}", chain.display(), key.display())]
-    Unusable {
-        /// The certificate file.
-        chain: PathBuf,
-        /// The key file.
-        key: PathBuf,
-        /// What rustls says.
-        source: rustls::Error,
-    },
+#[error("{0}")]
+pub struct CertificateError(pub(crate) String);
+
+impl CertificateError {
+    /// `problem` continues a sentence that begins with the path.
+    pub(crate) fn of(path: &Path, problem: impl Display) -> Self {
+        Self(format!("{} {problem}", path.display()))
+    }
+
+    pub(crate) fn no_authority(path: &Path, problem: impl Display) -> Self {
+        Self::of(path, format!("cannot be trusted as an authority: {problem}"))
+    }
 }
 
 impl Files {
@@ -129,10 +61,7 @@ impl Files {
         let mut roots = RootCertStore::empty();
         let Some(path) = &self.authorities else { return Ok(roots) };
         for certificate in read_certificates(path)? {
-            roots.add(certificate).map_err(|error| CertificateError::NoAuthority {
-                path: path.clone(),
-                problem: error.to_string(),
-            })?;
+            roots.add(certificate).map_err(|error| CertificateError::no_authority(path, error))?;
         }
         Ok(roots)
     }
@@ -141,9 +70,9 @@ impl Files {
 /// The chain, and the expiry of its first certificate, which is the one that is shown.
 fn read_chain(path: &Path) -> Result<(Vec<CertificateDer<'static>>, Expiry), CertificateError> {
     let chain = read_certificates(path)?;
-    let own = chain.first().ok_or_else(|| CertificateError::NoCertificate { path: path.into() })?;
+    let own = chain.first().expect("a file without certificates is refused");
     let expiry = Expiry::of(own)
-        .map_err(|source| CertificateError::Unreadable { path: path.into(), source })?;
+        .map_err(|error| CertificateError(format!("{}: {error}", path.display())))?;
     Ok((chain, expiry))
 }
 
@@ -153,7 +82,8 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certif
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| not_pem(path, &error))?;
     if certificates.is_empty() {
-        return Err(CertificateError::NoCertificate { path: path.to_owned() });
+        let problem = "holds no certificate (a block `BEGIN CERTIFICATE`)";
+        return Err(CertificateError::of(path, problem));
     }
     Ok(certificates)
 }
@@ -161,16 +91,23 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certif
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
     let pem = read_file(path)?;
     if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
-        return Err(CertificateError::EncryptedKey { path: path.to_owned() });
+        let file = path.display();
+        return Err(CertificateError(format!(
+            "the key in {file} has a passphrase, and nobody is asked for it; `openssl pkey -in \
+             {file} -out NEW` writes it without one"
+        )));
     }
     PrivateKeyDer::from_pem_slice(&pem).map_err(|error| match error {
-        pem::Error::NoItemsFound => CertificateError::NoKey { path: path.to_owned() },
+        pem::Error::NoItemsFound => {
+            CertificateError::of(path, "holds no private key (a block `BEGIN ... PRIVATE KEY`)")
+        }
         error => not_pem(path, &error),
     })
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
-    std::fs::read(path).map_err(|source| CertificateError::Read { path: path.to_owned(), source })
+    std::fs::read(path)
+        .map_err(|error| CertificateError(format!("cannot read {}: {error}", path.display())))
 }
 
 /// The error's kind only: some of its forms quote what stands in the file.
@@ -181,7 +118,7 @@ fn not_pem(path: &Path, error: &pem::Error) -> CertificateError {
         pem::Error::Base64Decode(_) => "a block is not base64",
         _ => "it cannot be parsed",
     };
-    CertificateError::NotPem { path: path.to_owned(), problem: problem.to_owned() }
+    CertificateError::of(path, format!("is not valid PEM: {problem}"))
 }
 
 #[cfg(test)]
@@ -235,6 +172,6 @@ mod tests {
         let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mixed = Files { key: made(&there).key, ..made(&here) }.read().unwrap();
         let server = mixed.server(Clients::Anyone, &[]);
-        assert!(matches!(server, Err(CertificateError::Unusable { .. })));
+        assert!(server.unwrap_err().to_string().starts_with("cannot use "));
     }
 }

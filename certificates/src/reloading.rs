@@ -26,7 +26,7 @@ pub struct Reloading<T> {
     make: Box<Make<T>>,
     present: ArcSwap<Loaded<T>>,
     /// How the files looked when they were last read well.
-    seen: Mutex<Looks>,
+    seen: Mutex<Vec<Stamp>>,
 }
 
 type Make<T> = dyn Fn(&Credentials) -> Result<T, CertificateError> + Send + Sync;
@@ -39,8 +39,7 @@ struct Loaded<T> {
 
 /// What tells a file from the one that was there before: device, inode, size,
 /// seconds and nanoseconds of its last change. `None`: it cannot be looked at.
-type Look = Option<(u64, u64, u64, i64, i64)>;
-type Looks = Vec<Look>;
+type Stamp = Option<(u64, u64, u64, i64, i64)>;
 
 impl<T> Reloading<T> {
     /// Reads the files for the first time.
@@ -49,7 +48,7 @@ impl<T> Reloading<T> {
         make: impl Fn(&Credentials) -> Result<T, CertificateError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, CertificateError> {
         // Looked at before they are read: a change in between is seen next time.
-        let seen = Mutex::new(looks(&files.paths()));
+        let seen = Mutex::new(stamps(&files.paths()));
         let present = ArcSwap::from_pointee(load(&files, &make)?);
         Ok(Arc::new(Self { files, make: Box::new(make), present, seen }))
     }
@@ -70,7 +69,7 @@ impl<T> Reloading<T> {
     /// `Ok(true)`: the new configuration is in use. An error keeps the old one.
     pub fn reload_if_changed(&self) -> Result<bool, CertificateError> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = looks(&self.files.paths());
+        let now = stamps(&self.files.paths());
         if *seen == now {
             return Ok(false);
         }
@@ -100,12 +99,12 @@ fn load<T>(
     Ok(Loaded { config: make(&read)?.into(), expiry: read.expiry() })
 }
 
-fn looks(files: &[PathBuf]) -> Looks {
-    let look = |path: &PathBuf| {
+fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
+    let stamp = |path: &PathBuf| {
         let meta = fs::metadata(path).ok()?;
         Some((meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()))
     };
-    files.iter().map(look).collect()
+    files.iter().map(stamp).collect()
 }
 
 #[cfg(test)]

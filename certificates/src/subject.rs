@@ -4,7 +4,7 @@
 //! `node`, `client`, `admin` or `proxy`.
 
 use rustls::pki_types::{CertificateDer, DnsName};
-use x509_parser::prelude::X509Name;
+use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::x509::{self, Unreadable};
 
@@ -46,20 +46,15 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError
     let certificate = x509::parse(certificate)?;
     let subject = certificate.subject();
     Ok(Subject {
-        name: single(subject, X509Name::iter_common_name, "common name (CN)")?,
-        role: single(subject, X509Name::iter_organizational_unit, "organizational unit (OU)")?,
+        name: single(subject.iter_common_name(), "common name (CN)")?,
+        role: single(subject.iter_organizational_unit(), "organizational unit (OU)")?,
     })
 }
 
-fn single<'a, I>(
-    subject: &'a X509Name<'a>,
-    fields: impl FnOnce(&'a X509Name<'a>) -> I,
+fn single<'a>(
+    mut fields: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     what: &'static str,
-) -> Result<String, SubjectError>
-where
-    I: Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>,
-{
-    let mut fields = fields(subject);
+) -> Result<String, SubjectError> {
     let first = fields.next().and_then(|field| field.as_str().ok());
     match (first, fields.next()) {
         (Some(text), None) => Ok(text.to_owned()),
