@@ -166,8 +166,7 @@ impl Environment {
 
     /// Bytes of pages that hold data, free pages left out.
     pub fn used_bytes(&self) -> Result<u64, Fault> {
-        let used = self.heed.non_free_pages_size().or_fault("measure environment", &self.path)?;
-        Ok(used)
+        self.heed.non_free_pages_size().or_fault("measure environment", &self.path)
     }
 
     /// Closes the environment: waits until every clone and transaction is gone.

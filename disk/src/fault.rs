@@ -1,29 +1,35 @@
 //! Fault: what broke, where, doing what. Storage or an invariant is gone, and
 //! the process must stop: after a failed sync nobody knows what is on disk.
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use heed::MdbError;
+
 /// A storage error or a broken invariant. Never retried, never ignored.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {operation} in {}: {cause}", path.display())]
 pub struct Fault {
     /// Verb and action, such as "commit log batch".
     pub operation: &'static str,
     /// The file or directory it happened in.
     pub path: PathBuf,
     /// What the layer below said.
+    #[source]
     pub cause: Cause,
 }
 
 /// What the layer below said.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Cause {
     /// The operating system refused.
+    #[error(transparent)]
     Io(io::Error),
     /// LMDB refused.
+    #[error(transparent)]
     Lmdb(heed::Error),
     /// The bytes are there but are not what was written, or what must be there is not.
+    #[error("corrupt: {0}")]
     Corrupt(String),
 }
 
@@ -58,8 +64,7 @@ impl Fault {
         if self.is_corruption() {
             let what = match &self.cause {
                 Cause::Corrupt(what) => what.clone(),
-                Cause::Lmdb(error) => error.to_string(),
-                Cause::Io(error) => error.to_string(),
+                other => other.to_string(),
             };
             self.cause = Cause::Corrupt(format!("{what}; {advice}"));
         }
@@ -71,7 +76,7 @@ impl Fault {
     pub fn is_out_of_space(&self) -> bool {
         match &self.cause {
             Cause::Io(error) => error.kind() == io::ErrorKind::StorageFull,
-            Cause::Lmdb(heed::Error::Mdb(heed::MdbError::MapFull)) => true,
+            Cause::Lmdb(heed::Error::Mdb(MdbError::MapFull)) => true,
             Cause::Lmdb(_) | Cause::Corrupt(_) => false,
         }
     }
@@ -82,35 +87,9 @@ impl Fault {
         match &self.cause {
             Cause::Corrupt(_) => true,
             Cause::Lmdb(heed::Error::Mdb(error)) => {
-                matches!(
-                    error,
-                    heed::MdbError::Corrupted
-                        | heed::MdbError::PageNotFound
-                        | heed::MdbError::Invalid
-                )
+                matches!(error, MdbError::Corrupted | MdbError::PageNotFound | MdbError::Invalid)
             }
             Cause::Lmdb(_) | Cause::Io(_) => false,
-        }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot {} in {}: ", self.operation, self.path.display())?;
-        match &self.cause {
-            Cause::Io(error) => error.fmt(f),
-            Cause::Lmdb(error) => error.fmt(f),
-            Cause::Corrupt(what) => write!(f, "corrupt: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for Fault {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match &self.cause {
-            Cause::Io(error) => Some(error),
-            Cause::Lmdb(error) => Some(error),
-            Cause::Corrupt(_) => None,
         }
     }
 }

@@ -49,7 +49,7 @@ use damage::Damage;
 use free::FreeList;
 use meta::{Meta, Metas};
 use source::Source;
-use tree::Walk;
+use tree::Leaves;
 
 const OPERATION: &str = "check data file";
 
@@ -62,8 +62,6 @@ const META_PAUSE: Duration = Duration::from_millis(1);
 /// What a file was found to hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The transaction that was looked at.
-    pub transaction: u64,
     /// Pages that hold data, the two meta pages among them.
     pub used: u64,
     /// Pages that wait to be used again.
@@ -178,16 +176,17 @@ fn judge(file: &File, newest: &Meta, older: &Meta) -> Result<Judged, Damage> {
     let source = Source::new(file, newest.page_bytes)?;
     let mut census = Census::new(source.pages(), newest.last_page)?;
     let mut free = FreeList::new(newest, older);
-    Walk::new(&source, &mut census).free(&newest.free, &mut free)?;
-    let tables = Walk::new(&source, &mut census).main(&newest.main)?;
+    tree::walk(&source, &mut census, &newest.free, Leaves::Free(&mut free))?;
+    let mut tables = Vec::new();
+    tree::walk(&source, &mut census, &newest.main, Leaves::Tables(&mut tables))?;
     let mut rows = 0;
     for table in &tables {
-        Walk::new(&source, &mut census).table(table)?;
+        tree::walk(&source, &mut census, table, Leaves::Rows)?;
         rows += table.entries;
     }
     let succession = free.finish();
     let (used, free) = census.finish()?;
-    let summary = Summary { transaction: newest.transaction, used, free, rows };
+    let summary = Summary { used, free, rows };
     Ok(Judged { summary, succession })
 }
 

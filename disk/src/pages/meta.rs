@@ -105,15 +105,14 @@ impl Meta {
         let unused = page.get(META_BYTES..).unwrap_or_default();
         expect(unused.iter().all(|byte| *byte == 0), number, || "bytes behind it".to_owned())?;
         let tree = |at: usize| Tree::read(page.get(at..).unwrap_or_default(), number);
-        let meta = Self {
+        Ok(Self {
             page_bytes: page.len(),
             map_bytes: u64_at(page, 32),
             free: tree(40)?,
             main: tree(40 + TREE_BYTES)?,
             last_page: u64_at(page, 40 + 2 * TREE_BYTES),
             transaction: u64_at(page, 48 + 2 * TREE_BYTES),
-        };
-        Ok(meta)
+        })
     }
 
     /// What must hold of the transaction that is used. The other page may be left

@@ -23,12 +23,6 @@ pub(super) struct Page<'b> {
     pub(super) nodes: usize,
 }
 
-/// A node of a leaf.
-pub(super) struct Leaf<'b> {
-    pub key: &'b [u8],
-    pub value: Value<'b>,
-}
-
 /// Where a leaf's value stands.
 pub(super) enum Value<'b> {
     /// Here.
@@ -45,8 +39,12 @@ pub(super) enum Value<'b> {
 }
 
 impl<'b> Page<'b> {
-    /// Opens page `number`. `room` is scratch.
-    pub(super) fn open(bytes: &'b [u8], number: u64, room: &mut Vec<u16>) -> Result<Self, Damage> {
+    /// Opens page `number`. `scratch` is a buffer to reuse.
+    pub(super) fn open(
+        bytes: &'b [u8],
+        number: u64,
+        scratch: &mut Vec<u16>,
+    ) -> Result<Self, Damage> {
         let own = u64_at(bytes, 0);
         expect(own == number, number, || format!("says that it is {own}"))?;
         let flags = u16_at(bytes, 10);
@@ -58,24 +56,24 @@ impl<'b> Page<'b> {
         })?;
         let nodes = (lower - HEADER_BYTES) / 2;
         let page = Self { bytes, number, is_branch: flags == BRANCH, nodes };
-        page.expect_tiled(upper, room)?;
+        page.expect_tiled(upper, scratch)?;
         Ok(page)
     }
 
     /// The nodes take all of the page from `upper` on, each once.
-    fn expect_tiled(&self, upper: usize, room: &mut Vec<u16>) -> Result<(), Damage> {
+    fn expect_tiled(&self, upper: usize, scratch: &mut Vec<u16>) -> Result<(), Damage> {
         // For every second byte: the length of the node that begins there.
-        room.clear();
-        room.resize(self.bytes.len() / 2, 0);
+        scratch.clear();
+        scratch.resize(self.bytes.len() / 2, 0);
         for index in 0..self.nodes {
             let (at, length) = self.extent(index)?;
-            let place = room.get_mut(at / 2).filter(|_| at >= upper && at % 2 == 0);
+            let place = scratch.get_mut(at / 2).filter(|_| at >= upper && at % 2 == 0);
             let fits = place.map(|place| std::mem::replace(place, length)) == Some(0);
             expect(fits, self.number, || format!("node {index} at {at}"))?;
         }
         let (mut at, mut met) = (upper, 0);
         while at < self.bytes.len() {
-            let length = room.get(at / 2).copied().unwrap_or_default();
+            let length = scratch.get(at / 2).copied().unwrap_or_default();
             expect(length > 0, self.number, || format!("no node at {at}"))?;
             at += usize::from(length);
             met += 1;
@@ -125,8 +123,8 @@ impl<'b> Page<'b> {
         u64::from(high) << 32 | u64::from(low)
     }
 
-    /// A node of a leaf.
-    pub(super) fn leaf(&self, index: usize) -> Leaf<'b> {
+    /// The key and the value of a node of a leaf.
+    pub(super) fn leaf(&self, index: usize) -> (&'b [u8], Value<'b>) {
         let at = self.at(index);
         let key = self.key(index);
         let bytes = usize::try_from(u32_at(self.bytes, at)).unwrap_or(usize::MAX);
@@ -136,6 +134,6 @@ impl<'b> Page<'b> {
             TREE => Value::Tree(self.take(from, bytes)),
             _ => Value::Plain(self.take(from, bytes)),
         };
-        Leaf { key, value }
+        (key, value)
     }
 }

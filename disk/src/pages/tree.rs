@@ -14,7 +14,7 @@ use super::source::Source;
 const TABLES_MAX: usize = 1_000;
 
 /// What the leaves of a tree are.
-enum Leaves<'t> {
+pub(super) enum Leaves<'t> {
     /// Rows of a table.
     Rows,
     /// Descriptions of the tables.
@@ -24,13 +24,13 @@ enum Leaves<'t> {
 }
 
 /// A walk through one tree.
-pub(super) struct Walk<'w> {
+struct Walk<'w> {
     source: &'w Source<'w>,
     census: &'w mut Census,
-    met: Tree,
+    counted: Tree,
     /// Pages that are not read at the moment, to be used again.
     spare: Vec<Vec<u8>>,
-    room: Vec<u16>,
+    scratch: Vec<u16>,
 }
 
 /// The keys that a page may hold: from the first, below the second.
@@ -40,51 +40,25 @@ struct Bounds<'k> {
     below: Option<&'k [u8]>,
 }
 
-impl<'w> Walk<'w> {
-    pub(super) fn new(source: &'w Source<'w>, census: &'w mut Census) -> Self {
-        let met = Tree {
-            pad: 0,
-            flags: 0,
-            depth: 0,
-            branches: 0,
-            leaves: 0,
-            overflows: 0,
-            entries: 0,
-            root: NO_PAGE,
-        };
-        Self { source, census, met, spare: Vec::new(), room: Vec::new() }
+/// Checks every page of a tree, and that its counts are right (B3).
+pub(super) fn walk(
+    source: &Source<'_>,
+    census: &mut Census,
+    tree: &Tree,
+    mut leaves: Leaves<'_>,
+) -> Result<(), Damage> {
+    let counted = Tree { branches: 0, leaves: 0, overflows: 0, entries: 0, ..*tree };
+    let mut walk = Walk { source, census, counted, spare: Vec::new(), scratch: Vec::new() };
+    if tree.root != NO_PAGE {
+        walk.page(tree.root, tree.depth, Bounds { from: None, below: None }, &mut leaves)?;
     }
-
-    /// Walks a table of rows.
-    pub(super) fn table(self, tree: &Tree) -> Result<(), Damage> {
-        self.walk(tree, &mut Leaves::Rows)
+    if walk.counted != *tree {
+        return Err(Damage::File(format!("a tree counts {tree:?}, but it is {:?}", walk.counted)));
     }
+    Ok(())
+}
 
-    /// Walks the table of tables and returns them.
-    pub(super) fn main(self, tree: &Tree) -> Result<Vec<Tree>, Damage> {
-        let mut tables = Vec::new();
-        self.walk(tree, &mut Leaves::Tables(&mut tables))?;
-        Ok(tables)
-    }
-
-    /// Walks the list of free pages.
-    pub(super) fn free(self, tree: &Tree, list: &mut FreeList) -> Result<(), Damage> {
-        self.walk(tree, &mut Leaves::Free(list))
-    }
-
-    fn walk(mut self, tree: &Tree, leaves: &mut Leaves<'_>) -> Result<(), Damage> {
-        if tree.root != NO_PAGE {
-            self.page(tree.root, tree.depth, Bounds { from: None, below: None }, leaves)?;
-        }
-        let Tree { pad, flags, depth, root, .. } = *tree;
-        let met = Tree { pad, flags, depth, root, ..self.met };
-        if met != *tree {
-            let what = format!("a tree counts {tree:?}, but it is {met:?}");
-            return Err(Damage::File(what));
-        }
-        Ok(())
-    }
-
+impl Walk<'_> {
     /// Walks the page `number`, `levels` above nothing.
     fn page(
         &mut self,
@@ -96,7 +70,7 @@ impl<'w> Walk<'w> {
         self.census.claim(number)?;
         let mut bytes = self.spare.pop().unwrap_or_default();
         self.source.read(number, &mut bytes)?;
-        let page = Page::open(&bytes, number, &mut self.room)?;
+        let page = Page::open(&bytes, number, &mut self.scratch)?;
         expect(page.is_branch == (levels > 1), number, || {
             format!("the wrong kind of page, {levels} levels from the end")
         })?;
@@ -105,7 +79,7 @@ impl<'w> Walk<'w> {
         expect(page.nodes >= least, number, || format!("{} nodes", page.nodes))?;
         expect_order(&page, number, bounds, leaves)?;
         if page.is_branch {
-            self.met.branches += 1;
+            self.counted.branches += 1;
             for index in 0..page.nodes {
                 let from = if index == 0 { bounds.from } else { Some(page.key(index)) };
                 let next = index + 1;
@@ -113,8 +87,8 @@ impl<'w> Walk<'w> {
                 self.page(page.child(index), levels - 1, Bounds { from, below }, leaves)?;
             }
         } else {
-            self.met.leaves += 1;
-            self.met.entries += page.nodes as u64;
+            self.counted.leaves += 1;
+            self.counted.entries += page.nodes as u64;
             for index in 0..page.nodes {
                 self.leaf(&page, index, number, leaves)?;
             }
@@ -130,14 +104,14 @@ impl<'w> Walk<'w> {
         number: u64,
         leaves: &mut Leaves<'_>,
     ) -> Result<(), Damage> {
-        let leaf = page.leaf(index);
+        let (key, value) = page.leaf(index);
         let kind = || format!("node {index} is of the wrong kind");
-        if let Value::Long { page, bytes } = leaf.value {
+        if let Value::Long { page, bytes } = value {
             let pages = self.source.run(page, bytes as u64)?;
             self.census.claim_run(page, pages)?;
-            self.met.overflows += pages;
+            self.counted.overflows += pages;
         }
-        match (leaves, leaf.value) {
+        match (leaves, value) {
             (Leaves::Rows, Value::Plain(_) | Value::Long { .. }) => Ok(()),
             (Leaves::Tables(tables), Value::Tree(described)) => {
                 expect(described.len() == TREE_BYTES, number, kind)?;
@@ -148,11 +122,11 @@ impl<'w> Walk<'w> {
                 Ok(())
             }
             (Leaves::Free(list), Value::Plain(ids)) => {
-                list.record(u64_at(leaf.key, 0), ids, self.census)
+                list.record(u64_at(key, 0), ids, self.census)
             }
             (Leaves::Free(list), Value::Long { page, bytes }) => {
                 let ids = self.source.value(page, bytes)?;
-                list.record(u64_at(leaf.key, 0), &ids, self.census)
+                list.record(u64_at(key, 0), &ids, self.census)
             }
             (Leaves::Rows, Value::Tree(_))
             | (Leaves::Tables(_), Value::Plain(_) | Value::Long { .. })
