@@ -28,17 +28,15 @@ pub const STEP_RECORDS: u64 = 4_096;
 
 /// Where a pass stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pass {
-    at: At,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum At {
+pub enum Pass {
+    /// The pages of the environment come next.
     #[default]
     Pages,
+    /// The small tables come next.
     Facts,
-    /// The last entry that was read.
+    /// The entries after this one come next.
     Entries(Option<(GroupId, u64)>),
+    /// Everything was read.
     End,
 }
 
@@ -46,7 +44,7 @@ impl Pass {
     /// Whether everything was read.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.at == At::End
+        *self == Self::End
     }
 }
 
@@ -75,19 +73,19 @@ impl Wal {
 }
 
 fn step(store: &dyn Store, pass: &mut Pass) -> Result<u64, Fault> {
-    let (read, next) = match pass.at {
-        At::Pages => {
+    let (read, next) = match *pass {
+        Pass::Pages => {
             store.check_pages()?;
-            (0, At::Facts)
+            (0, Pass::Facts)
         }
-        At::Facts => (check_facts(store)?, At::Entries(None)),
-        At::Entries(last) => {
+        Pass::Facts => (check_facts(store)?, Pass::Entries(None)),
+        Pass::Entries(last) => {
             let (read, last) = check_entries(store, last)?;
-            (read, last.map_or(At::End, |last| At::Entries(Some(last))))
+            (read, last.map_or(Pass::End, |last| Pass::Entries(Some(last))))
         }
-        At::End => (0, At::End),
+        Pass::End => (0, Pass::End),
     };
-    pass.at = next;
+    *pass = next;
     Ok(read)
 }
 

@@ -84,7 +84,7 @@ impl Base {
         disk::file::sync_directory(path)?;
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         disk::file::sync_directory(parent.unwrap_or(Path::new(".")))?;
-        Ok(Self::from_parts(path, environment, tables))
+        Ok(Self { path: path.to_owned(), open: RwLock::new(Some(Open { environment, tables })) })
     }
 
     /// Opens an environment that is there, perhaps in use by another process,
@@ -103,11 +103,7 @@ impl Base {
         })?;
         // LMDB keeps a table's handle only if the transaction commits.
         txn.commit().or_fault("open log tables", path)?;
-        Ok(Self::from_parts(path, environment, tables))
-    }
-
-    fn from_parts(path: &Path, environment: Environment, tables: Tables) -> Self {
-        Self { path: path.to_owned(), open: RwLock::new(Some(Open { environment, tables })) }
+        Ok(Self { path: path.to_owned(), open: RwLock::new(Some(Open { environment, tables })) })
     }
 
     fn opened(&self) -> Result<Open, Fault> {

@@ -15,7 +15,7 @@ use super::recent::{Generation, Recent};
 #[derive(Debug)]
 pub(super) struct Checkpointer {
     /// Gone when the thread is to end.
-    turns: Option<SyncSender<Arc<Generation>>>,
+    jobs: Option<SyncSender<Arc<Generation>>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -23,35 +23,35 @@ impl Checkpointer {
     pub(super) fn start(base: Arc<Base>, recent: Arc<Recent>, salt: u64) -> Result<Self, Fault> {
         let path = base.path().to_owned();
         // One at a time: who has another waits until the last one has landed.
-        let (turns, inbox) = mpsc::sync_channel(1);
+        let (jobs, inbox) = mpsc::sync_channel(1);
         let run = move || run(&base, &recent, salt, &inbox);
         let thread = thread::Builder::new().name("wal-checkpoint".into()).spawn(run);
         let thread = thread.or_fault("start log thread", &path)?;
-        Ok(Self { turns: Some(turns), thread: Some(thread) })
+        Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }
 
     /// Has the older generation land.
     pub(super) fn checkpoint(&self, generation: Arc<Generation>) {
-        let turns = self.turns.as_ref().expect("it is there until the end");
-        turns.send(generation).expect("the thread lives as long as its owner");
+        let jobs = self.jobs.as_ref().expect("it is there until the end");
+        jobs.send(generation).expect("the thread lives as long as its owner");
     }
 }
 
-fn run(base: &Base, recent: &Recent, salt: u64, turns: &Receiver<Arc<Generation>>) {
-    for generation in turns {
+fn run(base: &Base, recent: &Recent, salt: u64, jobs: &Receiver<Arc<Generation>>) {
+    for generation in jobs {
         let to = Checkpoint { salt, last: generation.last, in_use: true };
-        let checkpointed =
+        let result =
             panic::catch_unwind(AssertUnwindSafe(|| base.checkpoint(&generation.rows, &[], to)));
-        let checkpointed = checkpointed.unwrap_or_else(|_panic| {
+        let result = result.unwrap_or_else(|_panic| {
             Err(Fault::corrupt("land journal", base.path(), "it panicked on an invariant"))
         });
-        recent.end_checkpoint(checkpointed);
+        recent.end_checkpoint(result);
     }
 }
 
 impl Drop for Checkpointer {
     fn drop(&mut self) {
-        self.turns = None;
+        self.jobs = None;
         // It catches its panics.
         let _ended = self.thread.take().map(JoinHandle::join);
     }

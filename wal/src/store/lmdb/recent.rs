@@ -11,7 +11,7 @@ use bytes::Bytes;
 use disk::Fault;
 use parking_lot::{Condvar, Mutex};
 
-use super::base::{Base, Checkpoint, View};
+use super::base::{Base, View};
 use crate::key::Key;
 use crate::store::{Change, Table};
 
@@ -70,9 +70,8 @@ impl Recent {
     /// Waits until the older generation has landed, and makes the newer one the older.
     pub(super) fn rotate(&self) -> Result<Arc<Generation>, Fault> {
         let mut state = self.state.lock();
-        while state.checkpointing.is_some() && state.fault.is_none() {
-            self.checkpointed.wait(&mut state);
-        }
+        let is_busy = |state: &mut State| state.checkpointing.is_some() && state.fault.is_none();
+        self.checkpointed.wait_while(&mut state, is_busy);
         state.expect_no_fault()?;
         let checkpointing = Arc::new(std::mem::take(&mut state.new));
         state.checkpointing = Some(Arc::clone(&checkpointing));
@@ -109,7 +108,7 @@ impl Recent {
     ) -> Result<(View, Rows), Fault> {
         let state = self.state.lock();
         let view = base.view()?;
-        let checkpointed = view.checkpointed()?.map_or(0, |Checkpoint { last, .. }| last);
+        let checkpointed = view.checkpointed()?.map_or(0, |checkpoint| checkpoint.last);
         let mut rows = Rows::new();
         let keys = (table, *from)..=(table, *to);
         for generation in state.checkpointing.as_deref().into_iter().chain([&state.new]) {
