@@ -23,9 +23,9 @@ use crate::subject::{ROLE_NODE, subject};
 pub enum Clients {
     /// Anyone; nobody is asked for a certificate.
     Anyone,
-    /// Anyone; who shows a certificate must show a good one.
+    /// Anyone, but a client that presents a certificate must present a valid one.
     AnyoneOrCertified,
-    /// Only who shows a good certificate.
+    /// Only clients with a valid certificate.
     Certified,
 }
 
@@ -71,8 +71,9 @@ impl Credentials {
             .with_single_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|source| self.unusable(source))?;
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
-        // Who has been here shows this instead of a certificate, on any number of connections:
-        // a proxy makes hundreds at once when another node dies. New files end all of them.
+        // Session tickets let a returning client skip the full handshake on any number of
+        // connections: a proxy opens hundreds at once when a node dies. A reload voids all
+        // tickets.
         config.ticketer = Ticketer::new().map_err(|source| self.unusable(source))?;
         Ok(config)
     }
@@ -119,7 +120,7 @@ fn fits_node(certificate: &CertificateDer<'_>, name: &str) -> Result<(), String>
         .map_err(|_| format!("{name} is not among its alternative names"))
 }
 
-/// Given by hand everywhere: a default of the process would depend on who asks first.
+/// Always passed explicitly: a process-wide default would depend on which caller sets it first.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -7,7 +7,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 
-/// What a caller of a TLS port does that begins like [`is_plain_http`].
+/// The reason to log for a connection that [`is_plain_http`].
 pub const PLAIN_HTTP: &str = "it speaks plain HTTP on a TLS port: use https://";
 
 /// The start of a connection that [`is_plain_http`] looks at.

@@ -1,17 +1,15 @@
 //! Bulk: how are large files written beside a log that must be synced soon?
 //!
-//! A disk does what it was told first. A log's few kilobytes that are synced behind a
-//! gigabyte of somebody else's wait for seconds, and a leader whose log waits for that
-//! long is no leader any more.
+//! A disk works off its queue in order. A log sync queued behind a gigabyte of snapshot takes
+//! seconds, long enough for a leader to be replaced. So large files are synced piece by piece.
 //!
-//! Memory is short in the same way: the system keeps what was written last, in the place of
-//! pages that every write needs.
+//! They would also evict hot pages from the page cache, so they can be dropped from it.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-/// What a log waits for at most: some hundredths of a second on a slow disk.
+/// The most that a log sync is queued behind: tens of milliseconds on a slow disk.
 const PIECE_BYTES: usize = 4 << 20;
 
 /// Counts what of a large file is not on the disk yet.
@@ -47,13 +45,13 @@ impl BulkFile {
         Ok(Self { file: File::create_new(path)?, pieces: Pieces::default(), is_unread: false })
     }
 
-    /// For a file that nobody reads soon: it leaves the system's memory to others.
+    /// Drops synced pieces from the page cache. For a file that is not read soon.
     #[must_use]
     pub fn unread(self) -> Self {
         Self { is_unread: true, ..self }
     }
 
-    /// Has all of it survive a crash of the machine.
+    /// Makes the whole file durable.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_all()?;
         self.end_piece();
@@ -67,10 +65,9 @@ impl BulkFile {
     }
 }
 
-/// Has the system begin to write what changed in a part of a file, and waits for nothing.
+/// Starts writeback of a range of a file, without waiting for it.
 ///
-/// What goes wrong is told to whoever syncs the file. Other systems than Linux write when
-/// they like.
+/// Errors are reported by the next sync of the file.
 #[cfg(target_os = "linux")]
 pub fn begin_to_write(file: &File, from: u64, bytes: u64) {
     use nix::libc::{SYNC_FILE_RANGE_WRITE, sync_file_range};
@@ -85,7 +82,7 @@ pub fn begin_to_write(file: &File, from: u64, bytes: u64) {
 #[cfg(not(target_os = "linux"))]
 pub fn begin_to_write(_file: &File, _from: u64, _bytes: u64) {}
 
-/// Advice: a system that does not heed it does no harm.
+/// Asks the system to drop the file from the page cache. It does no harm if that is ignored.
 #[cfg(target_os = "linux")]
 fn leave_memory(file: &File) {
     use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};

@@ -16,7 +16,7 @@ pub const DATA_FILE: &str = "data.mdb";
 /// The name LMDB gives its lock file.
 pub const LOCK_FILE: &str = "lock.mdb";
 
-/// One part of a map in so many is room when it is opened.
+/// When a map is opened for writing, at least `map_bytes` divided by this is free.
 const ROOM_PARTS: usize = 4;
 
 /// The largest pages that machines have; a map consists of whole ones.
@@ -32,9 +32,8 @@ pub struct Environment {
 /// How an environment is opened.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// How large the map is. Address space, not disk: the file grows as it fills.
-    /// An environment that is opened for writing has a larger one if its file has
-    /// nearly as much: a quarter of this is always room.
+    /// The size of the map. Address space, not disk: the file grows as it fills. A writable
+    /// environment gets a larger map if that is needed to leave a quarter of this size free.
     pub map_bytes: usize,
     /// Named databases in it.
     pub databases: u32,
@@ -45,8 +44,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// How large the map is over the file at `data`. Whoever comes back to a full one must
-    /// be able to write, or nothing could ever be deleted there.
+    /// The size of the map for the file at `data`. A full environment must be writable after a
+    /// restart, because deleting needs free pages too.
     fn map_bytes_over(&self, data: &Path) -> Result<usize, Fault> {
         if self.sync == Sync::ReadOnly {
             return Ok(self.map_bytes);
@@ -100,8 +99,8 @@ impl Environment {
         open.map_size(map_bytes).max_dbs(options.databases).max_readers(options.readers);
         let flags = match options.sync {
             Sync::EveryCommit => EnvFlags::empty(),
-            // What it holds is asked for in any order: with more than fits into memory, the
-            // system would read 128 KiB for each page of 4 KiB, and drop as much.
+            // Access is random. With more data than memory, read-ahead would load 128 KiB for
+            // each page of 4 KiB, and evict as much.
             Sync::OnRequest => EnvFlags::NO_SYNC | EnvFlags::NO_READ_AHEAD,
             Sync::ReadOnly => EnvFlags::READ_ONLY,
         };
@@ -144,8 +143,8 @@ impl Environment {
         copied.or_fault("copy environment", &self.path)
     }
 
-    /// Has the system keep in memory as much of the file as fits. Whoever needs all pages
-    /// has them in a tenth of the time then: the map reads them one by one.
+    /// Loads as much of the file as fits into the page cache. A full scan then takes a tenth of
+    /// the time that faulting the pages in one by one would take.
     pub fn read_ahead(&self) -> Result<(), Fault> {
         let path = self.path.join(DATA_FILE);
         let mut file = fs::File::open(&path).or_fault("open data file", &path)?;

@@ -28,9 +28,8 @@ pub fn rename_durably(from: &Path, to: &Path) -> Result<(), Fault> {
     sync_directory(parent)
 }
 
-/// Syncs the content of the file at `path`, or removes it: after a sync that failed the
-/// system may show what is not on the disk, and the next sync says nothing of it. So
-/// nobody may go on with this file later.
+/// Syncs the file at `path`, and removes it if that fails. After a failed sync the page cache
+/// may hold data that is not on the disk, and a second sync would not report it.
 pub fn sync_or_remove(file: &File, path: &Path) -> Result<(), Fault> {
     file.sync_all().or_fault("sync file", path).inspect_err(|_| {
         let _gone_or_the_disk_takes_nothing = fs::remove_file(path);

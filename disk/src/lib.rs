@@ -11,6 +11,12 @@
 //! * [`mod@file`] writes small files durably, [`bulk`] large ones beside a busy log.
 //! * [`lock`] keeps a second process out.
 //!
+//! # What is assumed of a disk
+//!
+//! A sector of 512 bytes is written whole or not at all. Synced data survives a power loss; a
+//! new or renamed file does once its directory is synced. Unsynced writes may be lost in any
+//! order, and stored bits may flip, so everything is checked when it is read.
+//!
 //! # Not here
 //!
 //! What the bytes mean: `wal` and `state` know their own tables.

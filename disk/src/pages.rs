@@ -1,4 +1,4 @@
-//! Pages: is a data file the trees that LMDB wrote?
+//! Pages: is the structure of an LMDB data file intact?
 //!
 //! LMDB puts no checksum on a page. A flipped page number, separator or length
 //! makes it read what it must not, hide rows, or write over pages in use, and it
@@ -53,7 +53,7 @@ use tree::Leaves;
 
 const OPERATION: &str = "check data file";
 
-/// Looks at meta pages that a writer may be changing at that moment.
+/// Attempts to read meta pages that a writer may be changing at that moment.
 const META_TRIES: u32 = 100;
 
 /// Between two of them.
@@ -121,10 +121,9 @@ pub fn check_start(path: &Path) -> Result<(), Fault> {
     }
 }
 
-/// Checks the file at `path` as a read transaction sees it, which `begin` begins;
-/// it tells the transaction's number. As long as it is open, nobody writes to its
-/// pages; but its meta page is written to by the next commit but one, so that it
-/// may take several to find one whose meta page is still there.
+/// Checks the file at `path` as a read transaction sees it. `begin` opens one and returns its
+/// number. The transaction protects its pages but not its meta page, which the second commit
+/// after it overwrites, so several attempts may be needed.
 pub fn check_pinned<T>(
     path: &Path,
     begin: impl Fn() -> Result<(T, u64), Fault>,
@@ -165,7 +164,7 @@ fn judge_pinned(file: &File, metas: &Metas, transaction: u64) -> Result<Summary,
     Ok(judged.summary)
 }
 
-/// What is to be said of a file whose pages fit together.
+/// The result for a file whose trees are consistent.
 struct Judged {
     summary: Summary,
     /// B4: the other meta page is of the transaction before.

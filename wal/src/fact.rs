@@ -1,4 +1,4 @@
-//! Fact: how is what `groups` says of a group written?
+//! Fact: a group's vote, last purged log id or committed log id, as table `groups` stores it.
 //!
 //! A vote's body is the codec's. A log id's body is `index:8 | codec's bytes`,
 //! so that an inspector without the codec can still say which entries a log

@@ -1,9 +1,8 @@
 //! Flushed: up to where is a group's log durable?
 //!
-//! The writer raises a group's mark after each commit; a truncation lowers it
-//! before any entry can take a truncated one's place. Each truncation starts
-//! a new epoch, and what the writer reports for an operation of an older
-//! epoch is ignored: it speaks of entries that may be gone (W3).
+//! That index is the group's watermark, or mark for short. The writer raises it after each
+//! commit. A truncation lowers it before any truncated entry can be replaced, and starts a new
+//! epoch. Reports from an older epoch are ignored, because their entries may be gone (W3).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

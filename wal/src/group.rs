@@ -38,17 +38,17 @@ pub(crate) struct Budget {
     spent: bool,
 }
 
-/// What one look at the log gives a reader.
+/// Where a reader finds the next entries.
 pub(crate) enum Lookup<E> {
     /// These entries complete what was asked for.
     Memory(Vec<E>),
     /// These are on the disk only.
     Disk(Range<u64>),
-    /// What was read before is not the log any more: begin again.
+    /// The log was truncated or purged during the read, which must start over.
     Changed,
 }
 
-/// How far a reader has come.
+/// The epoch in which a read began, and the index before which it ends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen {
     pub(crate) epoch: u64,

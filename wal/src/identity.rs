@@ -59,7 +59,7 @@ pub enum OpenError {
         /// The format found.
         found: u32,
     },
-    /// Raft has run here, and there is nothing of it: not even whose it is. The
+    /// Raft has run in this data directory, but the log is missing, its identity included. The
     /// operator starts over with an empty directory.
     #[error(
         "the log in {} is lost: this node must not vote again under its id; move the data \
@@ -89,7 +89,7 @@ impl OpenError {
 pub enum Shutdown {
     /// Closed, or never used.
     Clean,
-    /// In the middle of something.
+    /// Not closed: the process crashed, or is still running.
     Unclean,
 }
 
@@ -123,8 +123,8 @@ pub(crate) fn read(store: &dyn Store) -> Result<Option<System>, Fault> {
     Ok(Some(System { format, identity, shutdown }))
 }
 
-/// Checks that the environment is `identity`'s, or makes a new one so, unless it
-/// `must_exist`; takes its clean mark away and returns whether there was one.
+/// Checks that the environment belongs to `identity`, or initializes an empty one unless it
+/// `must_exist`. Removes the marker of a clean shutdown and returns whether it was there.
 pub(crate) fn admit(
     store: &dyn Store,
     identity: Identity,

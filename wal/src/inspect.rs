@@ -1,9 +1,8 @@
 //! Inspect: what lies in a log environment, and is it whole?
 //!
-//! Reads without a codec and without changing anything, beside a running node
-//! or on a stopped one's directory. Long walks take many short looks instead
-//! of one long one, which would keep a running node from reusing its pages;
-//! so they see a log that moves on.
+//! Reads without a codec and changes nothing, whether or not the node is running. A long walk
+//! uses many short read transactions, because a long one would keep a running node from reusing
+//! pages. The log may therefore change during a walk.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,7 +20,7 @@ use crate::key::{self, Fact, Key};
 use crate::record::{self, BadRecord};
 use crate::store::{LmdbStore, Store, Table, Visit};
 
-/// Records per look.
+/// Records read in one transaction.
 const SCAN_RECORDS: usize = 4_096;
 
 /// Looks into a log environment.
@@ -50,7 +49,7 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-/// A log id without the codec that knows the leader in it.
+/// The part of a stored log id that can be read without the codec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The index.
@@ -253,7 +252,7 @@ impl Inspector {
         }))
     }
 
-    /// Visits a group's records, some thousand per look.
+    /// Visits a group's records, [`SCAN_RECORDS`] in each transaction.
     fn walk(&self, gid: GroupId, range: Range<u64>, visit: &mut Visit<'_>) -> Result<(), Fault> {
         let mut next = Some(range.start);
         while let Some(start) = next.filter(|start| range.contains(start)) {

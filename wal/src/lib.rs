@@ -1,8 +1,9 @@
 //! Wal: the durable Raft logs and votes of all groups of a node.
 //!
-//! A node's groups share one LMDB environment and one writer. The writer
-//! takes everything that waits, makes it durable with one sync, and tells each
-//! caller; so the cost of a sync is shared by whoever came in time.
+//! A node's groups share one LMDB environment and one writer, which does group commit. If group
+//! 1 appends entries while group 2 saves a vote, both changes take effect in memory at once and
+//! are queued. The writer makes them durable with one sync, raises each group's mark (its
+//! watermark: the last durable index), and then runs both callbacks.
 //!
 //! ```text
 //! Log (one per group) --- changes ---> queue (one) ---> writer (one) ---> Store
@@ -17,7 +18,7 @@
 //! * [`Log`] is openraft's log storage of one group, [`LogReader`] its reader.
 //! * [`Flushed`] tells other threads how far a group's log is durable.
 //! * [`Codec`] is what the owner of the entry type provides.
-//! * [`Store`] is the seam to the disk; [`Driver::Inline`] the seam to time.
+//! * A simulation replaces the [`Store`], and runs the writer itself with [`Driver::Inline`].
 //! * [`inspect`] looks into an environment, beside a running node or after one.
 //! * [`scrub`] reads a running node's log again, step by step.
 //!
@@ -42,8 +43,8 @@
 //!
 //! # Bytes on disk
 //!
-//! Batches go through a journal first; its form stands in `store/lmdb`.
-//! All numbers are big-endian. The environment has three tables:
+//! Batches go to a journal first and are checkpointed into LMDB later: see `store/lmdb`. All
+//! numbers are big-endian. The environment has three tables:
 //!
 //! | table | key | value |
 //! |---|---|---|

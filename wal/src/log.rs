@@ -1,8 +1,7 @@
 //! Log: what openraft writes of one group.
 //!
-//! Every call first takes effect in memory, where readers see it, and then
-//! stands in the node's queue; there is no waiting in between. What must be
-//! durable before it returns waits for the writer after that.
+//! Every call takes effect in memory, where readers see it, and is then queued for the writer,
+//! with no await in between. Calls that must be durable on return then wait for the writer.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ use crate::stop::Stop;
 use crate::store::{Change, Table};
 use crate::tail::SizedEntry;
 
-/// What an operation without entries weighs in the queue.
+/// The bytes that an operation without entries counts against the queue's limit.
 const OP_BYTES: usize = 64;
 
 /// The durable log and vote of one group. One owner; readers are made from it.
@@ -127,10 +126,9 @@ where
         Ok(())
     }
 
-    /// Never waits and never causes a sync: the record rides with the next
-    /// batch that anyone's operation causes, after the entry it speaks of. A
-    /// crash may lose the newest ones; a restarted replica then learns the
-    /// commit index from its leader, as it would without this record.
+    /// Never waits and never causes a sync: the record is piggybacked on the next batch of any
+    /// group, no earlier than the entry it names. A crash may lose the newest ones; a restarted
+    /// replica then learns the commit index from its leader, as it would without this record.
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         if self.group.span.write().commit(&committed) {

@@ -1,9 +1,8 @@
 //! Queue: in which order do operations reach the disk, and how many may wait?
 //!
-//! One queue for all groups, first in first out, bounded in operations and in
-//! bytes. A caller first waits for a [`Permit`], asynchronously, and then pushes
-//! without waiting: between taking effect in memory and standing in the queue
-//! no operation can be overtaken or lost.
+//! All groups share one FIFO queue, bounded in operations and in bytes. A caller first awaits a
+//! [`Permit`]. It then changes memory and pushes without another await, so an operation that
+//! has taken effect in memory cannot be overtaken or cancelled.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -63,7 +62,7 @@ pub(crate) struct Permit {
     _bytes: OwnedSemaphorePermit,
 }
 
-/// A record that rides with the next batch and never causes one.
+/// A write that joins the next batch but never causes one.
 struct Piggyback {
     change: Change,
     /// How many operations were pushed before it. It must not be durable
@@ -91,11 +90,11 @@ enum Phase {
 
 /// What the writer finds.
 pub(crate) enum Taken {
-    /// Operations in order, and piggybacked with them.
+    /// Operations in order, and the writes piggybacked on them.
     Batch(Vec<Op>, Vec<Change>),
     /// Nothing waits.
     Nothing,
-    /// Nothing will come: the last piggybacked, to be written with the clean mark.
+    /// The queue is closed and empty. These piggybacked writes go with the shutdown marker.
     Closing(Vec<Change>),
     /// Stopped: these operations are not written.
     Stopped(Stop, Vec<Op>),
@@ -116,8 +115,8 @@ impl Queue {
         }
     }
 
-    /// Waits until one more operation of this size may wait. One larger than
-    /// the whole queue waits until it is alone.
+    /// Waits until the queue has space for an operation of this size. One that is larger than
+    /// the whole queue waits until the queue is empty.
     pub(crate) async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
         let bytes = u32::try_from(bytes.clamp(1, self.queue_bytes)).unwrap_or(u32::MAX);
         let stopped = |_closed| self.stopped().unwrap_or(Stop::Closed);
@@ -142,15 +141,15 @@ impl Queue {
         op.finish(Err(stop.into()));
     }
 
-    /// Leaves changes that the next batch takes along, once everything pushed
-    /// before is written or in it. A later write of the group replaces it.
+    /// Adds a write to the first batch that leaves no earlier operation behind (W9). A later
+    /// piggybacked write of the same group replaces it.
     pub(crate) fn piggyback(&self, gid: GroupId, change: Change) {
         let mut state = self.state.lock();
         let after = state.pushed;
         state.piggybacked.insert(gid, Piggyback { change, after });
     }
 
-    /// Waits for an operation, and then until so many wait, but not longer than `patience`.
+    /// Waits for one operation, and then for at most `patience` until `many` are queued.
     pub(crate) fn gather(&self, many: usize, patience: Duration) {
         let mut state = self.state.lock();
         let fewer = |many| {
@@ -236,7 +235,7 @@ impl Queue {
 }
 
 impl State {
-    /// The piggybacked whose every predecessor is taken.
+    /// Takes the piggybacked writes whose preceding operations have all been taken.
     fn take_piggybacked(&mut self) -> Vec<Change> {
         let taken = self.taken;
         let ready = self.piggybacked.extract_if(.., |_, write| write.after <= taken);

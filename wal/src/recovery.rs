@@ -1,8 +1,7 @@
-//! Recovery: is the log that was found a log that was written?
+//! Recovery: reads and checks a group's log when the group is opened.
 //!
-//! Runs when a group is opened, however the log was left. Every record is read:
-//! a hole and a changed bit are found before the group votes, and there is no
-//! more log than snapshots leave.
+//! Every record is read, even after a clean shutdown, so that a gap or a flipped bit is found
+//! before the group votes. Purging after snapshots bounds how much there is to read.
 
 use std::fmt::Display;
 use std::marker::PhantomData;

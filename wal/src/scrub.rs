@@ -1,14 +1,12 @@
 //! Scrub: does a running node's log still hold what was written?
 //!
-//! A pass reads everything once, in steps: the pages of the environment, the rows
-//! of the small tables, the entries of all groups. Each step is a look of its own,
-//! so that nobody who writes is kept from using pages again for longer than one
-//! takes. What it finds is a fault like any other: the log stops (W6).
+//! A pass reads everything once, in steps: the pages of the environment, the rows of the small
+//! tables, the entries of all groups. Each step has its own read transaction, so the writer can
+//! reuse freed pages between steps. Damage is a fault like any other: the log stops (W6).
 //!
 //! # Limits
 //!
-//! A step reads [`STEP_RECORDS`] entries, or the pages of the whole environment,
-//! of which snapshots keep it from having many.
+//! A step reads [`STEP_RECORDS`] entries, or all pages, whose number purging keeps small.
 
 use std::ops::ControlFlow;
 
@@ -104,7 +102,7 @@ fn check_facts(store: &dyn Store) -> Result<u64, Fault> {
     Ok(read)
 }
 
-/// The entries behind `last`. Returns the last one read, if there may be more.
+/// Checks the entries after `last`. Returns the last one read, if there may be more.
 fn check_entries(
     store: &dyn Store,
     last: Option<(GroupId, u64)>,

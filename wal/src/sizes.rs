@@ -1,15 +1,14 @@
-//! SizeIndex: how many bytes does a group's log hold, and which of them are the oldest?
+//! Sizes: how many bytes does a group's log hold, and how far must it be purged to fit a bound?
 //!
-//! Instead of each entry's size there is a sample after some [`SAMPLE_BYTES`] of records, so the
-//! answers are exact to that many bytes and one entry, and a log of a terabyte takes some
-//! megabytes here.
+//! The running total is sampled every [`SAMPLE_BYTES`] of records. Answers are exact to that
+//! many bytes plus one entry, and the index of a terabyte of log takes megabytes.
 
 use std::collections::VecDeque;
 
 /// Between two samples, at least.
 const SAMPLE_BYTES: u64 = 256 << 10;
 
-/// What the entries of one log weigh.
+/// A sparse index from the entries of one log to their byte offsets.
 #[derive(Debug, Default)]
 pub(crate) struct SizeIndex {
     /// The first one is the first entry that is held.
@@ -18,7 +17,7 @@ pub(crate) struct SizeIndex {
     end: u64,
 }
 
-/// An entry, and what was added before it.
+/// An entry, and the bytes added before it.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     index: u64,

@@ -95,8 +95,7 @@ pub trait Store: Send + Sync + 'static {
     /// Visits the records between two keys, both included, in key order.
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault>;
 
-    /// Checks what lies below tables and records, beside whoever writes. Reads all
-    /// of it. In memory there is nothing below.
+    /// Checks the structure of the whole file, if there is one, while writes go on.
     fn check_pages(&self) -> Result<(), Fault> {
         Ok(())
     }

@@ -15,7 +15,7 @@ pub(crate) struct Tail<E> {
     bytes_max: usize,
 }
 
-/// An entry and what it weighs.
+/// An entry and the size of its record.
 #[derive(Debug)]
 pub(crate) struct SizedEntry<E> {
     pub(crate) entry: E,

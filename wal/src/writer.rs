@@ -5,10 +5,10 @@
 //! each group is durable, and then reports to each caller in the order the
 //! operations were accepted. While one batch syncs, the next one gathers.
 //!
-//! Rounds of several groups leave together, with a moment between their entries. If
-//! the first entry were synced alone, the others would wait for two syncs. So a batch
-//! after a pause waits for as many operations as came together after the last one, for
-//! half a sync at most: longer would cost the first more than the others gain.
+//! Entries of several groups often arrive a moment apart. If the first were synced alone, the
+//! others would wait for two syncs. So after being idle, the writer waits for as many
+//! operations as arrived together the last time. It waits half a sync at most: any longer would
+//! cost the first operation more than the others gain.
 //!
 //! On a node the writer is the thread `wal`; in simulation the simulator takes
 //! the turns.
@@ -40,7 +40,7 @@ use crate::store::{Change, Store, Table};
 /// How long a batch waits for others at most, however slow the disk is.
 const GATHER_MAX: Duration = Duration::from_millis(1);
 
-/// How many changes a mutant keeps in memory.
+/// How many changes the injected bug `AckBeforeSync` keeps in memory.
 const UNSYNCED_MAX: usize = 64;
 
 /// What the writer, the logs and their readers share.
@@ -68,7 +68,7 @@ pub(crate) struct Writer {
     left_waiting: usize,
     /// How long the last sync took.
     synced_in: Duration,
-    /// Changes that a mutant has reported and not written yet.
+    /// Changes that the injected bug `AckBeforeSync` has acknowledged but not written.
     unsynced: Vec<Change>,
 }
 
@@ -180,8 +180,8 @@ impl Writer {
         Turn::Worked
     }
 
-    /// Notes who came with this batch, or while it was synced. What comes later may be what
-    /// its callbacks brought about.
+    /// Counts the operations that arrived with this batch or during its sync. Runs before the
+    /// callbacks, so that operations which they cause are not counted.
     fn note_arrivals(&mut self, ops: usize) {
         let waiting = self.shared.queue.waiting();
         if self.left_waiting == 0 {
@@ -206,14 +206,14 @@ impl Writer {
         Ok(())
     }
 
-    /// What a mutant writes now, of what it has reported already.
+    /// The injected bug `AckBeforeSync`: delays changes, and returns those to write now.
     fn hold_back(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         self.unsynced.append(&mut changes);
         let is_due = self.unsynced.len() >= UNSYNCED_MAX;
         if is_due { mem::take(&mut self.unsynced) } else { Vec::new() }
     }
 
-    /// Every mark of the batch, before the first callback of the batch (W2).
+    /// Raises all watermarks of the batch before its first callback runs (W2).
     fn publish(&mut self, ops: &[Op]) {
         for op in ops {
             if let Some(reached) = op.reached {

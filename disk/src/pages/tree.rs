@@ -59,7 +59,7 @@ pub(super) fn walk(
 }
 
 impl Walk<'_> {
-    /// Walks the page `number`, `levels` above nothing.
+    /// Walks the subtree at page `number`, which has this many levels (1 for a leaf).
     fn page(
         &mut self,
         number: u64,

@@ -1,4 +1,4 @@
-//! Tests: who may enter the queue, who waits, and what rides along?
+//! Tests: the queue's bounds, its order, and piggybacked writes.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};

@@ -1,20 +1,20 @@
-//! LMDB: the store a node runs on, an environment with a journal before it.
+//! LMDB: the store a node runs on, an environment with a write-ahead journal.
 //!
-//! A batch is durable when it is in the [`journal`], with one sync. The environment takes
-//! over some thousand batches at once, later and beside the next ones; it is what everything
-//! is read from, together with what is still on its way ([`recent`]). Whatever deletes or is
-//! large goes to the environment at once, and everything before it as well.
+//! A batch is durable once it is in the [`journal`], which takes one sync. A checkpoint later
+//! copies thousands of batches into the environment in the background. Reads merge the
+//! environment with the rows that are not checkpointed yet ([`recent`]). A batch that deletes
+//! or is large bypasses the journal: it is committed at once, together with a checkpoint.
 //!
 //! ```text
 //! apply --- small, only writes ---> journal, one sync ---> recent ...... half is full
 //!    \                                                        |               |
-//!     `---- deletes, or large -----> environment <------------+--- checkpointer <---+
+//!     `---- deletes, or large -----> environment <------------+- checkpointer +
 //! ```
 //!
 //! # Invariants
 //!
-//! * J3: the environment says up to which batch it has the journal, in the transaction that
-//!   brings them. What is read of it and of the rows behind that batch is one moment.
+//! * J3: a checkpoint records its last batch in the transaction that writes the rows. A read
+//!   sees the environment and the rows of later batches as of one moment.
 //!
 //! J1 and J2 stand in [`journal`].
 
@@ -43,16 +43,16 @@ use crate::identity::ADVICE;
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
 
-/// How often an inspector looks again at a journal that is being written.
+/// How often an inspector tries to read a journal that is being written.
 const ATTEMPTS_MAX: u32 = 100;
 
-/// Between two looks.
+/// The pause between two attempts.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// An LMDB environment and its journal, in a directory of their own.
 #[derive(Debug)]
 pub struct LmdbStore {
-    /// Gone once closed, and where there is only reading.
+    /// `None` if the store is closed, has failed or is read-only.
     writing: Mutex<Option<Writing>>,
     recent: Arc<Recent>,
     base: Arc<Base>,
@@ -68,7 +68,7 @@ struct Writing {
 }
 
 impl LmdbStore {
-    /// Opens the environment, which is made if missing, and brings in what its journal has.
+    /// Opens the environment, which is made if missing, and replays its journal.
     pub fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         Self::open_writable(path, map_bytes).map_err(|fault| fault.advise(ADVICE))
     }
@@ -88,8 +88,8 @@ impl LmdbStore {
                 (checkpointed.salt, replay(path, checkpointed)?)
             }
         };
-        // The next number may be on a part of a batch that was never whole. With the same one
-        // again, what is left of that could pass for a part of the new one.
+        // Skip a number: a torn batch may have used it, and its sectors could pass for parts of
+        // a new batch with the same number.
         let last = rest.last + 1;
         base.checkpoint(&rest.rows, &[], Checkpoint { salt, last, in_use: true })?;
         let recent = Arc::new(Recent::default());
@@ -98,8 +98,8 @@ impl LmdbStore {
         Ok(Self { writing: Mutex::new(Some(writing)), recent, base })
     }
 
-    /// Forgets an environment in `path` that is not whole. For a log that nobody ever used,
-    /// whose making was cut short: LMDB syncs its file with the first commit.
+    /// Removes a damaged environment in `path`. Only for a log that was never used: a crash can
+    /// tear its creation, because LMDB first syncs the file with the first commit.
     pub fn forget_torn(path: &Path) -> Result<(), Fault> {
         let data = path.join(DATA_FILE);
         match pages::check(&data) {
@@ -121,7 +121,7 @@ impl LmdbStore {
                 break Generation::default();
             };
             match replay(path, checkpointed) {
-                // Who writes may be at what was just read.
+                // The node may be writing the sectors that were just read.
                 Err(fault) if fault.is_corruption() && attempts < ATTEMPTS_MAX => {
                     attempts += 1;
                     thread::sleep(ATTEMPT_PAUSE);
@@ -137,7 +137,7 @@ impl LmdbStore {
         let number = *last + 1;
         if let Some(batch) = batch::encode(changes) {
             if !journal.has_room(batch.len()) {
-                // J1: the other half has landed when this one begins to.
+                // J1: `Recent::rotate` waits until the other half is checkpointed.
                 checkpointer.checkpoint(self.recent.rotate()?);
                 journal.rotate();
             }
@@ -153,7 +153,7 @@ impl LmdbStore {
     }
 }
 
-/// What the journal has and the environment has not.
+/// Reads the batches that the journal holds after the checkpoint.
 fn replay(path: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
     match checkpointed.in_use {
         true => journal::read(path, checkpointed),
@@ -203,7 +203,7 @@ impl Store for LmdbStore {
     fn close(&self, patience: Duration) -> bool {
         if let Some(Writing { salt, last, .. }) = self.writing.lock().take() {
             let to = Checkpoint { salt, last, in_use: false };
-            // If it does not land, it is still in the journal.
+            // If the checkpoint fails, the journal still has the batches.
             if let Err(fault) =
                 self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, &[], to))
             {

@@ -1,4 +1,5 @@
-//! Base: the environment itself, one with three tables. Every commit is synced.
+//! Base: the LMDB environment behind the journal, with its three tables. Every commit is
+//! synced.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -20,10 +21,10 @@ use crate::store::{Change, Table, Visit};
 /// Read transactions open at once: those of this process and of inspectors.
 const READERS_MAX: u32 = 512;
 
-/// The row of table `system` that says what the environment has of the journal.
+/// The row of table `system` that holds the last checkpoint.
 const JOURNAL_ROW: &str = "journal";
 
-/// What the environment says about the journal before it: `salt:8 | last:8 | in use:1`.
+/// How much of the journal the environment contains: `salt:8 | last:8 | in use:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     /// What the journal's sectors are sealed with.
@@ -60,7 +61,7 @@ struct Tables {
     log: RawTable,
 }
 
-/// One moment of the environment.
+/// A read transaction on the environment.
 pub(super) struct View {
     txn: RoTxn<'static, WithoutTls>,
     tables: Tables,
@@ -116,8 +117,8 @@ impl Base {
         &self.path
     }
 
-    /// Writes what the journal had and then `changes`, durably, in one transaction that
-    /// also says how far the journal has landed.
+    /// Writes the journal's `rows`, then `changes`, then the checkpoint, in one synced
+    /// transaction.
     pub(super) fn checkpoint(
         &self,
         rows: &Rows,
@@ -185,7 +186,7 @@ impl Base {
 }
 
 impl View {
-    /// How far the journal has landed; `None` if the environment was never written to.
+    /// The last checkpoint; `None` if the environment was never written to.
     pub(super) fn checkpointed(&self) -> Result<Option<Checkpoint>, Fault> {
         let key = Key::system(JOURNAL_ROW);
         let Some(record) = self.get(Table::System, &key)? else { return Ok(None) };

@@ -1,4 +1,5 @@
-//! Checkpointer: brings a half of the journal into the environment while the other half fills.
+//! Checkpointer: copies one half of the journal into the environment while the other half
+//! fills.
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(super) struct Checkpointer {
 impl Checkpointer {
     pub(super) fn start(base: Arc<Base>, recent: Arc<Recent>, salt: u64) -> Result<Self, Fault> {
         let path = base.path().to_owned();
-        // One at a time: who has another waits until the last one has landed.
+        // At most one job is pending: `Recent::rotate` waits for the previous one.
         let (jobs, inbox) = mpsc::sync_channel(1);
         let run = move || run(&base, &recent, salt, &inbox);
         let thread = thread::Builder::new().name("wal-checkpoint".into()).spawn(run);
@@ -30,7 +31,7 @@ impl Checkpointer {
         Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }
 
-    /// Has the older generation land.
+    /// Starts the checkpoint of the older generation.
     pub(super) fn checkpoint(&self, generation: Arc<Generation>) {
         let jobs = self.jobs.as_ref().expect("it is there until the end");
         jobs.send(generation).expect("the thread lives as long as its owner");

@@ -1,17 +1,15 @@
 //! Journal: where are batches durable before the environment has them?
 //!
-//! A commit of LMDB writes pages all over its file and waits for the disk twice. The journal
-//! is a file that is there in full length from the start: a batch is one write to the next
-//! place in it, and one sync that has nothing but that write to wait for.
+//! An LMDB commit writes pages all over its file and syncs twice. The journal is preallocated,
+//! so a batch costs one sequential write and one sync that has no metadata to flush.
 //!
-//! It has two halves. Batches fill one while the environment takes over the other; when both
-//! is done, they change places.
+//! It has two halves. Batches fill one while the other is checkpointed; then they swap roles.
 //!
 //! # Invariants
 //!
 //! * J1: a batch is written over only when the environment has it, durably.
-//! * J2: batches have consecutive numbers, and the next one is written when the one before is
-//!   synced. So all but the last one were whole once: one that is not is damage.
+//! * J2: batches have consecutive numbers, and each is written after the one before is synced.
+//!   So only the last batch can be torn by a crash; any other incomplete batch is damage.
 //!
 //! # Limits
 //!
@@ -65,15 +63,15 @@ impl Journal {
         disk::file::sync_directory(directory)
     }
 
-    /// Makes a new journal unless there is one in full length. For one that is not in
-    /// use: nobody misses what it had.
+    /// Makes a new journal if the file is missing or has the wrong length. Only for a journal
+    /// that is not in use, whose batches are all checkpointed.
     pub(super) fn make_if_cut(directory: &Path) -> Result<(), Fault> {
         let found = fs::metadata(directory.join(FILE));
         let is_whole = found.is_ok_and(|file| file.len() == 2 * HALF_BYTES as u64);
         if is_whole { Ok(()) } else { Self::make(directory) }
     }
 
-    /// Opens the journal in `directory`, all of which has landed.
+    /// Opens the journal in `directory`, all of which is checkpointed.
     pub(super) fn open(directory: &Path, salt: u64) -> Result<Self, Fault> {
         let path = directory.join(FILE);
         let file = File::options().write(true).open(&path).or_fault("open journal", &path)?;
@@ -98,18 +96,18 @@ impl Journal {
         Ok(())
     }
 
-    /// Goes on in the other half, which has landed.
+    /// Continues in the other half, which must be checkpointed.
     pub(super) fn rotate(&mut self) {
         (self.half, self.free) = (1 - self.half, 0);
     }
 
-    /// Goes on from the start: everything has landed.
+    /// Continues from the start. Both halves must be checkpointed.
     pub(super) fn rewind(&mut self) {
         (self.half, self.free) = (0, 0);
     }
 }
 
-/// Reads the batches of the journal in `directory` that have not landed.
+/// Reads the batches of the journal in `directory` that follow the checkpoint.
 pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
     let path = directory.join(FILE);
     let damaged = |what: String| Fault::corrupt("read journal", &path, what);
@@ -144,7 +142,7 @@ pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generat
     Ok(left)
 }
 
-/// The whole batches at the start of a half. Behind them is what was there before.
+/// The complete batches at the start of a half. Sectors after them are from its previous use.
 fn whole(half: &[Option<Sector<'_>>]) -> Vec<(u64, Vec<u8>)> {
     let mut batches: Vec<(u64, Vec<u8>)> = Vec::new();
     let mut rest = half;

@@ -1,8 +1,7 @@
 //! Recent: what is in the journal and not yet in the environment.
 //!
-//! Two generations: the rows that came since the journal's last turn, and those before it,
-//! while they are checkpointing. Rows are only ever written here; whatever deletes waits until
-//! all of them have landed.
+//! Rows are kept in two generations, one for each half of the journal: the half being filled
+//! and the half being checkpointed. There are no tombstones: a deletion checkpoints both first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +38,7 @@ impl Generation {
     }
 }
 
-/// Both generations, shared with whoever lands the older one.
+/// Both generations, shared with the checkpointer.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     state: Mutex<State>,
@@ -50,8 +49,8 @@ pub(super) struct Recent {
 struct State {
     new: Generation,
     checkpointing: Option<Arc<Generation>>,
-    /// Why the older generation did not land. It stays, for it can still be read. Whoever
-    /// is told of it writes nothing more (W6).
+    /// Why the checkpoint failed. Its generation stays readable. The caller that receives this
+    /// fault writes nothing more (W6).
     fault: Option<Fault>,
 }
 
@@ -67,7 +66,7 @@ impl Recent {
         state.expect_no_fault()
     }
 
-    /// Waits until the older generation has landed, and makes the newer one the older.
+    /// Waits until the older generation is checkpointed, and makes the newer one the older.
     pub(super) fn rotate(&self) -> Result<Arc<Generation>, Fault> {
         let mut state = self.state.lock();
         let is_busy = |state: &mut State| state.checkpointing.is_some() && state.fault.is_none();
@@ -78,7 +77,7 @@ impl Recent {
         Ok(checkpointing)
     }
 
-    /// The older generation has landed, or will not.
+    /// Records the result of the older generation's checkpoint.
     pub(super) fn end_checkpoint(&self, result: Result<(), Fault>) {
         let mut state = self.state.lock();
         match result {
@@ -88,7 +87,8 @@ impl Recent {
         self.checkpointed.notify_all();
     }
 
-    /// Waits until the older generation has landed, and has `land` land the newer one.
+    /// Waits until the older generation is checkpointed, then runs `checkpoint` on the newer
+    /// one.
     pub(super) fn checkpoint_all(
         &self,
         checkpoint: impl FnOnce(&Rows) -> Result<(), Fault>,
@@ -98,8 +98,7 @@ impl Recent {
         self.state.lock().expect_no_fault()
     }
 
-    /// One moment of the environment, and the rows of this table between two keys that it
-    /// does not have yet.
+    /// A view of the environment, and the rows of this table between two keys that it lacks.
     pub(super) fn view(
         &self,
         base: &Base,
@@ -112,7 +111,8 @@ impl Recent {
         let mut rows = Rows::new();
         let keys = (table, *from)..=(table, *to);
         for generation in state.checkpointing.as_deref().into_iter().chain([&state.new]) {
-            // One that has landed since may lack what was deleted with it.
+            // Skip a checkpointed generation: the same commit may have deleted some of its
+            // rows.
             if generation.last > checkpointed && from <= to {
                 let found = generation.rows.range(keys.clone());
                 rows.extend(found.map(|(key, record)| (*key, record.clone())));
