@@ -105,8 +105,8 @@ impl Wal {
     }
 
     /// Opens one group's log, after checking what is there. A group is open at
-    /// most once; it can be opened again once its log and all readers are dropped.
-    /// Operations of the dropped log that are still queued are written first.
+    /// most once; it can be opened again once its log and all readers are dropped
+    /// and its last operations are finished, which [`drain`](Self::drain) waits for.
     ///
     /// Blocks on the disk: the whole log of the group is read.
     pub fn group<C, K>(&self, gid: GroupId, codec: K) -> Result<Log<C, K>, Fault>
@@ -195,8 +195,12 @@ impl Wal {
         &self.inner.shared
     }
 
-    /// Waits until every queued operation of `owner` is finished, and has let go of it.
-    fn drain(&self, owner: Arc<Owner>) {
+    /// Blocks until the group's queued operations are finished. Does nothing for a group that
+    /// is not open.
+    pub fn drain(&self, gid: GroupId) {
+        let Some(owner) = self.inner.owners.lock().get(&gid).and_then(Weak::upgrade) else {
+            return;
+        };
         let (alive, finished) = mpsc::sync_channel::<()>(0);
         let done: Done = Box::new(move |_result| drop(alive));
         self.inner.shared.queue.push(Op { done: Some(done), ..Op::empty(owner) });
@@ -207,9 +211,6 @@ impl Wal {
     fn own(&self, gid: GroupId) -> Result<Arc<Owner>, Fault> {
         let mark = self.flushed(gid);
         let mut owners = self.inner.owners.lock();
-        if let Some(previous) = owners.get(&gid).and_then(Weak::upgrade) {
-            self.drain(previous);
-        }
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
             let what = format!("group {gid} is open already");
             return Err(Fault::corrupt("open log", self.inner.shared.store.path(), what));
