@@ -34,7 +34,7 @@ use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
 use crate::config::Problems;
-use crate::config::value::{Kind, Value};
+use crate::config::value::duration;
 use crate::dev::made::Made;
 use crate::dev::plan::Plan;
 use crate::dev::supervisor::Supervisor;
@@ -173,12 +173,5 @@ fn supervised(root: &Path, error: LockError) -> DevError {
             ))
         }
         LockError::Fault(fault) => fault.into(),
-    }
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    match Value::from_text(Kind::Duration, text)? {
-        Value::Duration(duration) => Ok(duration),
-        other => Err(format!("{other} is not a duration")),
     }
 }

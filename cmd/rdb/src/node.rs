@@ -4,11 +4,10 @@ pub(crate) mod descriptors;
 pub(crate) mod down;
 mod renewal;
 
-use std::collections::BTreeMap;
 use std::process;
 use std::sync::Arc;
 
-use certificates::{CertificateError, Files, Reloading};
+use certificates::{CertificateError, Reloading};
 use disk::lock::LockError;
 use raft::membership::identity::IdentityError;
 use raft::node::clock::{Entropy, SystemClock, SystemEntropy};
@@ -20,21 +19,21 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Config, Https, KeyPair, Peer};
+use crate::config::{Config, Https};
 use crate::exit::Exit;
 use crate::runtime;
 
 /// Runs the node until SIGTERM or SIGINT, or until it must stop by itself.
 #[must_use]
 pub fn run(config: Config) -> Exit {
-    let runtime = match runtime::start(config.runtime.workers) {
+    let runtime = match runtime::start(config.workers) {
         Ok(runtime) => runtime,
         Err(error) => {
             tracing::error!(%error, "cannot start the runtime");
             return Exit::Failure;
         }
     };
-    let stays = config.node.stay_down;
+    let stays = config.stay_down;
     match runtime.block_on(serve(config)) {
         Ok(()) => Exit::Success,
         Err(error) => {
@@ -83,12 +82,12 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
 }
 
 async fn serve(config: Config) -> Result<(), RunError> {
-    let claim = Claim::take(options(&config), &SystemEntropy)?;
+    let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
     let clients = listen(&config.https.listen.to_string(), "clients").await?;
     let peers = listen(&config.peer.listen.to_string(), "other nodes").await?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
-    let stays = config.node.stay_down;
+    let stays = config.stay_down;
     let world = World {
         transport: Arc::new(TlsTransport::new(peers, Arc::clone(&peer_tls))),
         clock: Arc::new(SystemClock),
@@ -98,14 +97,17 @@ async fn serve(config: Config) -> Result<(), RunError> {
     };
     let node = raft::Node::open(claim, world)?;
     let router = Arc::new(Router::new(Arc::clone(&node), SystemEntropy.number()));
-    let connections = descriptors::room_for(config.limits.connections_max)?;
-    let server = Server::new(Arc::clone(&router), server_options(&config, connections))?;
+    let mut options = config.server;
+    options.connections_max = descriptors::connections(options.connections_max)?;
+    // Behind a proxy, all clients come from one address.
+    options.connections_per_peer_max = options.connections_max;
+    let server = Server::new(Arc::clone(&router), options)?;
     node.start(router);
     tracing::info!(
         node = config.node.name,
         https = %config.https.listen,
         peer = %config.peer.listen,
-        data = %config.node.data_dir.display(),
+        data = %config.node.data.display(),
         "node is up"
     );
     let stop = CancellationToken::new();
@@ -134,63 +136,12 @@ pub(crate) fn certificate_errors(config: &Config) -> Vec<CertificateError> {
 }
 
 fn client_tls(https: &Https) -> Result<Option<Arc<Tls>>, CertificateError> {
-    let Some(KeyPair { cert, key }) = https.tls.clone() else { return Ok(None) };
-    let authorities = https.client_ca.clone();
-    Ok(Some(server::tls::load(Files { chain: cert, key, authorities })?))
+    https.tls.clone().map(server::tls::load).transpose()
 }
 
 /// Both ends of the connections between nodes.
 pub(crate) fn peer_tls(config: &Config) -> Result<Arc<Reloading<PeerTls>>, CertificateError> {
-    raft::transport::tls::load(peer_files(&config.peer), &config.node.name)
-}
-
-/// What a node shows to other nodes, and whom it trusts among them.
-fn peer_files(peer: &Peer) -> Files {
-    let KeyPair { cert, key } = peer.tls.clone();
-    Files { chain: cert, key, authorities: Some(peer.ca.clone()) }
-}
-
-/// What the configuration means to a node.
-pub(crate) fn options(config: &Config) -> raft::Options {
-    let seeds: BTreeMap<_, _> =
-        config.peer.seeds.iter().map(|seed| (seed.name.clone(), seed.peer.clone())).collect();
-    let storage = &config.storage;
-    raft::Options {
-        name: config.node.name.clone(),
-        data: config.node.data_dir.clone(),
-        seeds,
-        groups: config.cluster.groups,
-        timers: raft::Timers {
-            heartbeat: config.raft.heartbeat,
-            election_min: config.raft.election_min,
-            election_max: config.raft.election_max,
-        },
-        storage: raft::StorageOptions {
-            map_bytes: storage.map_bytes,
-            log_keep_entries: storage.log_keep_entries,
-            snapshot: raft::SnapshotTrigger {
-                log_bytes: storage.snapshot_log_bytes,
-                log_bytes_max: storage.snapshot_log_bytes_max,
-                disk_millionths: storage.snapshot_disk_fraction.of(1_000_000),
-            },
-            disk_reserve_bytes: storage.disk_reserve_bytes,
-            disk_floor_bytes: storage.disk_floor_bytes,
-            scrub_window: storage.scrub_window,
-        },
-    }
-}
-
-fn server_options(config: &Config, connections_max: usize) -> server::Options {
-    server::Options {
-        value_bytes_max: config.limits.value_bytes_max,
-        request_timeout: config.limits.request_timeout,
-        connections_max,
-        // All clients of a proxy are one peer to us.
-        connections_per_peer_max: connections_max,
-        drain_notice: config.https.drain_notice,
-        allowed_origins: config.https.allowed_origins.clone(),
-        ..server::Options::new(config.node.name.clone())
-    }
+    raft::transport::tls::load(config.peer.tls.clone(), &config.node.name)
 }
 
 /// The first signal stops the node cleanly, a second one at once.

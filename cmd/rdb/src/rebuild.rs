@@ -44,7 +44,7 @@ async fn rebuild(config: &Config, group: GroupId) -> Exit {
         }
     };
     let transport = Arc::new(TlsTransport::new(listener, tls));
-    match raft::snapshot::rebuild::rebuild(&node::options(config), transport, group).await {
+    match raft::snapshot::rebuild::rebuild(&config.node, transport, group).await {
         Ok(name) => {
             tracing::info!("group {group} starts from {name}; start the node now");
             Exit::Success

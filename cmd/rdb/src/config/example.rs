@@ -1,7 +1,4 @@
-//! Example: the file with every setting, its meaning and its default; and the
-//! file as it is in force.
-
-use std::fmt::Write;
+//! Example: writes configuration files from the table of settings.
 
 use crate::config::merge::Merged;
 use crate::config::setting::{self, Setting};
@@ -15,66 +12,45 @@ const HEAD: &str = "\
 # file, this file over the default. Paths are relative to this file.
 ";
 
-/// The example file.
+/// A file with every setting, its meaning and its default.
 #[must_use]
 pub fn example() -> String {
-    let mut text = HEAD.to_owned();
-    each_group(&mut text, |text, setting| {
-        for line in wrap(setting.doc) {
-            write_line(text, &format!("# {line}"));
-        }
-        write_line(
-            text,
-            &format!("# Flag --{}, environment {}.", setting.flag(), setting.variable()),
-        );
-        match setting.default_value() {
-            Some(value) => write_line(text, &format!("{} = {value}", setting.key)),
+    let tables = tables(|setting| {
+        let line = match setting.default_value() {
+            Some(value) => format!("{} = {value}", setting.key),
             None => {
                 let shown = Value::from_text(setting.kind, setting.example)
                     .expect("a test reads every example of the table");
-                write_line(text, &format!("# {} = {shown}", setting.key));
+                format!("# {} = {shown}", setting.key)
             }
-        }
-        text.push('\n');
+        };
+        let doc = wrap(setting.doc).join("\n# ");
+        let (flag, variable) = (setting.flag(), setting.variable());
+        Some(format!("# {doc}\n# Flag --{flag}, environment {variable}.\n{line}\n"))
     });
-    text.truncate(text.trim_end().len());
-    text.push('\n');
-    text
+    format!("{HEAD}\n{tables}")
 }
 
-/// The values in force as a file, each with who set it if `origin` is wanted.
+/// The values in force as a file, each with its source if `origin` is set.
 #[must_use]
 pub fn in_force(merged: &Merged, origin: bool) -> String {
-    let mut text = String::new();
-    each_group(&mut text, |text, setting| {
-        let line = match merged.value(setting) {
-            Some(value) => format!("{} = {value}", setting.key),
-            None => format!("# {} is not set", setting.key),
-        };
-        match merged.origin(setting).filter(|_| origin) {
-            Some(origin) => write_line(text, &format!("{line} # {origin}")),
-            None => write_line(text, &line),
-        }
+    tables(|setting| {
+        Some(match (merged.value(setting), merged.origin(setting).filter(|_| origin)) {
+            (Some(value), Some(origin)) => format!("{} = {value} # {origin}", setting.key),
+            (Some(value), None) => format!("{} = {value}", setting.key),
+            (None, _) => format!("# {} is not set", setting.key),
+        })
+    })
+}
+
+/// TOML tables with the text that `entry` gives for each setting. Empty tables are left out.
+pub(crate) fn tables(entry: impl Fn(&Setting) -> Option<String>) -> String {
+    let tables = setting::ALL.chunk_by(|a, b| a.group == b.group).filter_map(|settings| {
+        let entries = settings.iter().filter_map(&entry).collect::<Vec<_>>().join("\n");
+        let group = settings.first()?.group;
+        (!entries.is_empty()).then(|| format!("[{group}]\n{}\n", entries.trim_end()))
     });
-    text.trim_start().to_owned()
-}
-
-fn each_group(text: &mut String, mut each: impl FnMut(&mut String, &'static Setting)) {
-    let mut group = "";
-    for setting in setting::ALL {
-        if setting.group != group {
-            group = setting.group;
-            if !text.ends_with("\n\n") {
-                text.push('\n');
-            }
-            write_line(text, &format!("[{group}]"));
-        }
-        each(text, setting);
-    }
-}
-
-fn write_line(text: &mut String, line: &str) {
-    writeln!(text, "{line}").expect("writing to a string cannot fail");
+    tables.collect::<Vec<_>>().join("\n")
 }
 
 fn wrap(text: &str) -> Vec<String> {

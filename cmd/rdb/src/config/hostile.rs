@@ -84,7 +84,8 @@ fn fuzz_configuration_files() {
         for setting in setting::ALL {
             assert_eq!(again.value(setting), read.value(setting), "{}", setting.name());
         }
-        assert_eq!(check::config(&again).map_err(|why| why.to_string()), checked);
+        let checked_again = check::config(&again).map_err(|why| why.to_string());
+        assert_eq!(format!("{checked_again:?}"), format!("{checked:?}"));
         Taken::Read
     });
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::config::problem::{Problem, Problems};
+use crate::config::Problems;
 use crate::config::setting::{self, Setting};
 use crate::config::suggestion;
 use crate::config::value::Value;
@@ -47,7 +47,7 @@ impl Merged {
         let mut merged = Self::default();
         for setting in setting::ALL {
             if let Some(value) = setting.default_value() {
-                merged.put(setting, value, Origin::Default);
+                merged.values.insert(setting.name(), (value, Origin::Default));
             }
         }
         if let Some((path, text)) = &sources.file {
@@ -56,10 +56,12 @@ impl Merged {
         for setting in setting::ALL {
             let (variable, flag) = (setting.variable(), setting.flag());
             if let Some(text) = sources.environment.get(&variable) {
-                merged.take_text(setting, text, Origin::Environment(variable), &mut problems);
+                let value = Value::from_text(setting.kind, text);
+                problems.extend(merged.set(setting, value, Origin::Environment(variable)).err());
             }
             if let Some(text) = sources.flags.get(&flag) {
-                merged.take_text(setting, text, Origin::Flag(flag), &mut problems);
+                let value = Value::from_text(setting.kind, text);
+                problems.extend(merged.set(setting, value, Origin::Flag(flag)).err());
             }
         }
         if problems.is_empty() { Ok(merged) } else { Err(Problems(problems)) }
@@ -77,67 +79,42 @@ impl Merged {
         self.values.get(&setting.name()).map(|(_, origin)| origin)
     }
 
-    fn put(&mut self, setting: &Setting, value: Value, origin: Origin) {
-        self.values.insert(setting.name(), (value, origin));
-    }
-
-    fn take_text(
+    /// Stores a parsed value, or returns the message for one that did not parse.
+    fn set(
         &mut self,
         setting: &Setting,
-        text: &str,
+        parsed: Result<Value, String>,
         origin: Origin,
-        problems: &mut Vec<Problem>,
-    ) {
-        match Value::from_text(setting.kind, text) {
-            Ok(value) => self.put(setting, value, origin),
-            Err(reason) => {
-                problems.push(Problem::BadValue { setting: setting.name(), origin, reason });
+    ) -> Result<(), String> {
+        let value = parsed.map_err(|reason| format!("{} ({origin}): {reason}", setting.name()))?;
+        let value = match (value, &origin) {
+            (Value::Path(named), Origin::File(file)) => {
+                Value::Path(file.parent().unwrap_or(Path::new("")).join(named))
             }
-        }
+            (value, _) => value,
+        };
+        self.values.insert(setting.name(), (value, origin));
+        Ok(())
     }
 
-    fn take_file(&mut self, path: &Path, text: &str, problems: &mut Vec<Problem>) {
+    fn take_file(&mut self, path: &Path, text: &str, problems: &mut Vec<String>) {
         let file: toml::Table = match text.parse() {
             Ok(file) => file,
-            Err(error) => {
-                problems.push(Problem::NotToml { path: path.to_owned(), error: Box::new(error) });
-                return;
-            }
+            Err(error) => return problems.push(format!("{} is not TOML: {error}", path.display())),
         };
         for (group, keys) in &file {
-            let toml::Value::Table(keys) = keys else {
+            let known = setting::ALL.iter().any(|setting| setting.group == group);
+            let Some(keys) = keys.as_table().filter(|_| known) else {
                 problems.push(suggestion::unknown_group(path, group));
                 continue;
             };
-            if !setting::ALL.iter().any(|setting| setting.group == group) {
-                problems.push(suggestion::unknown_group(path, group));
-                continue;
-            }
             for (key, value) in keys {
-                match Setting::find(group, key) {
-                    Some(setting) => self.take_toml(setting, path, value, problems),
-                    None => problems.push(suggestion::unknown_key(path, group, key)),
-                }
-            }
-        }
-    }
-
-    fn take_toml(
-        &mut self,
-        setting: &Setting,
-        path: &Path,
-        value: &toml::Value,
-        problems: &mut Vec<Problem>,
-    ) {
-        let origin = Origin::File(path.to_owned());
-        match Value::from_toml(setting.kind, value) {
-            Ok(Value::Path(named)) => {
-                let base = path.parent().unwrap_or(Path::new(""));
-                self.put(setting, Value::Path(base.join(named)), origin);
-            }
-            Ok(value) => self.put(setting, value, origin),
-            Err(reason) => {
-                problems.push(Problem::BadValue { setting: setting.name(), origin, reason });
+                let Some(setting) = Setting::find(group, key) else {
+                    problems.push(suggestion::unknown_key(path, group, key));
+                    continue;
+                };
+                let value = Value::from_toml(setting.kind, value);
+                problems.extend(self.set(setting, value, Origin::File(path.to_owned())).err());
             }
         }
     }

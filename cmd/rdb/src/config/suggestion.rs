@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use crate::config::problem::Problem;
+use strsim::levenshtein;
+
 use crate::config::setting;
 
-/// A key that no setting of a known group has.
-pub(crate) fn unknown_key(path: &Path, group: &str, key: &str) -> Problem {
+/// The message for a key that no setting of a known group has.
+pub(crate) fn unknown_key(path: &Path, group: &str, key: &str) -> String {
     let names = || setting::ALL.iter().map(|setting| (setting.group, setting.key));
     let here = names().filter(|(table, _)| *table == group).map(|(_, name)| name);
     let hint = if let Some(near) = nearest(key, here) {
@@ -18,11 +19,11 @@ pub(crate) fn unknown_key(path: &Path, group: &str, key: &str) -> Problem {
         let known: Vec<_> = known.map(|(table, name)| format!("{table}.{name}")).collect();
         format!("known keys are {}", known.join(", "))
     };
-    Problem::Unknown { path: path.to_owned(), what: format!("key {group}.{key}"), hint }
+    format!("unknown key {group}.{key} in {}; {hint}", path.display())
 }
 
-/// A top-level name that is not a table of settings.
-pub(crate) fn unknown_group(path: &Path, group: &str) -> Problem {
+/// The message for a top-level name that is not a table of settings.
+pub(crate) fn unknown_group(path: &Path, group: &str) -> String {
     let mut groups: Vec<_> = setting::ALL.iter().map(|setting| setting.group).collect();
     groups.dedup();
     let owner = setting::ALL.iter().find(|setting| setting.key == group);
@@ -31,7 +32,7 @@ pub(crate) fn unknown_group(path: &Path, group: &str) -> Problem {
         (None, Some(setting)) => format!("did you mean {}?", setting.name()),
         (None, None) => format!("known tables are [{}]", groups.join("], [")),
     };
-    Problem::Unknown { path: path.to_owned(), what: format!("table [{group}]"), hint }
+    format!("unknown table [{group}] in {}; {hint}", path.display())
 }
 
 /// The variable that this one is a near miss of.
@@ -41,7 +42,7 @@ pub(crate) fn near_variable(variable: &str) -> Option<String> {
     Some(near.to_owned())
 }
 
-/// The log level that a word means that is none.
+/// The level that was probably meant by a word that is not a level, such as `warning`.
 pub(crate) fn near_level(word: &str) -> Option<&'static str> {
     const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
     let word = word.to_lowercase();
@@ -59,27 +60,10 @@ pub(crate) fn near_level(word: &str) -> Option<&'static str> {
 /// The candidate that takes the fewest edits, if they are few for its length.
 fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
-        .map(|candidate| (edits(word, candidate), candidate))
+        .map(|candidate| (levenshtein(word, candidate), candidate))
         .filter(|(edits, candidate)| *edits <= 1 + candidate.len() / 5)
         .min_by_key(|(edits, _)| *edits)
         .map(|(_, candidate)| candidate)
-}
-
-/// Insertions, deletions and replacements that turn `from` into `to`.
-fn edits(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    // The row of distances from the prefix of `from` read so far to each prefix of `to`.
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (read, letter) in from.chars().enumerate() {
-        let mut next = vec![read + 1];
-        for ((other, above_left), above) in to.iter().zip(&row).zip(row.iter().skip(1)) {
-            let left = next.last().copied().unwrap_or_default();
-            let replaced = above_left + usize::from(letter != *other);
-            next.push(replaced.min(left + 1).min(above + 1));
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -91,7 +75,7 @@ mod tests {
         for (from, to, count) in
             [("", "abc", 3), ("abc", "", 3), ("abc", "abc", 0), ("kitten", "sitting", 3)]
         {
-            assert_eq!(edits(from, to), count, "{from} -> {to}");
+            assert_eq!(levenshtein(from, to), count, "{from} -> {to}");
         }
     }
 

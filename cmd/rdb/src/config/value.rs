@@ -168,7 +168,7 @@ impl fmt::Display for Value {
             Self::Path(path) => f.write_str(&quoted(path.display().to_string())),
             Self::Address(address) => write!(f, "\"{address}\""),
             Self::Duration(duration) => write!(f, "\"{}\"", duration_text(*duration)),
-            Self::Size(bytes) => write!(f, "\"{}\"", size_text(*bytes)),
+            Self::Size(bytes) => write!(f, "\"{}\"", largest_unit(*bytes, &SIZE_UNITS)),
             Self::Count(number) => number.fmt(f),
             Self::Fraction(fraction) => write!(f, "\"{fraction}\""),
             Self::Switch(on) => on.fmt(f),
@@ -186,12 +186,6 @@ impl Fraction {
     pub fn of(self, bytes: u64) -> u64 {
         let part = u128::from(bytes) * u128::from(self.millionths) / 1_000_000;
         u64::try_from(part).expect("a part is no more than the whole")
-    }
-
-    /// Whether it is nothing.
-    #[must_use]
-    pub fn is_zero(self) -> bool {
-        self.millionths == 0
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -226,7 +220,8 @@ fn count(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| format!("`{text}` is not a whole number of 0 to {}", i64::MAX))
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+/// Parses a duration such as `250ms`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     scaled(text, &DURATION_UNITS)
         .map(Duration::from_millis)
         .ok_or_else(|| format!("`{text}` is not a duration such as 250ms, 5s, 2m or 1h"))
@@ -247,10 +242,6 @@ fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
 fn duration_text(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     largest_unit(millis, &DURATION_UNITS)
-}
-
-fn size_text(bytes: u64) -> String {
-    largest_unit(bytes, &SIZE_UNITS)
 }
 
 fn largest_unit(number: u64, units: &[(&str, u64)]) -> String {

@@ -41,17 +41,8 @@ pub fn write(plan: &Plan, changed: bool) -> Result<(), DevError> {
 
 fn file(plan: &Plan, node: &NodePlan) -> Result<String, DevError> {
     let values = values(plan, node)?;
-    let mut text = HEAD.to_owned();
-    let mut group = "";
-    for setting in setting::ALL {
-        let Some(value) = values.get(&setting.name()) else { continue };
-        if setting.group != group {
-            group = setting.group;
-            text.push_str(&format!("\n[{group}]\n"));
-        }
-        text.push_str(&format!("{} = {value}\n", setting.key));
-    }
-    Ok(text)
+    let entry = |it: &Setting| Some(format!("{} = {}", it.key, values.get(&it.name())?));
+    Ok(format!("{HEAD}\n{}", config::example::tables(entry)))
 }
 
 fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, DevError> {
@@ -132,12 +123,12 @@ mod tests {
         let merged = Merged::from_sources(&Sources { file, ..Sources::default() }).unwrap();
         let (config, warnings) = config::check::config(&merged).unwrap();
         assert_eq!(warnings, Vec::<String>::new());
-        assert_eq!(config.node.data_dir, node.data);
+        assert_eq!(config.node.data, node.data);
         assert_eq!(config.peer.advertise, "localhost:7421");
-        assert_eq!(config.peer.seeds.len(), 5);
-        assert_eq!(config.cluster.groups, 3);
-        assert_eq!(config.raft.heartbeat, Duration::from_millis(50));
-        assert_eq!(config.runtime.workers, 2);
+        assert_eq!(config.node.seeds.len(), 5);
+        assert_eq!(config.node.groups, 3);
+        assert_eq!(config.node.timers.heartbeat, Duration::from_millis(50));
+        assert_eq!(config.workers, 2);
     }
 
     #[test]
@@ -146,8 +137,8 @@ mod tests {
         let file = Some(("/moved/node-1.toml".into(), file(&plan, &plan.nodes[1]).unwrap()));
         let merged = Merged::from_sources(&Sources { file, ..Sources::default() }).unwrap();
         let (config, _warnings) = config::check::config(&merged).unwrap();
-        assert_eq!(config.node.data_dir, Path::new("/moved/rdb_replica_1"));
-        assert_eq!(config.peer.tls.cert, Path::new("/moved/certs/rdb_replica_1.crt"));
+        assert_eq!(config.node.data, Path::new("/moved/rdb_replica_1"));
+        assert_eq!(config.peer.tls.chain, Path::new("/moved/certs/rdb_replica_1.crt"));
     }
 
     #[test]

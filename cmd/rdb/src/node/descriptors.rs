@@ -24,7 +24,7 @@ pub(super) struct TooFew {
 }
 
 /// How many of the `wanted` connections the process has descriptors for.
-pub(super) fn room_for(wanted: usize) -> Result<usize, TooFew> {
+pub(super) fn connections(wanted: usize) -> Result<usize, TooFew> {
     let Some(limit) = raise() else { return Ok(wanted) };
     let room = clients(limit, wanted)?;
     if room < wanted {

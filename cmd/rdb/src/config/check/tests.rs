@@ -1,6 +1,7 @@
 //! Checks of whole configurations, given as files.
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use super::*;
 use crate::config::merge::Sources;
@@ -35,15 +36,15 @@ fn refusal(lines: &str) -> String {
 fn defaults_fill_what_the_file_leaves_out() {
     let (config, warnings) = checked(GOOD).unwrap();
     assert_eq!(warnings, Vec::<String>::new());
-    assert_eq!(config.node.data_dir, std::env::current_dir().unwrap().join("rdb-data"));
+    assert_eq!(config.node.data, std::env::current_dir().unwrap().join("rdb-data"));
     assert_eq!(config.peer.advertise, "localhost:7420");
     assert_eq!(config.peer.tls.key, Path::new("/etc/rdb/a.key"));
-    assert_eq!(config.cluster.groups, 2);
-    assert_eq!(config.raft.election_max, Duration::from_millis(800));
-    assert_eq!(config.storage.map_bytes, 64 << 30);
-    assert_eq!(config.limits.value_bytes_max, limits::VALUE_BYTES_DEFAULT);
-    assert_eq!(config.limits.request_timeout, limits::REQUEST_TIMEOUT_DEFAULT);
-    assert!((1..=4).contains(&config.runtime.workers));
+    assert_eq!(config.node.groups, 2);
+    assert_eq!(config.node.timers.election_max, Duration::from_millis(800));
+    assert_eq!(config.node.storage.map_bytes, 64 << 30);
+    assert_eq!(config.server.value_bytes_max, limits::VALUE_BYTES_DEFAULT);
+    assert_eq!(config.server.request_timeout, limits::REQUEST_TIMEOUT_DEFAULT);
+    assert!((1..=4).contains(&config.workers));
     assert_eq!(
         config.log,
         Log { format: LogFormat::Text, level: setting::LOG_LEVEL.default.unwrap().to_owned() }
@@ -98,7 +99,7 @@ fn likely_mistakes_are_warnings() {
     assert!(warnings.iter().any(|warning| warning.contains("port 40000")), "{warnings:?}");
     let plain = "[https]\nplain = true\nlisten = \"0.0.0.0:8080\"";
     let (config, warnings) = checked(&GOOD.replace("[https]", plain)).unwrap();
-    assert_eq!(config.https.tls, None);
+    assert!(config.https.tls.is_none());
     assert_eq!(warnings.len(), 2, "{warnings:?}");
 }
 
@@ -110,10 +111,13 @@ fn keys_that_everyone_can_read_are_refused() {
     }
     let (mut config, _) = checked(GOOD).unwrap();
     let within = |path: &Path| dir.path().join(path.file_name().unwrap());
-    let tls = KeyPair { cert: within(&config.peer.tls.cert), key: within(&config.peer.tls.key) };
+    let tls = Files {
+        authorities: config.peer.tls.authorities.as_deref().map(within),
+        chain: within(&config.peer.tls.chain),
+        key: within(&config.peer.tls.key),
+    };
     config.https.tls = Some(tls.clone());
     config.peer.tls = tls;
-    config.peer.ca = within(&config.peer.ca);
 
     let key = &config.peer.tls.key;
     fs::set_permissions(key, fs::Permissions::from_mode(0o640)).unwrap();
