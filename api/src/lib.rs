@@ -24,6 +24,7 @@
 
 pub mod codec;
 pub mod command;
+pub mod exit;
 pub mod figures;
 pub mod id;
 pub mod limits;

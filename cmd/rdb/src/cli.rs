@@ -1,12 +1,10 @@
 //! Cli: which verb, with what?
 
-use std::ffi::OsString;
-
 use clap::{Args, Parser, Subcommand};
 
 use crate::config::{self, Config, Flags, Problems};
 use crate::dev::{self, DevArgs};
-use crate::exit::Exit;
+use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
 use crate::inspect::{self, InspectArgs};
 use crate::{node, output, rebuild, telemetry};
@@ -104,51 +102,51 @@ struct RebuildArgs {
 /// Reads the command line of this process and does what it says.
 #[must_use]
 pub fn run() -> Exit {
-    run_with(std::env::args_os())
-}
-
-fn run_with(args: impl Iterator<Item = OsString>) -> Exit {
-    let cli = match Cli::try_parse_from(args) {
+    let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
             let _closed = error.print();
             return if error.use_stderr() { Exit::Usage } else { Exit::Success };
         }
     };
-    match cli.verb {
-        Verb::Node(flags) => with_config(flags, node::run),
-        Verb::Dev(args) => dev::run(args),
+    execute(cli.verb).unwrap_or_else(|failure| {
+        output::error(&failure);
+        failure.exit
+    })
+}
+
+fn execute(verb: Verb) -> Result<Exit, Failure> {
+    match verb {
+        Verb::Node(flags) => Ok(node::run(configure(flags)?)),
+        Verb::Dev(args) => dev::run(&args),
         Verb::Gateway(args) => gateway::run(args),
-        Verb::Inspect(args) => inspect::run(&args),
+        Verb::Inspect(args) => Ok(inspect::run(&args)),
         Verb::Config(ConfigVerb::Check(flags)) => check(flags),
-        Verb::Config(ConfigVerb::Show(args)) => show(args),
-        Verb::Config(ConfigVerb::Example) => {
-            output::text(config::example::example());
-            Exit::Success
+        Verb::Config(ConfigVerb::Show(args)) => {
+            let (merged, warnings) = config::merged(args.flags).map_err(refuse)?;
+            warnings.iter().for_each(output::warning);
+            Ok(print(&config::example::in_force(&merged, args.origin)))
         }
-        Verb::RebuildState(args) => {
-            with_config(args.flags, |config| rebuild::run(config, args.group.into()))
-        }
+        Verb::Config(ConfigVerb::Example) => Ok(print(&config::example::example())),
+        Verb::RebuildState(args) => Ok(rebuild::run(configure(args.flags)?, args.group.into())),
         Verb::Down { code } => node::down::wait(code),
-        Verb::Version => {
-            output::data(format_args!("rdb {}", env!("CARGO_PKG_VERSION")));
-            Exit::Success
-        }
+        Verb::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
     }
 }
 
-/// Runs a verb that needs a checked config, with its logging set up.
-fn with_config(flags: Flags, verb: impl FnOnce(Config) -> Exit) -> Exit {
-    match load(flags) {
-        Ok((config, warnings)) => {
-            telemetry::start(&config.log);
-            for warning in warnings {
-                tracing::warn!("{warning}");
-            }
-            verb(config)
-        }
-        Err(problems) => refuse(&problems),
+fn print(text: &str) -> Exit {
+    output::text(text);
+    Exit::Success
+}
+
+/// Loads the config and sets up logging as it says.
+fn configure(flags: Flags) -> Result<Config, Failure> {
+    let (config, warnings) = load(flags).map_err(refuse)?;
+    telemetry::start(&config.log);
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
+    Ok(config)
 }
 
 fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
@@ -159,42 +157,25 @@ fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
     Ok((config, warnings))
 }
 
-fn check(flags: Flags) -> Exit {
-    match load(flags) {
-        Ok((config, warnings)) => {
-            warnings.iter().for_each(output::warning);
-            let errors = node::certificate_errors(&config);
-            errors.iter().for_each(output::error);
-            if !errors.is_empty() {
-                return Exit::Usage;
-            }
-            output::data(format_args!("the configuration of {} is valid", config.node.name));
-            Exit::Success
-        }
-        Err(problems) => refuse(&problems),
+fn check(flags: Flags) -> Result<Exit, Failure> {
+    let (config, warnings) = load(flags).map_err(refuse)?;
+    warnings.iter().for_each(output::warning);
+    let errors = node::certificate_errors(&config);
+    errors.iter().for_each(output::error);
+    if !errors.is_empty() {
+        return Ok(Exit::Usage);
     }
+    Ok(print(&format!("the configuration of {} is valid\n", config.node.name)))
 }
 
-fn show(args: ShowArgs) -> Exit {
-    match config::merged(args.flags) {
-        Ok((merged, warnings)) => {
-            warnings.iter().for_each(output::warning);
-            output::text(config::example::in_force(&merged, args.origin));
-            Exit::Success
-        }
-        Err(problems) => refuse(&problems),
-    }
-}
-
-fn refuse(problems: &Problems) -> Exit {
-    problems.0.iter().for_each(output::error);
-    output::progress("hint: `rdb config example` shows every setting");
-    Exit::Usage
+/// Each problem gets an `error:` line of its own.
+fn refuse(Problems(problems): Problems) -> Failure {
+    let problems = problems.join("\nerror: ");
+    Failure::usage(format!("{problems}\nhint: `rdb config example` shows every setting"))
 }
 
 fn help_tail() -> String {
-    let codes = Exit::ALL.map(|exit| format!("  {:>3}  {}", exit.code(), exit.meaning()));
-    format!("{EXAMPLES}\n\nExit codes:\n{}", codes.join("\n"))
+    format!("{EXAMPLES}\n\n{}", api::exit::help(&CODES))
 }
 
 #[cfg(test)]

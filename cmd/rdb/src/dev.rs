@@ -25,7 +25,6 @@ pub mod status;
 pub mod supervisor;
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -33,13 +32,12 @@ use clap::Args;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
-use crate::config::Problems;
 use crate::config::value::duration;
 use crate::dev::made::Made;
 use crate::dev::plan::Plan;
 use crate::dev::supervisor::Supervisor;
-use crate::exit::Exit;
-use crate::output;
+use crate::exit::{Exit, Failure};
+use crate::{output, runtime};
 
 /// The arguments of `rdb dev`. What is not given is as an earlier run on the
 /// same directory had it.
@@ -74,57 +72,21 @@ pub struct DevArgs {
     pub program: Option<PathBuf>,
 }
 
-/// Why there is no cluster. Each variant says who acts.
-#[derive(Debug, thiserror::Error)]
-pub enum DevError {
-    /// The directory is someone else's, or in use; the user names another.
-    #[error("{0}")]
-    Refused(String),
-    /// The options do not fit each other or the directory; the user corrects them.
-    #[error("{0}")]
-    Usage(String),
-    /// A setting given by `--set` is wrong; the user corrects it.
-    #[error(transparent)]
-    Settings(#[from] Problems),
-    /// The nodes run, but the cluster did not come up; the user reads their logs.
-    #[error("{0}")]
-    Unavailable(String),
-    /// A file cannot be written.
-    #[error(transparent)]
-    Fault(#[from] Fault),
-    /// The system refuses a thread, a process or a signal handler.
-    #[error("cannot {operation}: {error}")]
-    System {
-        /// Verb and action.
-        operation: &'static str,
-        /// Why not.
-        error: io::Error,
-    },
-    /// A certificate cannot be made.
-    #[error("cannot make a certificate: {0}")]
-    Certificate(#[from] rcgen::Error),
-}
-
-/// Runs the cluster until it is told to stop.
-#[must_use]
-pub fn run(args: DevArgs) -> Exit {
-    match prepare_and_supervise(&args) {
-        Ok(exit) => exit,
-        Err(error) => {
-            output::error(&error);
-            match error {
-                DevError::Refused(_) => Exit::Refused,
-                DevError::Usage(_) | DevError::Settings(_) => Exit::Usage,
-                DevError::Unavailable(_) => Exit::Unavailable,
-                DevError::Fault(_) | DevError::System { .. } | DevError::Certificate(_) => {
-                    Exit::Failure
-                }
-            }
-        }
+/// A file of `rdb dev` itself cannot be read or written. This is not a node's storage fault.
+impl From<Fault> for Failure {
+    fn from(fault: Fault) -> Self {
+        Self::new(Exit::Failure, fault)
     }
 }
 
-fn prepare_and_supervise(args: &DevArgs) -> Result<Exit, DevError> {
+impl From<rcgen::Error> for Failure {
+    fn from(error: rcgen::Error) -> Self {
+        Self::cannot("make a certificate")(error)
+    }
+}
+
+/// Runs the cluster until it is told to stop.
+pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     let root = directory(&args.data_dir)?;
     let _held = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
     let made = Made::load(&root)?;
@@ -150,24 +112,19 @@ fn prepare_and_supervise(args: &DevArgs) -> Result<Exit, DevError> {
     let certificates = authority::ensure(&plan)?;
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, changed)?;
-
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| DevError::System { operation: "start a runtime", error })?;
-    runtime.block_on(Supervisor::new(plan).run(args.timeout))
+    runtime::current_thread()?.block_on(Supervisor::new(plan).run(args.timeout))
 }
 
-fn directory(named: &Path) -> Result<PathBuf, DevError> {
+fn directory(named: &Path) -> Result<PathBuf, Failure> {
     let made = fs::create_dir_all(named).and_then(|()| fs::canonicalize(named));
     made.map_err(|error| Fault::io("make directory", named, error).into())
 }
 
-fn supervised(root: &Path, error: LockError) -> DevError {
+fn supervised(root: &Path, error: LockError) -> Failure {
     match error {
         LockError::Held { holder, .. } => {
             let pid = holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
-            DevError::Refused(format!(
+            Failure::refused(format!(
                 "another `rdb dev`{pid} supervises {}; stop it, or name another --data-dir",
                 root.display()
             ))

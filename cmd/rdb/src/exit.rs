@@ -1,82 +1,70 @@
-//! Exit: what does the process tell the script that started it?
-//!
-//! The codes are a promise: they never change their meaning.
+//! Exit: which exit codes does `rdb` use, and which error leads to which?
 
-use std::process::ExitCode;
+use std::fmt::Display;
 
-/// How a run ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// It did what it was asked.
-    Success,
-    /// Something unexpected failed; the message says what.
-    Failure,
+pub use api::exit::Exit;
+use certificates::CertificateError;
+
+/// The codes that this program ends with, and their meanings for `--help`.
+pub const CODES: [(Exit, &str); 9] = [
+    (Exit::Success, "success"),
+    (Exit::Failure, "unexpected failure"),
+    (Exit::Usage, "wrong command line or configuration"),
+    (Exit::NotFound, "not found"),
+    (Exit::Unavailable, "cluster not available"),
+    (Exit::StorageFault, "storage fault: look at the disk first"),
+    (Exit::DiskFull, "disk full: make room, then start again"),
+    (Exit::Refused, "refused: data directory in use, of another node or damaged"),
+    (Exit::Interrupted, "interrupted"),
+];
+
+/// The entry of [`CODES`] with this number.
+pub(crate) fn find(code: i32) -> Option<(Exit, &'static str)> {
+    CODES.into_iter().find(|(exit, _)| i32::from(exit.code()) == code)
+}
+
+/// Why a verb failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// The code that the process ends with.
+    pub exit: Exit,
+    message: String,
+}
+
+impl Failure {
+    pub(crate) fn new(exit: Exit, message: impl Display) -> Self {
+        Self { exit, message: message.to_string() }
+    }
+
     /// The command line or the configuration is wrong.
-    Usage,
-    /// What was asked for is not there.
-    NotFound,
-    /// The cluster did not become available; nothing was lost.
-    Unavailable,
-    /// Storage or an invariant is broken: look at the disk before starting again.
-    StorageFault,
-    /// The disk is full: make room and start again.
-    DiskFull,
-    /// The node must not run on this data directory: it is another node's or
-    /// cluster's, damaged, or in use.
-    Refused,
-    /// Stopped by a signal before it was done.
-    Interrupted,
-}
-
-impl Exit {
-    /// Every way to end, in the order of the codes.
-    pub const ALL: [Self; 9] = [
-        Self::Success,
-        Self::Failure,
-        Self::Usage,
-        Self::NotFound,
-        Self::Unavailable,
-        Self::StorageFault,
-        Self::DiskFull,
-        Self::Refused,
-        Self::Interrupted,
-    ];
-
-    /// The number the script sees.
-    #[must_use]
-    pub fn code(self) -> u8 {
-        match self {
-            Self::Success => 0,
-            Self::Failure => 1,
-            Self::Usage => 2,
-            Self::NotFound => 3,
-            Self::Unavailable => 5,
-            Self::StorageFault => 20,
-            Self::DiskFull => 21,
-            Self::Refused => 22,
-            Self::Interrupted => 130,
-        }
+    pub(crate) fn usage(message: impl Display) -> Self {
+        Self::new(Exit::Usage, message)
     }
 
-    /// What the number means, for `rdb --help`.
-    #[must_use]
-    pub fn meaning(self) -> &'static str {
-        match self {
-            Self::Success => "success",
-            Self::Failure => "unexpected failure",
-            Self::Usage => "wrong command line or configuration",
-            Self::NotFound => "not found",
-            Self::Unavailable => "cluster not available",
-            Self::StorageFault => "storage fault: look at the disk first",
-            Self::DiskFull => "disk full: make room, then start again",
-            Self::Refused => "refused: data directory in use, of another node or damaged",
-            Self::Interrupted => "interrupted",
-        }
+    /// The directory or port belongs to someone else, or is in use.
+    pub(crate) fn refused(message: impl Display) -> Self {
+        Self::new(Exit::Refused, message)
+    }
+
+    /// For `map_err`: an unexpected error, reported as "cannot OPERATION: ERROR".
+    pub(crate) fn cannot<E: Display>(operation: impl Display) -> impl FnOnce(E) -> Self {
+        move |error| Self::new(Exit::Failure, format!("cannot {operation}: {error}"))
     }
 }
 
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        exit.code().into()
+impl From<CertificateError> for Failure {
+    fn from(error: CertificateError) -> Self {
+        Self::usage(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn codes_keep_their_meaning() {
+        assert_eq!(CODES.map(|(exit, _)| exit.code()), [0, 1, 2, 3, 5, 20, 21, 22, 130]);
     }
 }

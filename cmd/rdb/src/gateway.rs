@@ -1,21 +1,20 @@
 //! Gateway: runs beside the proxy, until it is told to stop.
 
-use std::io;
 use std::path::PathBuf;
 
-use certificates::{CertificateError, Files, Reloading};
+use certificates::{Files, Reloading};
 use clap::Args;
 use gateway::Node;
 use tokio::net::UnixListener;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::check::named_address;
 use crate::config::{Log, LogFormat};
-use crate::exit::Exit;
+use crate::exit::{Exit, Failure};
 use crate::node::descriptors;
-use crate::{output, runtime, telemetry};
+use crate::runtime::{self, StopSignals};
+use crate::telemetry;
 
-/// What travels to nodes.
+/// The protocols offered to nodes (ALPN).
 const PROTOCOLS: [&[u8]; 1] = [b"h2"];
 
 /// The longest name of an abstract socket. HAProxy fills up shorter ones with zeros, and the
@@ -47,54 +46,23 @@ pub struct GatewayArgs {
     pub threads: Option<u16>,
 }
 
-/// Why there is no gateway. The operator corrects what was given.
-#[derive(Debug, thiserror::Error)]
-enum GatewayError {
-    #[error(transparent)]
-    Certificate(#[from] CertificateError),
-    #[error("cannot listen on abns@{name}: {source}")]
-    Listen { name: String, source: io::Error },
-    #[error("cannot {operation}: {source}")]
-    System { operation: &'static str, source: io::Error },
-}
-
 /// Runs until SIGTERM or SIGINT. Then it ends at once: the proxy is to be stopped first.
-#[must_use]
-pub fn run(args: GatewayArgs) -> Exit {
+pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     telemetry::start(&Log { format: LogFormat::Text, level: "info".to_owned() });
-    match serve(args) {
-        Ok(()) => Exit::Success,
-        Err(error) => {
-            output::error(&error);
-            match error {
-                GatewayError::Certificate(_) => Exit::Usage,
-                GatewayError::Listen { .. } | GatewayError::System { .. } => Exit::Failure,
-            }
-        }
-    }
-}
-
-fn serve(args: GatewayArgs) -> Result<(), GatewayError> {
     let GatewayArgs { listen, nodes, cert, key, ca, threads } = args;
     let files = Files { chain: cert, key, authorities: Some(ca) };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
     let _limit = descriptors::raise();
-    let system = |operation| move |source| GatewayError::System { operation, source };
     let threads = threads.map_or_else(half_of_the_processors, usize::from);
-    let runtime = runtime::start(threads).map_err(system("start the runtime"))?;
-    runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).map_err(system("wait for signals"))?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(system("wait for signals"))?;
+    runtime::start(threads)?.block_on(async {
+        let mut signals = StopSignals::listen(&[])?;
         let listener = UnixListener::bind(path(&listen));
-        let listener =
-            listener.map_err(|source| GatewayError::Listen { name: listen.clone(), source })?;
+        let listener = listener.map_err(Failure::cannot(format!("listen on abns@{listen}")))?;
         tracing::info!(listen, "gateway is up");
         tokio::select! {
-            never = gateway::serve(&listener, nodes, tls) => match never {},
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+                    never = gateway::serve(&listener, nodes, tls) => match never {},
+        () = signals.recv() => Ok(Exit::Success),
         }
-        Ok(())
     })
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod descriptors;
 pub(crate) mod down;
 mod renewal;
 
+use std::net::SocketAddr;
 use std::process;
 use std::sync::Arc;
 
@@ -16,12 +17,11 @@ use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, Router, StartError, World};
 use server::{Server, Tls};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Https};
-use crate::exit::Exit;
-use crate::runtime;
+use crate::exit::{Exit, Failure};
+use crate::runtime::{self, StopSignals};
 
 /// Runs the node until SIGTERM or SIGINT, or until it must stop by itself.
 #[must_use]
@@ -29,8 +29,8 @@ pub fn run(config: Config) -> Exit {
     let runtime = match runtime::start(config.workers) {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "cannot start the runtime");
-            return Exit::Failure;
+            tracing::error!("{error}");
+            return error.exit;
         }
     };
     let stays = config.stay_down;
@@ -39,35 +39,16 @@ pub fn run(config: Config) -> Exit {
         Err(error) => {
             tracing::error!("{error}");
             if stays {
-                down::stay(error.exit());
+                down::stay(error.exit);
             }
-            error.exit()
+            error.exit
         }
     }
 }
 
-/// Why a node did not start.
-#[derive(Debug, thiserror::Error)]
-enum RunError {
-    #[error(transparent)]
-    Start(#[from] StartError),
-    #[error(transparent)]
-    Certificate(#[from] CertificateError),
-    #[error("{what}: {error}")]
-    Listen { what: String, error: std::io::Error },
-    #[error("setting not possible: {0}")]
-    Option(#[from] server::options::BadOption),
-    #[error(transparent)]
-    TooFew(#[from] descriptors::TooFew),
-}
-
-impl RunError {
-    fn exit(&self) -> Exit {
-        match self {
-            Self::Start(error) => exit_of_start(error),
-            Self::Certificate(_) | Self::Option(_) | Self::TooFew(_) => Exit::Usage,
-            Self::Listen { .. } => Exit::Failure,
-        }
+impl From<StartError> for Failure {
+    fn from(error: StartError) -> Self {
+        Self::new(exit_of_start(&error), error)
     }
 }
 
@@ -81,10 +62,10 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
     }
 }
 
-async fn serve(config: Config) -> Result<(), RunError> {
+async fn serve(config: Config) -> Result<(), Failure> {
     let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
-    let clients = listen(&config.https.listen.to_string(), "clients").await?;
-    let peers = listen(&config.peer.listen.to_string(), "other nodes").await?;
+    let clients = listen(config.https.listen, "clients").await?;
+    let peers = listen(config.peer.listen, "other nodes").await?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
     let stays = config.stay_down;
@@ -101,7 +82,8 @@ async fn serve(config: Config) -> Result<(), RunError> {
     options.connections_max = descriptors::connections(options.connections_max)?;
     // Behind a proxy, all clients come from one address.
     options.connections_per_peer_max = options.connections_max;
-    let server = Server::new(Arc::clone(&router), options)?;
+    let server = Server::new(Arc::clone(&router), options)
+        .map_err(|error| Failure::usage(format!("setting not possible: {error}")))?;
     node.start(router);
     tracing::info!(
         node = config.node.name,
@@ -123,11 +105,9 @@ async fn serve(config: Config) -> Result<(), RunError> {
     Ok(())
 }
 
-async fn listen(address: &str, who: &str) -> Result<TcpListener, RunError> {
-    TcpListener::bind(address).await.map_err(|error| RunError::Listen {
-        what: format!("cannot listen for {who} on {address}"),
-        error,
-    })
+async fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {
+    let bound = TcpListener::bind(address).await;
+    bound.map_err(Failure::cannot(format!("listen for {who} on {address}")))
 }
 
 /// What is wrong with the certificates and keys that the node would start with.
@@ -146,28 +126,19 @@ pub(crate) fn peer_tls(config: &Config) -> Result<Arc<Reloading<PeerTls>>, Certi
 
 /// The first signal stops the node cleanly, a second one at once.
 async fn stop_on_signal(stop: CancellationToken) {
-    let streams = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    let (Ok(mut terminate), Ok(mut interrupt)) = streams else {
+    let Ok(mut signals) = StopSignals::listen(&[]) else {
         tracing::error!("cannot listen for signals; stop this node with SIGKILL");
         return;
     };
-    let mut received = 0;
-    loop {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-        received += 1;
-        if received > 1 {
-            tracing::warn!("told twice to stop: ending at once");
-            process::exit(i32::from(Exit::Interrupted.code()));
-        }
-        tracing::info!("told to stop: draining");
-        stop.cancel();
-    }
+    signals.recv().await;
+    tracing::info!("told to stop: draining");
+    stop.cancel();
+    signals.recv().await;
+    tracing::warn!("told twice to stop: ending at once");
+    process::exit(i32::from(Exit::Interrupted.code()));
 }
 
-/// Lets others lead as soon as the node is told to stop, while it still serves.
+/// Transfers leadership as soon as the node is told to stop, while it still serves.
 async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
     stop.cancelled().await;
     node.retire().await;

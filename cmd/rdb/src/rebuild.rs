@@ -9,51 +9,29 @@ use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
 
 use crate::config::Config;
-use crate::exit::Exit;
-use crate::node;
+use crate::exit::{Exit, Failure};
+use crate::{node, runtime};
 
 /// Fetches a snapshot of the group from another node before the group opens.
 #[must_use]
 pub fn run(config: Config, group: GroupId) -> Exit {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            tracing::error!(%error, "cannot start the runtime");
-            return Exit::Failure;
-        }
-    };
-    runtime.block_on(rebuild(&config, group))
+    let done = runtime::start(1).and_then(|runtime| runtime.block_on(rebuild(&config, group)));
+    done.unwrap_or_else(|failure| {
+        tracing::error!("{failure}");
+        failure.exit
+    })
 }
 
-async fn rebuild(config: &Config, group: GroupId) -> Exit {
-    let tls = match node::peer_tls(config) {
-        Ok(tls) => tls,
-        Err(error) => {
-            tracing::error!("{error}");
-            return Exit::Usage;
-        }
-    };
-    // Nobody is to connect to a node that is not running: any free port will do.
-    let listener = match TcpListener::bind("127.0.0.1:0").await {
-        Ok(listener) => listener,
-        Err(error) => {
-            tracing::error!(%error, "cannot open a socket");
-            return Exit::Failure;
-        }
-    };
+async fn rebuild(config: &Config, group: GroupId) -> Result<Exit, Failure> {
+    let tls = node::peer_tls(config)?;
+    // The transport needs a listener, but nobody will connect to it: any free port will do.
+    let listener =
+        TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
     let transport = Arc::new(TlsTransport::new(listener, tls));
-    match raft::snapshot::rebuild::rebuild(&config.node, transport, group).await {
-        Ok(name) => {
-            tracing::info!("group {group} starts from {name}; start the node now");
-            Exit::Success
-        }
-        Err(error) => {
-            tracing::error!("{error}");
-            exit_of(&error)
-        }
-    }
+    let rebuilt = raft::snapshot::rebuild::rebuild(&config.node, transport, group).await;
+    let name = rebuilt.map_err(|error| Failure::new(exit_of(&error), error))?;
+    tracing::info!("group {group} starts from {name}; start the node now");
+    Ok(Exit::Success)
 }
 
 fn exit_of(error: &RebuildError) -> Exit {

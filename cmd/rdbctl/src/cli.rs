@@ -22,7 +22,7 @@ pub use data::{
 pub use target::{Form, Target, Voice};
 pub use tool::ToolVerb;
 
-use crate::exit::Exit;
+use crate::exit::CODES;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -72,6 +72,5 @@ impl Verb {
 }
 
 fn help_tail() -> String {
-    let codes = Exit::ALL.map(|exit| format!("  {:>3}  {}", exit.code(), exit.meaning()));
-    format!("{EXAMPLES}\n\nExit codes:\n{}", codes.join("\n"))
+    format!("{EXAMPLES}\n\n{}", api::exit::help(&CODES))
 }

@@ -27,17 +27,11 @@ struct Contact {
 }
 
 /// What a verb that worked has to say.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Done {
     text: String,
     note: Option<String>,
     exit: Exit,
-}
-
-impl Default for Done {
-    fn default() -> Self {
-        Self { text: String::new(), note: None, exit: Exit::Success }
-    }
 }
 
 impl From<String> for Done {

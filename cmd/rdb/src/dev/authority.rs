@@ -21,8 +21,8 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::dev::DevError;
 use crate::dev::plan::Plan;
+use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const AUTHORITY_DAYS: u32 = 3_650;
@@ -69,7 +69,7 @@ impl Role {
 }
 
 /// Makes whatever certificates the plan needs and does not have, or that end soon.
-pub fn ensure(plan: &Plan) -> Result<Ensured, DevError> {
+pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
     let directory = plan.certificates();
     fs::create_dir_all(&directory).or_fault("make directory", &directory)?;
     let (authority, fresh) = authority(&directory)?;
@@ -93,7 +93,7 @@ pub fn ensure(plan: &Plan) -> Result<Ensured, DevError> {
 }
 
 /// The authority, and whether it is a new one, under which old certificates are void.
-fn authority(directory: &Path) -> Result<(Issuer<'static, KeyPair>, bool), DevError> {
+fn authority(directory: &Path) -> Result<(Issuer<'static, KeyPair>, bool), Failure> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name.push(DnType::CommonName, AUTHORITY_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

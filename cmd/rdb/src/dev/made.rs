@@ -11,7 +11,8 @@ use disk::fault::OrFault;
 use serde::{Deserialize, Serialize};
 
 use crate::dev::plan::{self, Plan};
-use crate::dev::{DevError, process};
+use crate::dev::process;
+use crate::exit::Failure;
 use crate::output;
 
 /// The version of the marker's form.
@@ -38,7 +39,7 @@ pub struct Made {
 
 impl Made {
     /// Reads the marker, if there is one.
-    pub fn load(root: &Path) -> Result<Option<Self>, DevError> {
+    pub fn load(root: &Path) -> Result<Option<Self>, Failure> {
         let path = root.join(MARKER);
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -46,19 +47,17 @@ impl Made {
         };
         match serde_json::from_str::<Self>(&text) {
             Ok(made) if made.format == FORMAT => Ok(Some(made)),
-            Ok(made) => Err(DevError::Refused(format!(
+            Ok(made) => Err(Failure::refused(format!(
                 "{} has format {}, this release knows {FORMAT}",
                 path.display(),
                 made.format
             ))),
-            Err(error) => {
-                Err(DevError::Refused(format!("cannot read {}: {error}", path.display())))
-            }
+            Err(error) => Err(Failure::refused(format!("cannot read {}: {error}", path.display()))),
         }
     }
 
     /// Writes the marker.
-    pub fn store(&self, root: &Path) -> Result<(), DevError> {
+    pub fn store(&self, root: &Path) -> Result<(), Failure> {
         let text = serde_json::to_vec_pretty(self).expect("numbers and texts make JSON");
         Ok(disk::file::write_durably(&root.join(MARKER), &text)?)
     }
@@ -66,7 +65,7 @@ impl Made {
     /// Removes the nodes' data, logs and configurations. Refused while one of
     /// the nodes runs. The certificates stay, so that command lines with their
     /// paths go on working; the marker stays, because they are ours.
-    pub fn wipe(&self, root: &Path) -> Result<(), DevError> {
+    pub fn wipe(&self, root: &Path) -> Result<(), Failure> {
         let names: Vec<_> = (0..self.nodes).map(plan::node_name).collect();
         let running = names.iter().filter_map(|name| process::holder(&root.join(name)));
         refuse(running, root, "--fresh wipes only what no node uses")?;
@@ -86,13 +85,13 @@ impl Made {
 }
 
 /// Refuses a directory without marker that holds what looks like nodes.
-pub fn refuse_foreign(root: &Path) -> Result<(), DevError> {
+pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(root).or_fault("list directory", root)?;
     for entry in entries {
         let name = entry.or_fault("list directory", root)?.file_name();
         let name = name.to_string_lossy();
         if name.starts_with("rdb_replica_") || name.starts_with("node-") || name == "certs" {
-            return Err(DevError::Refused(format!(
+            return Err(Failure::refused(format!(
                 "{} holds {name}, but not from `rdb dev` (no {MARKER}); name another --data-dir",
                 root.display()
             )));
@@ -102,16 +101,16 @@ pub fn refuse_foreign(root: &Path) -> Result<(), DevError> {
 }
 
 /// Refuses if one of the plan's nodes runs.
-pub fn refuse_running(plan: &Plan, reason: &str) -> Result<(), DevError> {
+pub fn refuse_running(plan: &Plan, reason: &str) -> Result<(), Failure> {
     refuse(plan.nodes.iter().filter_map(|node| process::holder(&node.data)), &plan.root, reason)
 }
 
-fn refuse(running: impl Iterator<Item = u32>, root: &Path, reason: &str) -> Result<(), DevError> {
+fn refuse(running: impl Iterator<Item = u32>, root: &Path, reason: &str) -> Result<(), Failure> {
     let pids: Vec<_> = running.map(|pid| pid.to_string()).collect();
     if pids.is_empty() {
         return Ok(());
     }
-    Err(DevError::Refused(format!(
+    Err(Failure::refused(format!(
         "nodes in {} still run (pid {}): {reason}; stop them first",
         root.display(),
         pids.join(", ")

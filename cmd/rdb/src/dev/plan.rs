@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::dev::DevArgs;
 use crate::dev::made::{self, Made};
-use crate::dev::{DevArgs, DevError};
+use crate::exit::Failure;
 
 const NODES_DEFAULT: u16 = 5;
 const HTTPS_PORT_DEFAULT: u16 = 8443;
@@ -53,7 +54,7 @@ pub struct NodePlan {
 impl Plan {
     /// Fills what the arguments leave open from what an earlier run made, then
     /// from the defaults.
-    pub fn resolve(root: PathBuf, args: &DevArgs, made: Option<&Made>) -> Result<Self, DevError> {
+    pub fn resolve(root: PathBuf, args: &DevArgs, made: Option<&Made>) -> Result<Self, Failure> {
         if let Some(made) = made {
             refuse_other(&root, "nodes", args.nodes.map(Into::into), made.nodes.into())?;
             refuse_other(
@@ -158,9 +159,9 @@ pub fn report_file(root: &Path) -> PathBuf {
     root.join("dev.json")
 }
 
-fn refuse_other(root: &Path, option: &str, given: Option<u32>, made: u32) -> Result<(), DevError> {
+fn refuse_other(root: &Path, option: &str, given: Option<u32>, made: u32) -> Result<(), Failure> {
     match given {
-        Some(given) if given != made => Err(DevError::Usage(format!(
+        Some(given) if given != made => Err(Failure::usage(format!(
             "the cluster in {} was made with --{option} {made}, which cannot change; \
              leave --{option} out, start over with --fresh, or name another --data-dir",
             root.display()
@@ -169,29 +170,29 @@ fn refuse_other(root: &Path, option: &str, given: Option<u32>, made: u32) -> Res
     }
 }
 
-fn check_ports(https: u16, peer: u16, count: u16) -> Result<(), DevError> {
+fn check_ports(https: u16, peer: u16, count: u16) -> Result<(), Failure> {
     for (option, first) in [("https-port", https), ("peer-port", peer)] {
         if first == 0 || first.checked_add(count).is_none_or(|end| end > PORTS_END) {
-            return Err(DevError::Usage(format!(
+            return Err(Failure::usage(format!(
                 "--{option} {first}: ports {first} and up must stay in 1 to {}",
                 PORTS_END - 1
             )));
         }
     }
     if https.abs_diff(peer) < count {
-        return Err(DevError::Usage(format!(
+        return Err(Failure::usage(format!(
             "--https-port {https} and --peer-port {peer} overlap: each needs {count} ports"
         )));
     }
     Ok(())
 }
 
-fn program(args: &DevArgs) -> Result<String, DevError> {
+fn program(args: &DevArgs) -> Result<String, Failure> {
     let path = match &args.program {
         Some(path) => std::path::absolute(path),
         None => std::env::current_exe(),
     };
-    let path = path.map_err(|error| DevError::System { operation: "find the program", error })?;
+    let path = path.map_err(Failure::cannot("find the program"))?;
     Ok(path.display().to_string())
 }
 

@@ -4,8 +4,8 @@
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
-use crate::dev::DevError;
 use crate::dev::plan::Plan;
+use crate::exit::Failure;
 
 /// A running node, as far as its process and its own answers tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ struct NodeReport<'a> {
 }
 
 /// Writes `dev.json`, whole or not at all.
-pub fn write(plan: &Plan, cluster_id: &str, facts: &[NodeFacts]) -> Result<(), DevError> {
+pub fn write(plan: &Plan, cluster_id: &str, facts: &[NodeFacts]) -> Result<(), Failure> {
     let file = |name| plan.certificates().join(name).display().to_string();
     let nodes = plan.nodes.iter().zip(facts).map(|(node, facts)| NodeReport {
         name: &node.name,

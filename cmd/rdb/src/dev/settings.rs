@@ -9,8 +9,8 @@ use disk::fault::OrFault;
 use crate::config::setting::{self, Setting};
 use crate::config::value::Value;
 use crate::config::{self, Merged, Sources};
-use crate::dev::DevError;
 use crate::dev::plan::{NodePlan, Plan};
+use crate::exit::Failure;
 
 const HEAD: &str = "# Made by `rdb dev`, which keeps it until its own options change.\n";
 
@@ -18,18 +18,18 @@ const HEAD: &str = "# Made by `rdb dev`, which keeps it until its own options ch
 const DECIDED: [&str; 4] = ["node", "https", "peer", "cluster"];
 
 /// Refuses settings that no node would start with.
-pub fn check(plan: &Plan) -> Result<(), DevError> {
+pub fn check(plan: &Plan) -> Result<(), Failure> {
     for node in &plan.nodes {
         let file = Some((node.config.clone(), file(plan, node)?));
-        let merged = Merged::from_sources(&Sources { file, ..Sources::default() })?;
-        config::check::config(&merged)?;
+        let merged = Merged::from_sources(&Sources { file, ..Sources::default() });
+        merged.and_then(|merged| config::check::config(&merged)).map_err(Failure::usage)?;
     }
     Ok(())
 }
 
 /// Writes the nodes' configurations: all of them if the options changed, else
 /// those that are missing. Makes the data directories.
-pub fn write(plan: &Plan, changed: bool) -> Result<(), DevError> {
+pub fn write(plan: &Plan, changed: bool) -> Result<(), Failure> {
     for node in &plan.nodes {
         if changed || !node.config.exists() {
             disk::file::write_durably(&node.config, file(plan, node)?.as_bytes())?;
@@ -39,13 +39,13 @@ pub fn write(plan: &Plan, changed: bool) -> Result<(), DevError> {
     Ok(())
 }
 
-fn file(plan: &Plan, node: &NodePlan) -> Result<String, DevError> {
+fn file(plan: &Plan, node: &NodePlan) -> Result<String, Failure> {
     let values = values(plan, node)?;
     let entry = |it: &Setting| Some(format!("{} = {}", it.key, values.get(&it.name())?));
     Ok(format!("{HEAD}\n{}", config::example::tables(entry)))
 }
 
-fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, DevError> {
+fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, Failure> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let workers = u64::try_from(cores / plan.nodes.len()).unwrap_or(1).max(1);
     // Relative to the file, so that the directory may be moved.
@@ -71,7 +71,7 @@ fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, DevEr
     .map(|(setting, value)| (setting.name(), value))
     .into();
     for given in &plan.set {
-        let (setting, value) = parse(given).map_err(DevError::Usage)?;
+        let (setting, value) = parse(given).map_err(Failure::usage)?;
         values.insert(setting.name(), value);
     }
     Ok(values)

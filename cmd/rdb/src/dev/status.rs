@@ -8,8 +8,8 @@ use api::status::{GroupStatus, Status};
 use disk::fault::OrFault;
 use tokio::task::JoinSet;
 
-use crate::dev::DevError;
 use crate::dev::plan::Plan;
+use crate::exit::Failure;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,7 +34,7 @@ pub struct Asker {
 
 impl Asker {
     /// Trusts only the authority of that certificate.
-    pub fn new(ca: &Path) -> Result<Self, DevError> {
+    pub fn new(ca: &Path) -> Result<Self, Failure> {
         // The second of two installations in a process fails, and is not needed.
         let _installed = rustls::crypto::ring::default_provider().install_default();
         let pem = fs::read(ca).or_fault("read certificate", ca)?;
@@ -45,10 +45,7 @@ impl Asker {
                 .timeout(ANSWER_TIMEOUT)
                 .build()
         });
-        let client = client.map_err(|error| DevError::System {
-            operation: "make an HTTPS client",
-            error: std::io::Error::other(error),
-        })?;
+        let client = client.map_err(Failure::cannot("make an HTTPS client"))?;
         Ok(Self { client })
     }
 

@@ -14,17 +14,18 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use disk::fault::OrFault;
-use nix::sys::signal::Signal as Posix;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use nix::sys::signal::Signal;
+use tokio::signal::unix::SignalKind;
 
 use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
 use crate::dev::plan::{NodePlan, Plan};
 use crate::dev::report::{self, NodeFacts};
 use crate::dev::status::{self, Asker, Judgement};
-use crate::dev::{DevError, port, process};
-use crate::exit::Exit;
+use crate::dev::{port, process};
+use crate::exit::{self, Exit, Failure};
 use crate::output;
+use crate::runtime::StopSignals;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 // How long a cluster that serves may lack a node before it counts as up anyway.
@@ -67,14 +68,6 @@ enum Change {
     Appeared { n: usize, pid: u32 },
 }
 
-/// The signals that ask to stop.
-#[derive(Debug)]
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    hang_up: Signal,
-}
-
 impl Supervisor {
     /// Nothing runs yet, as far as this one knows.
     #[must_use]
@@ -85,12 +78,12 @@ impl Supervisor {
     }
 
     /// Starts whatever does not run, and supervises until a signal asks to stop.
-    pub async fn run(mut self, timeout: Duration) -> Result<Exit, DevError> {
-        let mut signals = Signals::listen()?;
+    pub async fn run(mut self, timeout: Duration) -> Result<Exit, Failure> {
+        let mut signals = StopSignals::listen(&[SignalKind::hangup()])?;
         self.start().await?;
         let up = tokio::select! {
             up = self.wait_until_up(timeout) => up,
-            () = signals.asked_to_stop() => {
+            () = signals.recv() => {
                 self.stop(&mut signals).await;
                 return Ok(Exit::Success);
             }
@@ -105,7 +98,7 @@ impl Supervisor {
         Ok(Exit::Success)
     }
 
-    async fn start(&mut self) -> Result<(), DevError> {
+    async fn start(&mut self) -> Result<(), Failure> {
         for change in self.look() {
             if let Change::Appeared { n, pid } = change {
                 self.say(n, format_args!("runs already, pid {pid}"));
@@ -122,7 +115,7 @@ impl Supervisor {
         let ports: Vec<_> =
             idle.iter().flat_map(|plan| [plan.https_port, plan.peer_port]).collect();
         port::wait_until_free(&ports).await.map_err(|taken| {
-            DevError::Refused(format!("{taken}; choose others with --https-port and --peer-port"))
+            Failure::refused(format!("{taken}; choose others with --https-port and --peer-port"))
         })?;
         for n in 0..self.nodes.len() {
             let (Some(plan), Some(node)) = (self.plan.nodes.get(n), self.nodes.get_mut(n)) else {
@@ -139,7 +132,7 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn wait_until_up(&mut self, timeout: Duration) -> Result<(), DevError> {
+    async fn wait_until_up(&mut self, timeout: Duration) -> Result<(), Failure> {
         let asker = Asker::new(&self.plan.ca())?;
         let start = Instant::now();
         let mut serving_since = None;
@@ -180,7 +173,7 @@ impl Supervisor {
         judgement: &Judgement,
         running: &[bool],
         late: bool,
-    ) -> Result<(), DevError> {
+    ) -> Result<(), Failure> {
         let alive = running.iter().filter(|runs| **runs).count();
         let all = running.len();
         let reason = if alive * 2 <= all {
@@ -193,13 +186,14 @@ impl Supervisor {
             return Ok(());
         };
         let root = self.plan.root.display();
-        Err(DevError::Unavailable(format!(
+        let message = format!(
             "{reason}\nhint: the nodes' logs are {root}/node-*.log; --timeout gives them more \
              time, --fresh starts over"
-        )))
+        );
+        Err(Failure::new(Exit::Unavailable, message))
     }
 
-    fn announce(&self) -> Result<(), DevError> {
+    fn announce(&self) -> Result<(), Failure> {
         let facts = self.facts();
         output::data(report::table(&self.plan, &facts));
         output::data(format_args!("\nTry it:\n  {}", report::curl(&self.plan)));
@@ -207,10 +201,10 @@ impl Supervisor {
         report::write(&self.plan, &self.cluster_id, &facts)
     }
 
-    async fn watch(&mut self, signals: &mut Signals) {
+    async fn watch(&mut self, signals: &mut StopSignals) {
         loop {
             tokio::select! {
-                () = signals.asked_to_stop() => return,
+                () = signals.recv() => return,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
             if self.report_changes()
@@ -223,7 +217,7 @@ impl Supervisor {
 
     /// Stops whatever runs, whoever started it and even if it was started just
     /// now. After ten seconds, or on a second signal, nodes are killed.
-    async fn stop(&mut self, signals: &mut Signals) {
+    async fn stop(&mut self, signals: &mut StopSignals) {
         output::progress("stopping the nodes");
         let start = Instant::now();
         let mut impatient = false;
@@ -237,11 +231,11 @@ impl Supervisor {
             impatient |= start.elapsed() > STOP_TIMEOUT;
             for (name, pid) in running {
                 if asked.insert(pid) {
-                    process::send(pid, Posix::SIGTERM);
+                    process::send(pid, Signal::SIGTERM);
                 }
                 if impatient && killed.insert(pid) {
                     output::warning(format_args!("{name} (pid {pid}) did not stop: killed"));
-                    process::send(pid, Posix::SIGKILL);
+                    process::send(pid, Signal::SIGKILL);
                 }
             }
             if start.elapsed() > STOP_TIMEOUT + KILL_TIMEOUT {
@@ -249,7 +243,7 @@ impl Supervisor {
                 return;
             }
             tokio::select! {
-                () = signals.asked_to_stop() => impatient = true,
+                () = signals.recv() => impatient = true,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
         }
@@ -341,30 +335,9 @@ impl Node {
     }
 }
 
-impl Signals {
-    fn listen() -> Result<Self, DevError> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| DevError::System { operation: "handle signals", error })
-        };
-        Ok(Self {
-            terminate: listen(SignalKind::terminate())?,
-            interrupt: listen(SignalKind::interrupt())?,
-            hang_up: listen(SignalKind::hangup())?,
-        })
-    }
-
-    async fn asked_to_stop(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            _ = self.hang_up.recv() => {}
-        }
-    }
-}
-
 /// Starts a node in its own process group, so that Ctrl-C reaches only us. Its
 /// file decides, not our environment.
-fn spawn(plan: &NodePlan) -> Result<Child, DevError> {
+fn spawn(plan: &NodePlan) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)
         .create(true)
@@ -378,14 +351,13 @@ fn spawn(plan: &NodePlan) -> Result<Child, DevError> {
     for setting in setting::ALL {
         command.env_remove(setting.variable());
     }
-    command.spawn().map_err(|error| DevError::System { operation: "start a node", error })
+    command.spawn().map_err(Failure::cannot("start a node"))
 }
 
 fn describe(status: Option<ExitStatus>) -> String {
     let Some(status) = status else { return "not our child, status unknown".to_owned() };
-    let known = |exit: &&Exit| status.code() == Some(exit.code().into());
-    match Exit::ALL.iter().find(known) {
-        Some(exit) => format!("{status} ({})", exit.meaning()),
+    match status.code().and_then(exit::find) {
+        Some((_, meaning)) => format!("{status} ({meaning})"),
         None => status.to_string(),
     }
 }

@@ -6,6 +6,8 @@
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
+use crate::exit::Failure;
+
 /// What a node opens for itself: log and states, snapshots on their way in and out,
 /// connections of the other nodes, its listeners.
 const OWN: u64 = 256;
@@ -13,29 +15,19 @@ const OWN: u64 = 256;
 /// Too few connections to be worth a start.
 const CONNECTIONS_MIN: u64 = 16;
 
-/// There is no room for clients.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "this process may open {limit} files and connections, and a node needs {OWN} for itself and \
-     {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, LimitNOFILE= in systemd)"
-)]
-pub(super) struct TooFew {
-    limit: u64,
-}
-
 /// How many of the `wanted` connections the process has descriptors for.
-pub(super) fn connections(wanted: usize) -> Result<usize, TooFew> {
+pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
     let Some(limit) = raise() else { return Ok(wanted) };
-    let room = clients(limit, wanted)?;
-    if room < wanted {
+    let available = clients(limit, wanted)?;
+    if available < wanted {
         tracing::warn!(
             limits.connections_max = wanted,
-            connections = room,
+            connections = available,
             descriptors = limit,
             "fewer clients at once: the process may open too few files; raise `ulimit -Hn`"
         );
     }
-    Ok(room)
+    Ok(available)
 }
 
 /// Raises the limit as far as it may be, and returns it. `None`: the system has none.
@@ -45,10 +37,14 @@ pub(crate) fn raise() -> Option<u64> {
     Some(if raised { hard } else { soft })
 }
 
-fn clients(limit: u64, wanted: usize) -> Result<usize, TooFew> {
+fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {
     match limit.saturating_sub(OWN) {
-        room if room < CONNECTIONS_MIN => Err(TooFew { limit }),
-        room => Ok(usize::try_from(room).unwrap_or(usize::MAX).min(wanted)),
+        available if available < CONNECTIONS_MIN => Err(Failure::usage(format!(
+            "this process may open {limit} files and connections, and a node needs {OWN} for \
+             itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, \
+             LimitNOFILE= in systemd)"
+        ))),
+        available => Ok(usize::try_from(available).unwrap_or(usize::MAX).min(wanted)),
     }
 }
 
