@@ -1,17 +1,27 @@
 //! Status: is the cluster there? Asks the nodes over HTTPS, as a client would.
 
-use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::{GroupStatus, Status};
-use disk::fault::OrFault;
-use tokio::task::JoinSet;
+use futures::future::join_all;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
-use crate::dev::plan::Plan;
 use crate::exit::Failure;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+// The body of an HTTP/1.0 answer is never chunked and ends with the connection, so reading it
+// takes no HTTP client, which would add much to the build time.
+const REQUEST: &[u8] = b"GET /v1/status HTTP/1.0\r\nhost: localhost\r\n\r\n";
 
 /// How far the cluster is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,48 +36,39 @@ pub struct Judgement {
     pub text: String,
 }
 
-/// Asks nodes for their status.
-#[derive(Clone, Debug)]
-pub struct Asker {
-    client: reqwest::Client,
-}
+/// Asks nodes on this machine for their status.
+pub struct StatusClient(TlsConnector);
 
-impl Asker {
+impl StatusClient {
     /// Trusts only the authority of that certificate.
     pub fn new(ca: &Path) -> Result<Self, Failure> {
-        // The second of two installations in a process fails, and is not needed.
-        let _installed = rustls::crypto::ring::default_provider().install_default();
-        let pem = fs::read(ca).or_fault("read certificate", ca)?;
-        let client = reqwest::Certificate::from_pem(&pem).and_then(|authority| {
-            reqwest::Client::builder()
-                .tls_certs_only([authority])
-                .no_proxy()
-                .timeout(ANSWER_TIMEOUT)
-                .build()
-        });
-        let client = client.map_err(Failure::cannot("make an HTTPS client"))?;
-        Ok(Self { client })
+        let read = format!("read certificate {}", ca.display());
+        let authority = CertificateDer::from_pem_file(ca).map_err(Failure::cannot(&read))?;
+        let mut roots = RootCertStore::empty();
+        roots.add(authority).map_err(Failure::cannot(&read))?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(Failure::cannot("make an HTTPS client"))?;
+        Ok(Self(Arc::new(tls.with_root_certificates(roots).with_no_client_auth()).into()))
     }
 
-    /// Asks all nodes at once; `None` for those that do not answer.
-    pub async fn ask(&self, plan: &Plan) -> Vec<Option<Status>> {
-        let mut answers = vec![None; plan.nodes.len()];
-        let mut asked = JoinSet::new();
-        for (n, node) in plan.nodes.iter().enumerate() {
-            let request = self.client.get(format!("{}/v1/status", node.url()));
-            asked.spawn(async move {
-                let answer = request.send().await.ok()?;
-                Some((n, answer.json::<Status>().await.ok()?))
-            });
-        }
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Some((n, status))) = answer
-                && let Some(slot) = answers.get_mut(n)
-            {
-                *slot = Some(status);
-            }
-        }
-        answers
+    /// Asks all ports at once; `None` for those that do not answer in time.
+    pub async fn ask(&self, ports: impl Iterator<Item = u16>) -> Vec<Option<Status>> {
+        let answers = join_all(ports.map(|port| timeout(ANSWER_TIMEOUT, self.get(port)))).await;
+        answers.into_iter().map(|answer| answer.ok()?).collect()
+    }
+
+    async fn get(&self, port: u16) -> Option<Status> {
+        let tcp = TcpStream::connect(("localhost", port)).await.ok()?;
+        let mut tls = self.0.connect("localhost".try_into().ok()?, tcp).await.ok()?;
+        tls.write_all(REQUEST).await.ok()?;
+        tls.flush().await.ok()?;
+        let mut answer = Vec::new();
+        // How the connection ends does not matter: a truncated body is not valid JSON.
+        let _ended = tls.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
+        let (_head, body) = str::from_utf8(&answer).ok()?.split_once("\r\n\r\n")?;
+        serde_json::from_str(body).ok()
     }
 }
 

@@ -21,7 +21,7 @@ use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
 use crate::dev::plan::{NodePlan, Plan};
 use crate::dev::report::{self, NodeFacts};
-use crate::dev::status::{self, Asker, Judgement};
+use crate::dev::status::{self, Judgement, StatusClient};
 use crate::dev::{port, process};
 use crate::exit::{self, Exit, Failure};
 use crate::output;
@@ -133,13 +133,13 @@ impl Supervisor {
     }
 
     async fn wait_until_up(&mut self, timeout: Duration) -> Result<(), Failure> {
-        let asker = Asker::new(&self.plan.ca())?;
+        let client = StatusClient::new(&self.plan.ca())?;
         let start = Instant::now();
         let mut serving_since = None;
         let mut said = String::new();
         loop {
             self.report_changes();
-            let answers = asker.ask(&self.plan).await;
+            let answers = client.ask(self.plan.nodes.iter().map(|node| node.https_port)).await;
             for (node, status) in self.nodes.iter_mut().zip(&answers) {
                 if let Some(status) = status {
                     node.facts.node_id = status.node_id;

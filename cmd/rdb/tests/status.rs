@@ -1,0 +1,50 @@
+//! Status: `rdb dev` reads the status from the real server, over TLS.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "a test that panics has failed, which is what it is for"
+)]
+
+#[path = "../../../server/tests/doors/fake.rs"]
+mod fake;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use api::status::Status;
+use certificates::Files;
+use rdb::dev::status::StatusClient;
+use server::{Options, Server};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+fn self_signed(path: &Path) -> Files {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    fs::write(path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+    Files { chain: path.into(), key: path.into(), authorities: Some(path.into()) }
+}
+
+#[tokio::test]
+async fn only_a_trusted_node_that_answers_gives_a_status() {
+    let dir = tempfile::tempdir().unwrap();
+    let [own, foreign] = ["own", "foreign"].map(|name| self_signed(&dir.path().join(name)));
+    // Longer than one TLS record.
+    let status = Status { reason: Some("x".repeat(100_000)), ..Status::default() };
+    let node = Arc::new(fake::Fake::default());
+    *node.known.lock() = Some(status.clone());
+    let server = Server::new(node, Options::new("a".to_owned())).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ports = [&listener, &silent].map(|socket| socket.local_addr().unwrap().port());
+    let tls = server::tls::load(own.clone()).unwrap();
+    tokio::spawn(async move { server.run(listener, Some(tls), CancellationToken::new()).await });
+
+    let answers = StatusClient::new(&own.chain).unwrap().ask(ports.into_iter()).await;
+    assert!(answers == [Some(status), None]);
+    let answers = StatusClient::new(&foreign.chain).unwrap().ask(ports.into_iter().take(1)).await;
+    assert!(answers == [None]);
+}
