@@ -4,7 +4,7 @@
 //! rdb, and what the end-to-end tests run on.
 //!
 //! * [`plan`] says which node has which name, port, file and directory.
-//! * [`made`] remembers what an earlier run made, and wipes only that.
+//! * [`marker`] remembers what an earlier run made, and wipes only that.
 //! * [`authority`] makes the certificates; [`settings`] the nodes' files.
 //! * [`supervisor`] starts the nodes, watches them and stops them; [`process`]
 //!   finds the process that holds a data directory, whoever started it.
@@ -15,7 +15,7 @@
 //! Restarting nodes. A node that dies stays dead until someone starts it.
 
 pub mod authority;
-pub mod made;
+pub mod marker;
 pub mod plan;
 pub mod port;
 pub mod process;
@@ -33,7 +33,7 @@ use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
 use crate::config::value::duration;
-use crate::dev::made::Made;
+use crate::dev::marker::Marker;
 use crate::dev::plan::Plan;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
@@ -88,27 +88,23 @@ impl From<rcgen::Error> for Failure {
 /// Runs the cluster until it is told to stop.
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     let root = directory(&args.data_dir)?;
-    let _held = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
-    let made = Made::load(&root)?;
-    if made.is_none() {
-        made::refuse_foreign(&root)?;
+    let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
+    let mut earlier = Marker::load(&root)?;
+    if earlier.is_none() {
+        marker::refuse_foreign(&root)?;
     }
-    let made = match made {
-        Some(made) if args.fresh => {
-            made.wipe(&root)?;
-            None
-        }
-        made => made,
-    };
-    let plan = Plan::resolve(root, args, made.as_ref())?;
+    if let Some(marker) = earlier.take_if(|_| args.fresh) {
+        marker.wipe(&root)?;
+    }
+    let plan = Plan::resolve(root, args, earlier.as_ref())?;
     output::progress(format_args!("{} nodes in {}", plan.nodes.len(), plan.root.display()));
-    let changed = made.as_ref() != Some(&plan.made());
+    let changed = earlier.as_ref() != Some(&plan.marker);
     if changed {
-        made::refuse_running(&plan, "options cannot change while nodes run")?;
+        marker::refuse_running(&plan, "options cannot change while nodes run")?;
     }
-    disk::file::remove_if_present(&plan.report_file())?;
+    disk::file::remove_if_present(&plan::report_file(&plan.root))?;
     settings::check(&plan)?;
-    plan.made().store(&plan.root)?;
+    plan.marker.store(&plan.root)?;
     let certificates = authority::ensure(&plan)?;
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, changed)?;

@@ -1,8 +1,8 @@
-//! Authority: who vouches for the nodes of a cluster on this machine?
+//! Authority: the certificate authority of a dev cluster.
 //!
 //! A private authority under `certs/` signs a certificate per node, one for
 //! clients and one for administrators. The subject's common name is the name,
-//! its organizational unit the role. What is there and good is kept.
+//! its organizational unit the role. Certificates that are still valid are kept.
 
 use std::fmt;
 use std::fs;
@@ -34,19 +34,7 @@ const BACKDATED: Duration = DAY;
 
 const AUTHORITY: &str = "ca";
 const AUTHORITY_NAME: &str = "rdb dev authority";
-
-/// What the holder of a certificate may do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// A node: serves clients, speaks with nodes.
-    Node,
-    /// A client.
-    Client,
-    /// An administrator.
-    Admin,
-    /// The proxy in front of the nodes.
-    Proxy,
-}
+const NODE_ROLE: &str = "node";
 
 /// What [`ensure`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,31 +43,14 @@ pub struct Ensured {
     kept: usize,
 }
 
-impl Role {
-    /// The role in the subject of a certificate.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Node => "node",
-            Self::Client => "client",
-            Self::Admin => "admin",
-            Self::Proxy => "proxy",
-        }
-    }
-}
-
 /// Makes whatever certificates the plan needs and does not have, or that end soon.
 pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
     let directory = plan.certificates();
     fs::create_dir_all(&directory).or_fault("make directory", &directory)?;
     let (authority, fresh) = authority(&directory)?;
-    let mut leaves: Vec<_> =
-        plan.nodes.iter().map(|node| (node.name.as_str(), Role::Node)).collect();
-    leaves.push(("client", Role::Client));
-    leaves.push(("admin", Role::Admin));
-
+    let nodes = plan.nodes.iter().map(|node| (node.name.as_str(), NODE_ROLE));
     let mut ensured = Ensured { made: 0, kept: 0 };
-    for (name, role) in leaves {
+    for (name, role) in nodes.chain([("client", "client"), ("admin", "admin")]) {
         if !fresh && is_good(&directory, name, RENEW_DAYS) {
             ensured.kept += 1;
             continue;
@@ -113,24 +84,19 @@ fn authority(directory: &Path) -> Result<(Issuer<'static, KeyPair>, bool), Failu
     Ok((Issuer::new(params, key), true))
 }
 
-fn leaf(name: &str, role: Role) -> Result<CertificateParams, rcgen::Error> {
-    let hosts = match role {
-        Role::Node | Role::Proxy => {
-            vec![name.to_owned(), "localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()]
-        }
-        Role::Client | Role::Admin => vec![name.to_owned()],
-    };
+fn leaf(name: &str, role: &str) -> Result<CertificateParams, rcgen::Error> {
+    let mut hosts = vec![name.to_owned()];
+    let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    if role == NODE_ROLE {
+        hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+        usages.insert(0, ExtendedKeyUsagePurpose::ServerAuth);
+    }
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);
-    params.distinguished_name.push(DnType::OrganizationalUnitName, role.name());
+    params.distinguished_name.push(DnType::OrganizationalUnitName, role);
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = match role {
-        Role::Node | Role::Proxy => {
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
-        }
-        Role::Client | Role::Admin => vec![ExtendedKeyUsagePurpose::ClientAuth],
-    };
+    params.extended_key_usages = usages;
     params.use_authority_key_identifier_extension = true;
     params.not_before = (SystemTime::now() - BACKDATED).into();
     params.not_after = (SystemTime::now() + DAY * LEAF_DAYS).into();

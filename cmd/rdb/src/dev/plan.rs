@@ -3,13 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use crate::dev::DevArgs;
-use crate::dev::made::{self, Made};
+use crate::dev::marker::{self, Marker};
 use crate::exit::Failure;
 
-const NODES_DEFAULT: u16 = 5;
-const HTTPS_PORT_DEFAULT: u16 = 8443;
-const PEER_PORT_DEFAULT: u16 = 7420;
-const GROUPS_DEFAULT: u32 = 2;
+/// The options of a first run without arguments.
+pub(super) const DEFAULT: Marker = Marker {
+    format: marker::FORMAT,
+    nodes: 5,
+    https_port: 8443,
+    peer_port: 7420,
+    groups: 2,
+    set: Vec::new(),
+};
 
 // From here on the system hands out ports to outgoing connections, so that a
 // node might find its own taken after a restart.
@@ -22,14 +27,8 @@ pub struct Plan {
     pub root: PathBuf,
     /// The nodes, node N at index N.
     pub nodes: Vec<NodePlan>,
-    /// Data groups of the new cluster.
-    pub groups: u32,
-    /// Settings for every node, as `group.key=value`.
-    pub set: Vec<String>,
-    /// Port of node 0 for clients.
-    pub https_port: u16,
-    /// Port of node 0 for the other nodes.
-    pub peer_port: u16,
+    /// The options that a later run takes over.
+    pub marker: Marker,
 }
 
 /// One node of it.
@@ -54,64 +53,41 @@ pub struct NodePlan {
 impl Plan {
     /// Fills what the arguments leave open from what an earlier run made, then
     /// from the defaults.
-    pub fn resolve(root: PathBuf, args: &DevArgs, made: Option<&Made>) -> Result<Self, Failure> {
-        if let Some(made) = made {
-            refuse_other(&root, "nodes", args.nodes.map(Into::into), made.nodes.into())?;
-            refuse_other(
-                &root,
-                "peer-port",
-                args.peer_port.map(Into::into),
-                made.peer_port.into(),
-            )?;
-            refuse_other(&root, "groups", args.groups, made.groups)?;
+    pub fn resolve(
+        root: PathBuf,
+        args: &DevArgs,
+        earlier: Option<&Marker>,
+    ) -> Result<Self, Failure> {
+        if let Some(earlier) = earlier {
+            refuse_other(&root, "nodes", args.nodes, earlier.nodes)?;
+            refuse_other(&root, "peer-port", args.peer_port, earlier.peer_port)?;
+            refuse_other(&root, "groups", args.groups, earlier.groups)?;
         }
-        let or_made = |given: Option<u16>, of_made: fn(&Made) -> u16, default| {
-            given.or(made.map(of_made)).unwrap_or(default)
+        let earlier = earlier.cloned().unwrap_or(DEFAULT);
+        let marker = Marker {
+            format: marker::FORMAT,
+            nodes: args.nodes.unwrap_or(earlier.nodes),
+            https_port: args.https_port.unwrap_or(earlier.https_port),
+            peer_port: args.peer_port.unwrap_or(earlier.peer_port),
+            groups: args.groups.unwrap_or(earlier.groups),
+            set: if args.set.is_empty() { earlier.set } else { args.set.clone() },
         };
-        let count = or_made(args.nodes, |made| made.nodes, NODES_DEFAULT);
-        let https_port = or_made(args.https_port, |made| made.https_port, HTTPS_PORT_DEFAULT);
-        let peer_port = or_made(args.peer_port, |made| made.peer_port, PEER_PORT_DEFAULT);
-        let groups = args.groups.or(made.map(|made| made.groups)).unwrap_or(GROUPS_DEFAULT);
-        let set = match made {
-            Some(made) if args.set.is_empty() => made.set.clone(),
-            _ => args.set.clone(),
-        };
-        check_ports(https_port, peer_port, count)?;
+        check_ports(marker.https_port, marker.peer_port, marker.nodes)?;
         let program = program(args)?;
-        let nodes = (0..count)
-            .map(|n| {
-                let name = node_name(n);
-                let config = root.join(format!("node-{n}.toml"));
-                NodePlan {
-                    https_port: https_port + n,
-                    peer_port: peer_port + n,
-                    data: root.join(&name),
-                    log: root.join(format!("node-{n}.log")),
-                    command: vec![
-                        program.clone(),
-                        "node".to_owned(),
-                        "--config".to_owned(),
-                        config.display().to_string(),
-                    ],
-                    config,
-                    name,
-                }
-            })
-            .collect();
-        Ok(Self { root, nodes, groups, set, https_port, peer_port })
-    }
-
-    /// What a later run has to know.
-    #[must_use]
-    pub fn made(&self) -> Made {
-        Made {
-            format: made::FORMAT,
-            nodes: u16::try_from(self.nodes.len()).unwrap_or(u16::MAX),
-            https_port: self.https_port,
-            peer_port: self.peer_port,
-            groups: self.groups,
-            set: self.set.clone(),
-        }
+        let node = |n| {
+            let config = root.join(format!("node-{n}.toml"));
+            let command = [&program, "node", "--config", &config.display().to_string()];
+            NodePlan {
+                name: node_name(n),
+                https_port: marker.https_port + n,
+                peer_port: marker.peer_port + n,
+                data: root.join(node_name(n)),
+                log: root.join(format!("node-{n}.log")),
+                command: command.map(str::to_owned).into(),
+                config,
+            }
+        };
+        Ok(Self { nodes: (0..marker.nodes).map(node).collect(), root, marker })
     }
 
     /// Where the certificates are.
@@ -124,12 +100,6 @@ impl Plan {
     #[must_use]
     pub fn ca(&self) -> PathBuf {
         self.certificates().join("ca.crt")
-    }
-
-    /// The file that tells programs about the running cluster.
-    #[must_use]
-    pub fn report_file(&self) -> PathBuf {
-        report_file(&self.root)
     }
 }
 
@@ -159,7 +129,10 @@ pub fn report_file(root: &Path) -> PathBuf {
     root.join("dev.json")
 }
 
-fn refuse_other(root: &Path, option: &str, given: Option<u32>, made: u32) -> Result<(), Failure> {
+fn refuse_other<T>(root: &Path, option: &str, given: Option<T>, made: T) -> Result<(), Failure>
+where
+    T: PartialEq + std::fmt::Display,
+{
     match given {
         Some(given) if given != made => Err(Failure::usage(format!(
             "the cluster in {} was made with --{option} {made}, which cannot change; \
@@ -219,7 +192,7 @@ mod tests {
     #[test]
     fn nodes_are_numbered_from_0_on_neighbouring_ports() {
         let plan = Plan::resolve("/dev".into(), &args(), None).unwrap();
-        assert_eq!((plan.nodes.len(), plan.groups), (5, 2));
+        assert_eq!((plan.nodes.len(), plan.marker.groups), (5, 2));
         let node = &plan.nodes[4];
         assert_eq!(node.name, "rdb_replica_4");
         assert_eq!((node.https_port, node.peer_port), (8447, 7424));
@@ -231,11 +204,11 @@ mod tests {
     fn a_later_run_takes_over_what_is_not_given() {
         let first = DevArgs { https_port: Some(9000), set: vec!["a.b=c".into()], ..args() };
         let first = Plan::resolve("/dev".into(), &first, None).unwrap();
-        let again = Plan::resolve("/dev".into(), &args(), Some(&first.made())).unwrap();
+        let again = Plan::resolve("/dev".into(), &args(), Some(&first.marker)).unwrap();
         assert_eq!(again, first);
 
         let other = DevArgs { groups: Some(3), ..args() };
-        let refused = Plan::resolve("/dev".into(), &other, Some(&first.made())).unwrap_err();
+        let refused = Plan::resolve("/dev".into(), &other, Some(&first.marker)).unwrap_err();
         assert!(refused.to_string().contains("was made with --groups 2"), "{refused}");
     }
 

@@ -5,10 +5,12 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
+use crate::dev::process;
+
 // A node that was just killed keeps its sockets until its last thread is gone,
 // which takes as long as the disk takes to answer that thread.
 const FREE_TIMEOUT: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits a moment for all the ports to be free; else says which are not.
 pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
@@ -21,7 +23,7 @@ pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
         if start.elapsed() > FREE_TIMEOUT {
             return Err(taken.join(", "));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -46,7 +48,7 @@ fn listener(port: u16) -> Option<String> {
     let socket = format!("socket:[{inode}]");
     let pids = fs::read_dir("/proc").ok()?.flatten();
     let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let pid = pids.find(|pid| has_socket(*pid, &socket))?;
+    let pid = pids.find(|pid| process::has_open(*pid, socket.as_ref()))?;
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     Some(format!("{} (pid {pid})", name.trim()))
 }
@@ -61,12 +63,6 @@ fn listening_inode(line: &str, port: u16) -> Option<u64> {
     let (_, hex) = local.rsplit_once(':')?;
     let here = u16::from_str_radix(hex, 16).ok()? == port;
     if here && state == LISTEN { inode.parse().ok() } else { None }
-}
-
-fn has_socket(pid: u32, socket: &str) -> bool {
-    let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-    open.flatten()
-        .any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target.as_os_str() == socket))
 }
 
 #[cfg(test)]
@@ -85,7 +81,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let ports = [listener.local_addr().unwrap().port()];
         let freed = async {
-            tokio::time::sleep(2 * LOOK_EVERY).await;
+            tokio::time::sleep(2 * POLL_INTERVAL).await;
             drop(listener);
         };
         let (free, ()) = tokio::join!(wait_until_free(&ports), freed);

@@ -25,7 +25,8 @@ pub fn send(pid: u32, signal: Signal) {
     }
 }
 
-fn has_open(pid: u32, file: &Path) -> bool {
+/// Whether the process has that file, or that `socket:[INODE]`, open.
+pub(super) fn has_open(pid: u32, file: &Path) -> bool {
     let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
     open.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == file))
 }

@@ -4,7 +4,7 @@
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
-use crate::dev::plan::Plan;
+use crate::dev::plan::{Plan, report_file};
 use crate::exit::Failure;
 
 /// A running node, as far as its process and its own answers tell.
@@ -56,7 +56,7 @@ pub fn write(plan: &Plan, cluster_id: &str, facts: &[NodeFacts]) -> Result<(), F
         nodes: nodes.collect(),
     };
     let text = serde_json::to_vec_pretty(&report).expect("numbers and texts make JSON");
-    Ok(disk::file::write_durably(&plan.report_file(), &text)?)
+    Ok(disk::file::write_durably(&report_file(&plan.root), &text)?)
 }
 
 /// The table of nodes.

@@ -52,7 +52,7 @@ fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, Failu
     let path = |path: &Path| Value::Path(path.strip_prefix(&plan.root).unwrap_or(path).to_owned());
     let certificate = |ending| path(&plan.certificates().join(format!("{}.{ending}", node.name)));
     let listen = |port| Value::Address((std::net::Ipv4Addr::LOCALHOST, port).into());
-    let seeds = plan.nodes.iter().map(|seed| format!("{}=localhost:{}", seed.name, seed.peer_port));
+    let seeds = plan.nodes.iter().map(|seed| format!("{}={}", seed.name, seed.peer()));
     let mut values: BTreeMap<String, Value> = [
         (setting::NODE_NAME, Value::Text(node.name.clone())),
         (setting::NODE_DATA_DIR, path(&node.data)),
@@ -65,12 +65,12 @@ fn values(plan: &Plan, node: &NodePlan) -> Result<BTreeMap<String, Value>, Failu
         (setting::PEER_CERT, certificate("crt")),
         (setting::PEER_KEY, certificate("key")),
         (setting::PEER_SEEDS, Value::List(seeds.collect())),
-        (setting::CLUSTER_GROUPS, Value::Count(plan.groups.into())),
+        (setting::CLUSTER_GROUPS, Value::Count(plan.marker.groups.into())),
         (setting::RUNTIME_WORKERS, Value::Count(workers)),
     ]
     .map(|(setting, value)| (setting.name(), value))
     .into();
-    for given in &plan.set {
+    for given in &plan.marker.set {
         let (setting, value) = parse(given).map_err(Failure::usage)?;
         values.insert(setting.name(), value);
     }

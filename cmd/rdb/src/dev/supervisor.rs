@@ -5,7 +5,6 @@
 //! watched and, at the end, stopped. None is ever restarted.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
@@ -19,7 +18,7 @@ use tokio::signal::unix::SignalKind;
 
 use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
-use crate::dev::plan::{NodePlan, Plan};
+use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::dev::report::{self, NodeFacts};
 use crate::dev::status::{self, Judgement, StatusClient};
 use crate::dev::{port, process};
@@ -27,9 +26,9 @@ use crate::exit::{self, Exit, Failure};
 use crate::output;
 use crate::runtime::StopSignals;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 // How long a cluster that serves may lack a node before it counts as up anyway.
-const PATIENCE_FOR_THE_REST: Duration = Duration::from_secs(15);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(15);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TAIL_BYTES: u64 = 8 << 10;
@@ -45,6 +44,7 @@ pub struct Supervisor {
 
 #[derive(Debug)]
 struct Node {
+    plan: NodePlan,
     process: Process,
     facts: NodeFacts,
 }
@@ -52,28 +52,19 @@ struct Node {
 #[derive(Debug)]
 enum Process {
     /// We started it.
-    Ours(Child),
+    Child(Child),
     /// It holds the data directory; someone else started it.
-    Found(u32),
+    Adopted,
     /// There is none.
     None,
 }
 
-/// What happened to a node since the last look.
-#[derive(Debug)]
-enum Change {
-    /// Its process ended; with its status if it was our child.
-    Ended { n: usize, pid: u32, status: Option<ExitStatus> },
-    /// Someone started it.
-    Appeared { n: usize, pid: u32 },
-}
-
 impl Supervisor {
-    /// Nothing runs yet, as far as this one knows.
+    /// A supervisor that has not started or found any process yet.
     #[must_use]
     pub fn new(plan: Plan) -> Self {
-        let nodes =
-            plan.nodes.iter().map(|_| Node { process: Process::None, facts: NodeFacts::default() });
+        let idle = |plan| Node { plan, process: Process::None, facts: NodeFacts::default() };
+        let nodes = plan.nodes.iter().cloned().map(idle);
         Self { nodes: nodes.collect(), plan, cluster_id: String::new() }
     }
 
@@ -94,40 +85,26 @@ impl Supervisor {
         }
         self.watch(&mut signals).await;
         self.stop(&mut signals).await;
-        disk::file::remove_if_present(&self.plan.report_file())?;
+        disk::file::remove_if_present(&report_file(&self.plan.root))?;
         Ok(Exit::Success)
     }
 
     async fn start(&mut self) -> Result<(), Failure> {
-        for change in self.look() {
-            if let Change::Appeared { n, pid } = change {
-                self.say(n, format_args!("runs already, pid {pid}"));
+        let mut ports = Vec::new();
+        for node in &mut self.nodes {
+            match node.adopt() {
+                Some(pid) => node.say(&format!("runs already, pid {pid}")),
+                None => ports.extend([node.plan.https_port, node.plan.peer_port]),
             }
         }
-        let idle: Vec<_> = self
-            .plan
-            .nodes
-            .iter()
-            .zip(&self.nodes)
-            .filter(|(_, node)| matches!(node.process, Process::None))
-            .map(|(plan, _)| plan.clone())
-            .collect();
-        let ports: Vec<_> =
-            idle.iter().flat_map(|plan| [plan.https_port, plan.peer_port]).collect();
         port::wait_until_free(&ports).await.map_err(|taken| {
             Failure::refused(format!("{taken}; choose others with --https-port and --peer-port"))
         })?;
-        for n in 0..self.nodes.len() {
-            let (Some(plan), Some(node)) = (self.plan.nodes.get(n), self.nodes.get_mut(n)) else {
-                continue;
-            };
-            if matches!(node.process, Process::None) {
-                let child = spawn(plan)?;
-                let pid = child.id();
-                node.facts.pid = pid;
-                node.process = Process::Ours(child);
-                self.say(n, format_args!("started, pid {pid}"));
-            }
+        for node in self.nodes.iter_mut().filter(|node| !node.runs()) {
+            let child = spawn(&node.plan)?;
+            node.facts.pid = child.id();
+            node.process = Process::Child(child);
+            node.say(&format!("started, pid {}", node.facts.pid));
         }
         Ok(())
     }
@@ -149,13 +126,13 @@ impl Supervisor {
                 }
             }
             let running: Vec<_> = self.nodes.iter().map(Node::runs).collect();
-            let judgement = status::judge(self.plan.groups, &running, &answers);
+            let judgement = status::judge(self.plan.marker.groups, &running, &answers);
             if judgement.whole {
                 output::progress(format_args!("up after {:.1?}", start.elapsed()));
                 return Ok(());
             }
             serving_since = judgement.serving.then(|| serving_since.unwrap_or_else(Instant::now));
-            if serving_since.is_some_and(|since| since.elapsed() > PATIENCE_FOR_THE_REST) {
+            if serving_since.is_some_and(|since| since.elapsed() > STRAGGLER_TIMEOUT) {
                 output::warning(format_args!("the cluster serves, but {}", judgement.text));
                 return Ok(());
             }
@@ -164,7 +141,7 @@ impl Supervisor {
                 output::progress(format_args!("waiting: {}", judgement.text));
                 said = judgement.text;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -205,7 +182,7 @@ impl Supervisor {
         loop {
             tokio::select! {
                 () = signals.recv() => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             if self.report_changes()
                 && let Err(error) = report::write(&self.plan, &self.cluster_id, &self.facts())
@@ -222,14 +199,22 @@ impl Supervisor {
         let start = Instant::now();
         let mut impatient = false;
         let (mut asked, mut killed) = (BTreeSet::new(), BTreeSet::new());
-        let mut quiet_looks = 0;
+        let mut idle_polls = 0;
         // Twice, so that a node in the middle of its start is seen too.
-        while quiet_looks < 2 {
-            self.note_ends();
-            let running = self.running();
-            quiet_looks = if running.is_empty() { quiet_looks + 1 } else { 0 };
+        while idle_polls < 2 {
+            idle_polls += 1;
             impatient |= start.elapsed() > STOP_TIMEOUT;
-            for (name, pid) in running {
+            for node in &mut self.nodes {
+                if let Some(Some(status)) = node.reap()
+                    && !status.success()
+                {
+                    node.say(&format!("pid {} ended: {}", node.facts.pid, describe(Some(status))));
+                }
+                if !node.runs() && node.adopt().is_none() {
+                    continue;
+                }
+                idle_polls = 0;
+                let (name, pid) = (&node.plan.name, node.facts.pid);
                 if asked.insert(pid) {
                     process::send(pid, Signal::SIGTERM);
                 }
@@ -244,94 +229,64 @@ impl Supervisor {
             }
             tokio::select! {
                 () = signals.recv() => impatient = true,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
 
-    /// Looks who ended and who appeared.
-    fn look(&mut self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        for (n, (plan, node)) in self.plan.nodes.iter().zip(&mut self.nodes).enumerate() {
-            let ended = match &mut node.process {
-                Process::Ours(child) => child.try_wait().ok().flatten().map(Some),
-                Process::Found(pid) => {
-                    if process::holder(&plan.data) == Some(*pid) {
-                        None
-                    } else {
-                        Some(None)
-                    }
-                }
-                Process::None => None,
-            };
-            if let Some(status) = ended {
-                node.process = Process::None;
-                changes.push(Change::Ended { n, pid: node.facts.pid, status });
-            }
-            if matches!(node.process, Process::None)
-                && let Some(pid) = process::holder(&plan.data)
-            {
-                node.process = Process::Found(pid);
-                node.facts.pid = pid;
-                changes.push(Change::Appeared { n, pid });
-            }
-        }
-        changes
-    }
-
-    /// Looks, says what changed, and whether anything did.
+    /// Reports the nodes that died or came back, and returns whether there were any.
     fn report_changes(&mut self) -> bool {
-        let changes = self.look();
-        for change in &changes {
-            match change {
-                Change::Appeared { n, pid } => self.say(*n, format_args!("is back, pid {pid}")),
-                Change::Ended { n, pid, status } => {
-                    self.say(*n, format_args!("pid {pid} died: {}", describe(*status)));
-                    if let Some(plan) = self.plan.nodes.get(*n) {
-                        log_tail(&plan.log)
-                            .iter()
-                            .for_each(|line| output::progress(format_args!("  | {line}")));
-                        let words: Vec<_> =
-                            plan.command.iter().map(|word| report::quoted(word)).collect();
-                        output::progress(format_args!("  start it again: {}", words.join(" ")));
-                    }
+        let mut changed = false;
+        for node in &mut self.nodes {
+            if let Some(status) = node.reap() {
+                node.say(&format!("pid {} died: {}", node.facts.pid, describe(status)));
+                for line in log_tail(&node.plan.log) {
+                    output::progress(format_args!("  | {line}"));
                 }
+                let words: Vec<_> = node.plan.command.iter().map(|it| report::quoted(it)).collect();
+                output::progress(format_args!("  start it again: {}", words.join(" ")));
+                changed = true;
             }
-        }
-        !changes.is_empty()
-    }
-
-    /// Looks, and says only who did not end well.
-    fn note_ends(&mut self) {
-        for change in self.look() {
-            if let Change::Ended { n, pid, status: Some(status) } = change
-                && !status.success()
+            if !node.runs()
+                && let Some(pid) = node.adopt()
             {
-                self.say(n, format_args!("pid {pid} ended: {}", describe(Some(status))));
+                node.say(&format!("is back, pid {pid}"));
+                changed = true;
             }
         }
-    }
-
-    fn running(&self) -> Vec<(String, u32)> {
-        let nodes = self.plan.nodes.iter().zip(&self.nodes);
-        let running = nodes.filter(|(_, node)| node.runs());
-        running.map(|(plan, node)| (plan.name.clone(), node.facts.pid)).collect()
+        changed
     }
 
     fn facts(&self) -> Vec<NodeFacts> {
         self.nodes.iter().map(|node| node.facts).collect()
-    }
-
-    fn say(&self, n: usize, what: fmt::Arguments<'_>) {
-        if let Some(plan) = self.plan.nodes.get(n) {
-            output::progress(format_args!("{}: {what}", plan.name));
-        }
     }
 }
 
 impl Node {
     fn runs(&self) -> bool {
         !matches!(self.process, Process::None)
+    }
+
+    /// `Some` if the process ended since the last call; with its status if it was our child.
+    fn reap(&mut self) -> Option<Option<ExitStatus>> {
+        let status = match &mut self.process {
+            Process::Child(child) => Some(child.try_wait().ok().flatten()?),
+            Process::Adopted if process::holder(&self.plan.data) != Some(self.facts.pid) => None,
+            Process::Adopted | Process::None => return None,
+        };
+        self.process = Process::None;
+        Some(status)
+    }
+
+    /// Adopts the process that holds the data directory, if there is one, and returns its pid.
+    fn adopt(&mut self) -> Option<u32> {
+        self.facts.pid = process::holder(&self.plan.data)?;
+        self.process = Process::Adopted;
+        Some(self.facts.pid)
+    }
+
+    fn say(&self, what: &str) {
+        output::progress(format_args!("{}: {what}", self.plan.name));
     }
 }
 

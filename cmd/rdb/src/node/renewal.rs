@@ -14,7 +14,7 @@ use server::Tls;
 use server::expiry::{Expiries, Role};
 use tokio::signal::unix::{SignalKind, signal};
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Follows the files of both doors for as long as the process lives.
 pub(super) async fn follow(
@@ -32,7 +32,7 @@ pub(super) async fn follow(
     loop {
         tokio::select! {
             _ = hangup.recv() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         if let Some(clients) = &mut clients {
             clients.look();

@@ -19,9 +19,7 @@ fn plan(root: &Path, nodes: u16) -> Plan {
         log: root.join("log"),
         command: Vec::new(),
     });
-    let nodes = nodes.collect();
-    let root = root.to_owned();
-    Plan { root, nodes, groups: 2, set: Vec::new(), https_port: 8443, peer_port: 7420 }
+    Plan { root: root.to_owned(), nodes: nodes.collect(), marker: crate::dev::plan::DEFAULT }
 }
 
 fn with_certificate(plan: &Plan, name: &str, look: impl FnOnce(&X509Certificate<'_>)) {

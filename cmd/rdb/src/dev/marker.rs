@@ -1,4 +1,4 @@
-//! Made: what did an earlier `rdb dev` make in this directory?
+//! Marker: what did an earlier `rdb dev` make in this directory?
 //!
 //! A marker file tells. Without it nothing is wiped and nothing is taken over:
 //! the directory may be someone's real data.
@@ -22,7 +22,7 @@ const MARKER: &str = "made-by-rdb-dev.json";
 
 /// The options of the run that made the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Made {
+pub struct Marker {
     /// The version of this form.
     pub format: u32,
     /// How many nodes.
@@ -37,7 +37,7 @@ pub struct Made {
     pub set: Vec<String>,
 }
 
-impl Made {
+impl Marker {
     /// Reads the marker, if there is one.
     pub fn load(root: &Path) -> Result<Option<Self>, Failure> {
         let path = root.join(MARKER);
@@ -121,9 +121,9 @@ fn refuse(running: impl Iterator<Item = u32>, root: &Path, reason: &str) -> Resu
 mod tests {
     use super::*;
 
-    fn made() -> Made {
+    fn made() -> Marker {
         let (https_port, peer_port) = (8443, 7420);
-        Made { format: FORMAT, nodes: 2, https_port, peer_port, groups: 2, set: Vec::new() }
+        Marker { format: FORMAT, nodes: 2, https_port, peer_port, groups: 2, set: Vec::new() }
     }
 
     #[test]
@@ -131,7 +131,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         made().store(root).unwrap();
-        assert_eq!(Made::load(root).unwrap(), Some(made()));
+        assert_eq!(Marker::load(root).unwrap(), Some(made()));
         for name in ["rdb_replica_0/state/1/data.mdb", "rdb_replica_7/x", "certs/ca.crt", "mine/x"]
         {
             let path = root.join(name);
