@@ -1,13 +1,12 @@
-//! Inspect: what does a data directory hold, and is it whole?
+//! Inspect: what does a data directory hold, and is it intact?
 //!
-//! Reads beside a running node or after it, and changes nothing.
+//! Works whether the node runs or not, and changes nothing.
 //!
 //! * [`directory`] finds identity, log and the groups' folders.
 //! * [`log`] and [`state`] read them through `wal` and `state`.
 //! * [`sheet`] is what all of them fill, printed as tables or as JSON.
 //!
-//! Whatever is not what was written is a problem; one problem is enough for
-//! the exit code of a storage fault.
+//! Damaged data is listed as a problem, and any problem gives the exit code of a storage fault.
 
 pub mod directory;
 pub mod entry;
@@ -17,6 +16,7 @@ pub mod state;
 
 use std::path::PathBuf;
 
+use ::state::inspect::Depth;
 use api::GroupId;
 use clap::{Args, ValueEnum};
 
@@ -76,7 +76,7 @@ pub enum Form {
 /// Shows what was asked for.
 #[must_use]
 pub fn run(args: &InspectArgs) -> Exit {
-    let Some(directory) = Directory::find(&args.dir) else {
+    let Some(directory) = Directory::find(&args.dir, args.group) else {
         let path = args.dir.display();
         output::error(format_args!("{path} is not a data directory: nothing in it is a node's"));
         return Exit::NotFound;
@@ -85,16 +85,16 @@ pub fn run(args: &InspectArgs) -> Exit {
     match args.what {
         What::Summary => {
             directory.describe(&mut findings);
-            log::groups(&directory, args.group, &mut findings);
-            state::groups(&directory, args.group, &mut findings);
+            log::groups(&directory, &mut findings);
+            state::groups(&directory, &mut findings);
         }
         What::Log => log::entries(&directory, args, &mut findings),
-        What::Votes => log::votes(&directory, args.group, &mut findings),
-        What::State => state::details(&directory, args.group, &mut findings),
-        What::Snapshots => state::snapshots(&directory, args.group, &mut findings),
+        What::Votes => log::votes(&directory, &mut findings),
+        What::State => state::details(&directory, &mut findings),
+        What::Snapshots => state::snapshots(&directory, Depth::Glance, &mut findings),
         What::Verify => {
-            log::verify(&directory, args.group, &mut findings);
-            state::verify(&directory, args.group, &mut findings);
+            log::verify(&directory, &mut findings);
+            state::verify(&directory, &mut findings);
         }
     }
     output::text(findings.render(args.output));

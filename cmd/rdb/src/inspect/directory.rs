@@ -1,4 +1,4 @@
-//! Directory: where in a data directory is what?
+//! Directory: finds the identity, the log and the states in a data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,15 +15,21 @@ use crate::inspect::sheet::{Findings, Sheet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
     path: PathBuf,
+    only: Option<GroupId>,
 }
 
 impl Directory {
     /// The directory, if anything in it is a node's.
     #[must_use]
-    pub fn find(path: &Path) -> Option<Self> {
+    pub fn find(path: &Path, only: Option<GroupId>) -> Option<Self> {
         let known = ["identity", LOG_FOLDER, STATE_FOLDER];
         let found = known.iter().any(|name| path.join(name).exists());
-        found.then(|| Self { path: path.to_owned() })
+        found.then(|| Self { path: path.to_owned(), only })
+    }
+
+    /// Whether `--group` selects this group.
+    pub(super) fn selects(&self, group: GroupId) -> bool {
+        self.only.is_none_or(|only| only == group)
     }
 
     /// The folder of the log, if there is a log in it.
@@ -35,20 +41,20 @@ impl Directory {
 
     /// The folders of the groups' state, by group.
     #[must_use]
-    pub fn groups(&self, only: Option<GroupId>) -> Vec<(GroupId, PathBuf)> {
+    pub fn groups(&self) -> Vec<(GroupId, PathBuf)> {
         let entries = fs::read_dir(self.path.join(STATE_FOLDER)).into_iter().flatten().flatten();
         let mut groups: Vec<_> = entries
             .filter_map(|entry| {
                 let group = GroupId(entry.file_name().to_str()?.parse().ok()?);
                 Some((group, entry.path()))
             })
-            .filter(|(group, _)| only.is_none_or(|only| only == *group))
+            .filter(|(group, _)| self.selects(*group))
             .collect();
         groups.sort();
         groups
     }
 
-    /// Shows whose it is, and who runs on it.
+    /// Shows the identity, and the pid of the node if it runs.
     pub fn describe(&self, findings: &mut Findings) {
         let mut sheet = Sheet::new("identity", &["field", "value"]);
         sheet.add(["process".into(), process::holder(&self.path).into()]);

@@ -18,10 +18,10 @@ use crate::inspect::sheet::{Findings, Sheet};
 const PART: &str = "log";
 
 /// A line per group: how far its log goes.
-pub fn groups(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
+pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "first", "last", "entries", "bytes", "purged", "committed"];
     let mut sheet = Sheet::new("log", columns);
-    with_log(directory, only, findings, |log, gid, findings| {
+    with_log(directory, findings, |log, gid, findings| {
         let found = log.summary(gid)?;
         let purged = index(gid, found.purged, findings);
         let committed = index(gid, found.committed, findings);
@@ -40,9 +40,9 @@ pub fn groups(directory: &Directory, only: Option<GroupId>, findings: &mut Findi
 }
 
 /// A line per group: its vote.
-pub fn votes(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
+pub fn votes(directory: &Directory, findings: &mut Findings) {
     let mut sheet = Sheet::new("votes", &["group", "term", "node", "committed"]);
-    with_log(directory, only, findings, |log, gid, findings| {
+    with_log(directory, findings, |log, gid, findings| {
         let vote = log.summary(gid)?.vote.map(|body| {
             let body = body.map_err(|bad| bad.to_string())?;
             peer::Vote::decode(body).map_err(|error| error.to_string())
@@ -65,7 +65,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
         &["group", "index", "term", "node", "time_ms", "kind", "commands", "bytes", "detail"];
     let mut sheet = Sheet::new("entries", columns);
     let mut cut = Sheet::new("continue", &["group", "from"]);
-    with_log(directory, args.group, findings, |log, gid, findings| {
+    with_log(directory, findings, |log, gid, findings| {
         let mut shown = 0;
         log.records(gid, args.from..u64::MAX, &mut |record| {
             if shown == args.limit {
@@ -100,18 +100,14 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
 }
 
 /// Checks every record, and that every entry can be read.
-pub fn verify(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
+pub fn verify(directory: &Directory, findings: &mut Findings) {
     let mut sheet = Sheet::new("verified log", &["groups", "entries", "bytes", "problems"]);
     let Some(log) = open(directory, findings) else { return };
-    let mut wrong = Vec::new();
     let verified = log.verify(&mut |problem| {
-        if only.is_none_or(|only| only == problem.gid) {
-            wrong.push(problem);
+        if directory.selects(problem.gid) {
+            findings.problem(PART, Some(problem.gid.0), problem);
         }
     });
-    for problem in &wrong {
-        findings.problem(PART, Some(problem.gid.0), problem);
-    }
     match verified {
         Ok(verified) => sheet.add([
             verified.groups.into(),
@@ -121,7 +117,7 @@ pub fn verify(directory: &Directory, only: Option<GroupId>, findings: &mut Findi
         ]),
         Err(fault) => findings.problem(PART, None, fault),
     }
-    each(&log, only, findings, |log, gid, findings| {
+    each(&log, directory, findings, |log, gid, findings| {
         log.records(gid, 0..u64::MAX, &mut |record| {
             // A record whose checksum fails is reported already.
             if let Ok(body) = record.body
@@ -144,18 +140,17 @@ fn open(directory: &Directory, findings: &mut Findings) -> Option<Inspector> {
 /// once per process.
 fn with_log(
     directory: &Directory,
-    only: Option<GroupId>,
     findings: &mut Findings,
     look: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
 ) {
     if let Some(log) = open(directory, findings) {
-        each(&log, only, findings, look);
+        each(&log, directory, findings, look);
     }
 }
 
 fn each(
     log: &Inspector,
-    only: Option<GroupId>,
+    directory: &Directory,
     findings: &mut Findings,
     mut look: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
 ) {
@@ -163,7 +158,7 @@ fn each(
         findings.problem(PART, None, fault);
         Vec::new()
     });
-    for gid in gids.into_iter().filter(|gid| only.is_none_or(|only| only == *gid)) {
+    for gid in gids.into_iter().filter(|gid| directory.selects(*gid)) {
         if let Err(fault) = look(log, gid, findings) {
             findings.problem(PART, Some(gid.0), fault);
         }

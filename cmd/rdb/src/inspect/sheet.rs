@@ -1,7 +1,5 @@
 //! Sheet: rows under named columns, for people and for programs.
 
-use std::fmt::Write;
-
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
@@ -92,13 +90,8 @@ impl Findings {
         match form {
             Form::Table => {
                 let shown = self.sheets.iter().chain((!self.is_sound()).then_some(&problems));
-                let mut text = String::new();
-                for sheet in shown {
-                    let gap = if text.is_empty() { "" } else { "\n" };
-                    writeln!(text, "{gap}{}\n{}", sheet.name, sheet.table())
-                        .expect("writing to a string cannot fail");
-                }
-                text
+                let tables = shown.map(|sheet| format!("{}\n{}\n", sheet.name, sheet.table()));
+                tables.collect::<Vec<_>>().join("\n")
             }
             Form::Json => {
                 let sheets = self.sheets.iter().chain([&problems]);

@@ -1,7 +1,5 @@
 //! State: what the groups have applied, and their snapshots.
 
-use std::path::Path;
-
 use api::GroupId;
 use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
@@ -14,11 +12,11 @@ const PART: &str = "state";
 const SNAPSHOT: &str = "snapshot";
 
 /// A line per group: how far it has applied, how large it is.
-pub fn groups(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
+pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns =
         &["group", "applied", "term", "voters", "rows", "used_bytes", "clean", "snapshots"];
     let mut sheet = Sheet::new("state", columns);
-    each(directory, only, Depth::Glance, findings, |gid, report, _| {
+    each(directory, Depth::Glance, findings, |gid, report, _| {
         let environment = report.environment.as_ref();
         let applied = environment.and_then(|environment| environment.applied.as_ref());
         let rows = environment.and_then(|environment| {
@@ -38,9 +36,9 @@ pub fn groups(directory: &Directory, only: Option<GroupId>, findings: &mut Findi
     findings.add(sheet);
 }
 
-/// Everything a glance at the environments tells.
-pub fn details(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
-    groups(directory, only, findings);
+/// Sizes, members, tables and collections, without reading any rows.
+pub fn details(directory: &Directory, findings: &mut Findings) {
+    groups(directory, findings);
     let mut sizes = Sheet::new(
         "environments",
         &["group", "cluster", "group_time_ms", "used_bytes", "file_bytes", "incarnation"],
@@ -48,7 +46,7 @@ pub fn details(directory: &Directory, only: Option<GroupId>, findings: &mut Find
     let mut members = Sheet::new("members", &["group", "id", "name", "peer"]);
     let mut tables = Sheet::new("tables", &["group", "table", "entries", "depth", "bytes"]);
     let mut collections = Sheet::new("collections", &["name", "id", "dropping", "indexed"]);
-    each(directory, only, Depth::Glance, findings, |gid, report, _| {
+    each(directory, Depth::Glance, findings, |gid, report, _| {
         let Some(environment) = &report.environment else { return };
         sizes.add([
             gid.0.into(),
@@ -88,16 +86,11 @@ pub fn details(directory: &Directory, only: Option<GroupId>, findings: &mut Find
     [sizes, members, tables, collections].into_iter().for_each(|sheet| findings.add(sheet));
 }
 
-/// A line per snapshot file.
-pub fn snapshots(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
-    snapshots_at(directory, only, Depth::Glance, findings);
-}
-
 /// Checks every row and every snapshot.
-pub fn verify(directory: &Directory, only: Option<GroupId>, findings: &mut Findings) {
+pub fn verify(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "rows", "bytes", "digest", "dedup_items", "problems"];
     let mut sheet = Sheet::new("verified state", columns);
-    each(directory, only, Depth::Verify, findings, |gid, report, findings| {
+    each(directory, Depth::Verify, findings, |gid, report, findings| {
         let environment = report.environment.as_ref();
         let Some(scrub) = environment.and_then(|environment| environment.scrub.as_ref()) else {
             return;
@@ -119,31 +112,20 @@ pub fn verify(directory: &Directory, only: Option<GroupId>, findings: &mut Findi
         ]);
     });
     findings.add(sheet);
-    snapshots_at(directory, only, Depth::Verify, findings);
+    snapshots(directory, Depth::Verify, findings);
 }
 
-fn snapshots_at(
-    directory: &Directory,
-    only: Option<GroupId>,
-    depth: Depth,
-    findings: &mut Findings,
-) {
+/// A line per snapshot file.
+pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
     let columns = &["group", "file", "bytes", "raw_bytes", "last", "term", "checked"];
     let mut sheet = Sheet::new("snapshots", columns);
-    for (gid, folder) in directory.groups(only) {
-        let report = match look(&folder, Depth::Glance) {
-            Ok(report) => report,
-            Err(error) => {
-                findings.problem(PART, Some(gid.0), error);
-                continue;
-            }
-        };
-        for found in report.snapshots {
+    each(directory, Depth::Glance, findings, |gid, report, findings| {
+        for found in &report.snapshots {
             // The environment is read once; only the file is read whole.
             let found = state::inspect::look_at_snapshot(&found.path, depth);
             sheet.add(snapshot_row(gid, &found, findings));
         }
-    }
+    });
     findings.add(sheet);
 }
 
@@ -171,21 +153,16 @@ fn snapshot_row(gid: GroupId, found: &SnapshotReport, findings: &mut Findings) -
 /// Calls `show` with what lies in each group's folder.
 fn each(
     directory: &Directory,
-    only: Option<GroupId>,
     depth: Depth,
     findings: &mut Findings,
     mut show: impl FnMut(GroupId, &Report, &mut Findings),
 ) {
-    for (gid, folder) in directory.groups(only) {
-        match look(&folder, depth) {
+    for (gid, folder) in directory.groups() {
+        match state::inspect::look(&folder, depth) {
             Ok(report) => show(gid, &report, findings),
             Err(error) => findings.problem(PART, Some(gid.0), error),
         }
     }
-}
-
-fn look(folder: &Path, depth: Depth) -> Result<Report, state::OpenError> {
-    state::inspect::look(folder, depth)
 }
 
 fn voters(environment: &EnvironmentReport) -> String {

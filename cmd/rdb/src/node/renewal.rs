@@ -1,9 +1,8 @@
-//! Renewal: new certificates are taken up while the node runs.
+//! Renewal: reloads certificates while the node runs.
 //!
-//! The files are looked at now and then, and at once on SIGHUP. Connections made
-//! from then on use them; those that stand are left alone. A certificate that
-//! has expired is complained of, and shown all the same: others may have clocks
-//! that see it otherwise.
+//! The files are polled, and read at once on SIGHUP. New connections use the new certificates;
+//! open ones are left alone. An expired certificate is logged as an error but still served,
+//! because it may be this node's clock that is wrong.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -16,15 +15,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Follows the files of both doors for as long as the process lives.
+/// Watches the files of both listeners for as long as the process lives.
 pub(super) async fn follow(
     clients: Option<Arc<Tls>>,
     peers: Arc<Reloading<PeerTls>>,
     expiries: Arc<Expiries>,
 ) {
     let mut clients =
-        clients.map(|files| Followed::new("clients", Role::Https, files, Arc::clone(&expiries)));
-    let mut peers = Followed::new("other nodes", Role::Peer, peers, expiries);
+        clients.map(|files| Watched::new("clients", Role::Https, files, Arc::clone(&expiries)));
+    let mut peers = Watched::new("other nodes", Role::Peer, peers, expiries);
     let Ok(mut hangup) = signal(SignalKind::hangup()) else {
         tracing::error!("cannot listen for SIGHUP; renewed certificates need a restart");
         return;
@@ -35,55 +34,55 @@ pub(super) async fn follow(
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         if let Some(clients) = &mut clients {
-            clients.look();
+            clients.reload();
         }
-        peers.look();
+        peers.reload();
     }
 }
 
-/// What one door shows.
-struct Followed<T> {
+/// The certificate of one listener.
+struct Watched<T> {
     door: &'static str,
     role: Role,
     files: Arc<Reloading<T>>,
     expiries: Arc<Expiries>,
-    /// The trouble that was said last.
-    said: String,
-    /// The expiry that was said to have passed.
+    /// The error that was logged last.
+    logged: String,
+    /// The expiry that was logged as passed.
     expired: Option<Expiry>,
 }
 
-impl<T> Followed<T> {
+impl<T> Watched<T> {
     fn new(
         door: &'static str,
         role: Role,
         files: Arc<Reloading<T>>,
         expiries: Arc<Expiries>,
     ) -> Self {
-        let mut new = Self { door, role, files, expiries, said: String::new(), expired: None };
+        let mut new = Self { door, role, files, expiries, logged: String::new(), expired: None };
         new.note_expiry();
         new
     }
 
-    /// Takes up what changed. The same trouble is said once.
-    fn look(&mut self) {
+    /// Reloads changed files. The same error is logged only once.
+    fn reload(&mut self) {
         match self.files.reload_if_changed() {
             Ok(false) => {}
             Ok(true) => {
-                self.said.clear();
+                self.logged.clear();
                 let files = self.files.files().paths();
                 tracing::info!(door = self.door, ?files, "new certificates are in use");
             }
             Err(error) => {
                 let error = error.to_string();
-                if self.said != error {
+                if self.logged != error {
                     let door = self.door;
                     tracing::warn!(
                         door,
                         error,
                         "new certificates cannot be used, the old ones stay"
                     );
-                    self.said = error;
+                    self.logged = error;
                 }
             }
         }
