@@ -1,6 +1,9 @@
-//! Cli: which verb, with what?
+//! Cli: parses the command line and runs the verb.
 
-use clap::{Args, Parser, Subcommand};
+use std::path::PathBuf;
+use std::{fs, io};
+
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{self, Config, Flags, Problems};
 use crate::dev::{self, DevArgs};
@@ -61,6 +64,18 @@ enum Verb {
     #[command(after_help = "Example:
   rdb rebuild-state --config /etc/rdb/node.toml --group 1")]
     RebuildState(RebuildArgs),
+    /// Print a script that lets a shell complete verbs and flags.
+    #[command(after_help = "Example:\n  source <(rdb completion bash)")]
+    Completion {
+        /// Which shell.
+        shell: clap_complete::Shell,
+    },
+    /// Print the manual page, or write a page per verb into a directory.
+    #[command(after_help = "Example:\n  rdb man /usr/local/share/man/man1")]
+    Man {
+        /// Where to write them; made if it is not there.
+        dir: Option<PathBuf>,
+    },
     /// Print the version.
     Version,
     /// Wait to be told to stop, in the place of a node that is down.
@@ -129,9 +144,25 @@ fn execute(verb: Verb) -> Result<Exit, Failure> {
         }
         Verb::Config(ConfigVerb::Example) => Ok(print(&config::example::example())),
         Verb::RebuildState(args) => Ok(rebuild::run(configure(args.flags)?, args.group.into())),
+        Verb::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "rdb", &mut script);
+            Ok(print(&String::from_utf8_lossy(&script)))
+        }
+        Verb::Man { dir } => man(dir).map_err(Failure::cannot("write manual pages")),
         Verb::Down { code } => node::down::wait(code),
         Verb::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
     }
+}
+
+fn man(dir: Option<PathBuf>) -> io::Result<Exit> {
+    if let Some(dir) = dir {
+        fs::create_dir_all(&dir)?;
+        return clap_mangen::generate_to(Cli::command(), dir).map(|()| Exit::Success);
+    }
+    let mut page = Vec::new();
+    clap_mangen::Man::new(Cli::command()).render(&mut page)?;
+    Ok(print(&String::from_utf8_lossy(&page)))
 }
 
 fn print(text: &str) -> Exit {
@@ -180,8 +211,6 @@ fn help_tail() -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

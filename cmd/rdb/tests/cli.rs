@@ -176,3 +176,16 @@ fn dev_checks_settings_before_anything_starts() {
     assert_eq!(code(&args), Some(2));
     assert_eq!(code(&["dev", "--nodes", "10"]), Some(2));
 }
+
+#[test]
+fn manual_pages_and_completions_are_written() {
+    for shell in ["bash", "zsh", "fish"] {
+        assert!(stdout(&["completion", shell]).contains("raft-election-min"), "{shell}");
+    }
+    assert!(stdout(&["man"]).contains(".TH rdb 1"));
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().join("man1");
+    assert_eq!(stdout(&["man", text(&dir)]), "");
+    assert!(dir.join("rdb-node.1").exists() && !dir.join("rdb-down.1").exists());
+    assert_eq!(code(&["man", text(&dir.join("rdb.1"))]), Some(1));
+}
