@@ -1,10 +1,9 @@
-//! Bench: load of a known shape, and how fast it was answered.
+//! Load: the load generator of `rdbctl bench` and of the benchmarks.
 //!
-//! * [`workload`] says what is asked for: actions, rows, sizes.
-//! * [`pace`] says when: after the answer before (closed loop), or by the clock (open).
-//! * [`target`] is whoever is asked.
-//! * [`run`](mod@run) lets clients ask, and [`tally`] counts what became of it, with how
-//!   long it took by [`latency`].
+//! * [`workload`] chooses the calls: actions, rows, sizes.
+//! * [`pace`] starts each after the previous answer (closed loop), or at a fixed rate (open loop).
+//! * [`target`] is the interface of the system under test.
+//! * [`run`](mod@run) drives the clients, [`tally`] counts results, [`latency`] records times.
 //!
 //! # Invariants
 //!

@@ -15,8 +15,7 @@ const RELEASE_EVERY: Duration = Duration::from_micros(200);
 /// When clients ask.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Pace {
-    /// Closed loop: each client asks when it has the answer before, and has thought
-    /// for a time of chance.
+    /// Closed loop: each client waits for its answer, then for a random think time.
     Closed {
         /// How long it thinks; nothing if both ends are equal.
         think: Range<Duration>,
@@ -81,7 +80,7 @@ impl Schedule {
         Some(self.start + Duration::from_secs_f64(as_float(number) / self.rate))
     }
 
-    /// How many calls are due and nobody's.
+    /// How many calls are due but not taken by a client.
     pub(crate) fn left(&self) -> u64 {
         self.due.available_permits() as u64
     }
@@ -94,7 +93,7 @@ impl Schedule {
     )]
     fn due_until(&self, now: Instant) -> u64 {
         let intervals = now.saturating_duration_since(self.start).as_secs_f64() * self.rate;
-        // What a whole number lacks after the multiplication is not a call.
+        // A rounding error must not add a call.
         (intervals - 1e-6).ceil().max(0.0) as u64
     }
 }

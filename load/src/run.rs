@@ -1,4 +1,4 @@
-//! Run: clients ask until the time is over.
+//! Run: drives concurrent clients for a fixed time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::pace::{Pace, Schedule};
 use crate::tally::Tally;
 use crate::target::{Connection, FailureOf, Target};
-use crate::workload::{Deck, Workload};
+use crate::workload::{Generator, Workload};
 
 /// What clients do.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub struct Ran<F> {
 }
 
 impl<F> Ran<F> {
-    /// Calls per second that did what they should.
+    /// Successful calls per second.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
     pub fn per_second(&self) -> f64 {
@@ -48,7 +48,7 @@ impl<F> Ran<F> {
     }
 }
 
-/// A run, for whoever looks at it from outside.
+/// A handle to follow the progress of a run, or to stop it.
 #[derive(Debug, Default)]
 pub struct Watch {
     stopped: AtomicBool,
@@ -96,14 +96,14 @@ pub async fn run<T: Target>(
             Some(Schedule::begin(rate, start, ends, move || watch.is_stopped()))
         }
     };
-    let deck = Arc::new(Deck::new(&plan.workload));
+    let generator = Arc::new(Generator::new(&plan.workload));
     let tally = Arc::new(Mutex::new(Tally::default()));
     let mut clients = JoinSet::new();
     for connection in connections {
         let client = Client {
             connection,
-            deck: Arc::clone(&deck),
-            dice: SmallRng::seed_from_u64(rand::random()),
+            generator: Arc::clone(&generator),
+            rng: SmallRng::seed_from_u64(rand::random()),
             pace: plan.pace.clone(),
             schedule: schedule.clone(),
             watch: Arc::clone(watch),
@@ -124,12 +124,12 @@ pub async fn run<T: Target>(
 
 struct Client<C: Connection> {
     connection: C,
-    deck: Arc<Deck>,
-    dice: SmallRng,
+    generator: Arc<Generator>,
+    rng: SmallRng,
     pace: Pace,
     schedule: Option<Arc<Schedule>>,
     watch: Arc<Watch>,
-    /// One for all: a thousand of them would not fit into a processor's cache.
+    /// Shared: a thousand tallies would not fit into a processor's cache.
     tally: Arc<Mutex<Tally<C::Failure>>>,
     from: Instant,
     ends: Instant,
@@ -138,7 +138,7 @@ struct Client<C: Connection> {
 impl<C: Connection> Client<C> {
     async fn ask(mut self) {
         while let Some(begun) = self.begin().await {
-            let operation = self.deck.draw(&mut self.dice);
+            let operation = self.generator.draw(&mut self.rng);
             let done = self.connection.call(&operation).await;
             let ended = Instant::now();
             self.watch.done.fetch_add(1, Ordering::Relaxed);
@@ -148,8 +148,8 @@ impl<C: Connection> Client<C> {
         }
     }
 
-    /// In a closed loop, what ended in the time: that is what was done in it. At a fixed
-    /// rate, what was due in it, or the slowest calls would be left out.
+    /// In a closed loop, a call counts if it ended in the measured period. At a fixed
+    /// rate it counts if it was due in it, or the slowest calls would be left out.
     fn counts(&self, begun: Instant, ended: Instant) -> bool {
         let decides = if self.schedule.is_some() { begun } else { ended };
         (self.from..self.ends).contains(&decides)
@@ -160,7 +160,7 @@ impl<C: Connection> Client<C> {
         if let Pace::Closed { think } = &self.pace
             && !think.is_empty()
         {
-            let think = self.dice.random_range(think.clone());
+            let think = self.rng.random_range(think.clone());
             sleep(think.min(self.ends.saturating_duration_since(Instant::now()))).await;
         }
         match &self.schedule {

@@ -1,4 +1,4 @@
-//! Tally: what became of all calls? Pure.
+//! Tally: counts successes, failures and latencies by action. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,9 +23,9 @@ pub struct Tally<F> {
 /// What became of the calls of one action.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
-    /// How long those took that did what they should.
+    /// Latencies of the successful calls.
     pub ok: Latencies,
-    /// How many did not.
+    /// How many failed.
     pub failed: u64,
 }
 
@@ -51,19 +51,19 @@ impl<F: Failure> Tally<F> {
 }
 
 impl<F> Tally<F> {
-    /// Calls that did what they should.
+    /// Successful calls.
     #[must_use]
     pub fn ok(&self) -> u64 {
         self.calls.values().map(|calls| calls.ok.count()).sum()
     }
 
-    /// Calls that did not.
+    /// Failed calls.
     #[must_use]
     pub fn failed(&self) -> u64 {
         self.calls.values().map(|calls| calls.failed).sum()
     }
 
-    /// How long all took that did what they should.
+    /// Latencies of the successful calls of all actions.
     #[must_use]
     pub fn latencies(&self) -> Latencies {
         let mut all = Latencies::default();

@@ -1,11 +1,11 @@
-//! Target: who is asked?
+//! Target: the interface of the system under test.
 
 use std::fmt;
 use std::future::Future;
 
 use crate::workload::Operation;
 
-/// Whoever is asked. Each client has a connection of its own.
+/// The system under test. Each client has a connection of its own.
 pub trait Target: Send + Sync {
     /// What a client asks through.
     type Connection: Connection;

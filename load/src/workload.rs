@@ -93,14 +93,12 @@ pub struct Operation {
     pub row: u32,
     /// How long the value is that it writes, in bytes.
     pub value_bytes: usize,
-    /// Tells the value that it writes from those before it: what changes nothing would
-    /// cost a store less.
+    /// A random number that makes each value new: rewriting the same value could be cheaper.
     pub draft: u32,
 }
 
 impl Operation {
-    /// The key of its row. What grows has keys of its own, or reads of it could not be
-    /// checked.
+    /// The key of its row. Appends use separate keys, so that gets can check their values.
     #[must_use]
     pub fn key(&self) -> String {
         let kind = if self.action == Action::Append { "log" } else { "key" };
@@ -131,30 +129,30 @@ const HEAD_BYTES: usize = 16;
 
 /// A workload, ready to be drawn from.
 #[derive(Clone, Debug)]
-pub(crate) struct Deck {
+pub(crate) struct Generator {
     workload: Workload,
     /// Made once: it has logarithms in it.
     ranks: Option<Zipf<f64>>,
 }
 
-impl Deck {
+impl Generator {
     pub(crate) fn new(workload: &Workload) -> Self {
         let ranks = (workload.spread == Spread::Zipf)
             .then(|| Zipf::new(f64::from(workload.keys.max(1)), 1.0).expect("a number of rows"));
         Self { workload: workload.clone(), ranks }
     }
 
-    pub(crate) fn draw(&self, dice: &mut impl Rng) -> Operation {
+    pub(crate) fn draw(&self, rng: &mut impl Rng) -> Operation {
         let Workload { mix, keys, collections, value_bytes, .. } = self.workload;
         let keys = keys.max(1);
-        let other = dice.random_range(0..100) < mix.other_percent;
+        let other = rng.random_range(0..100) < mix.other_percent;
         let action = if other { mix.other } else { mix.main };
         let row = match &self.ranks {
-            Some(ranks) => scattered(rank(ranks.sample(dice), keys), keys),
+            Some(ranks) => scattered(rank(ranks.sample(rng), keys), keys),
             None if self.workload.spread == Spread::OneRead && action == Action::Get => 0,
-            None => dice.random_range(0..keys),
+            None => rng.random_range(0..keys),
         };
-        let (collection, draft) = (dice.random_range(0..collections.max(1)), dice.random());
+        let (collection, draft) = (rng.random_range(0..collections.max(1)), rng.random());
         Operation { action, collection, row, value_bytes, draft }
     }
 }
@@ -190,8 +188,8 @@ mod tests {
     }
 
     fn drawn(workload: &Workload) -> Vec<Operation> {
-        let (deck, mut dice) = (Deck::new(workload), SmallRng::seed_from_u64(1));
-        (0..20_000).map(|_| deck.draw(&mut dice)).collect()
+        let (generator, mut rng) = (Generator::new(workload), SmallRng::seed_from_u64(1));
+        (0..20_000).map(|_| generator.draw(&mut rng)).collect()
     }
 
     #[test]

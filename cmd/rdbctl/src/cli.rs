@@ -1,9 +1,9 @@
-//! Cli: which verb, with what, to whom?
+//! Cli: the grammar of the command line.
 //!
 //! * [`target`] has the flags of every verb.
 //! * [`data`] reads and writes rows, [`cluster`] looks at nodes and groups,
 //!   [`tool`] needs no cluster at all.
-//! * [`value`] reads the texts that stand for something else.
+//! * [`value`] parses durations, addresses and other values of flags.
 
 pub mod cluster;
 pub mod data;
@@ -19,7 +19,7 @@ pub use cluster::{
 pub use data::{
     Collections, Consistency, DataVerb, Find, Fresh, Get, Once, Order, Part, Put, Scan,
 };
-pub use target::{Form, Target, Voice};
+pub use target::{Form, Target, Verbosity};
 pub use tool::ToolVerb;
 
 use crate::exit::CODES;

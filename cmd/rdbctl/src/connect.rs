@@ -1,11 +1,11 @@
-//! Connect: which client do the flags make?
+//! Connect: builds the client from the global flags.
 
 use std::fs;
 use std::path::Path;
 
 use client::{Client, Step};
 
-use crate::cli::{Target, Voice};
+use crate::cli::{Target, Verbosity};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output;
@@ -26,15 +26,15 @@ pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
         output::note("warning: nobody's certificate is verified; do not send secrets");
         builder = builder.insecure_skip_verify();
     }
-    if target.voice() == Voice::Verbose {
-        builder = builder.trace(|step| output::note(visible(&told(step))));
+    if target.verbosity() == Verbosity::Verbose {
+        builder = builder.trace(|step| output::note(visible(&trace_line(step))));
     }
     builder.build().map_err(|error| {
         usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
     })
 }
 
-fn told(step: Step<'_>) -> String {
+fn trace_line(step: Step<'_>) -> String {
     match step {
         Step::Asked { endpoint, what } => format!("ask {endpoint}: {what}"),
         Step::Failed { endpoint, code, message, again } => {
@@ -65,9 +65,10 @@ mod tests {
     #[test]
     fn a_step_is_a_line() {
         let endpoint = "https://a:1";
-        assert_eq!(told(Step::Asked { endpoint, what: "put" }), "ask https://a:1: put");
-        let failed =
-            |again| told(Step::Failed { endpoint, code: "no_leader", message: "elects", again });
+        assert_eq!(trace_line(Step::Asked { endpoint, what: "put" }), "ask https://a:1: put");
+        let failed = |again| {
+            trace_line(Step::Failed { endpoint, code: "no_leader", message: "elects", again })
+        };
         assert_eq!(failed(None), "failed https://a:1: no_leader: elects; no further attempt");
         assert!(failed(Some(Duration::ZERO)).ends_with("; try again at once"));
         assert!(failed(Some(Duration::from_millis(25))).ends_with("; try again in 25 ms"));

@@ -1,4 +1,4 @@
-//! Consent: may something be destroyed?
+//! Consent: asks for confirmation before data is destroyed.
 
 use crate::exit::Exit;
 use crate::failure::Failure;

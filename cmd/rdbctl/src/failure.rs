@@ -92,7 +92,7 @@ fn cause(message: &str) -> &str {
     message.rsplit_once("client error (Connect): ").map_or(message, |(_, cause)| cause)
 }
 
-/// Why an endpoint has nothing to say. Nobody asked it to change anything.
+/// Why an endpoint did not answer a read, without the "not applied" that only writes need.
 #[must_use]
 pub fn silence(error: &Error) -> String {
     match error {
@@ -134,7 +134,7 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
 
 fn not_applied(code: &str, message: &str) -> (Exit, String) {
     let (exit, hint) = match code {
-        "unreachable" if speaks_of_trust(message) => (
+        "unreachable" if is_certificate_error(message) => (
             Exit::Unreachable,
             "--cacert or RDBCTL_CACERT names the cluster's authority; \
              `rdb dev` keeps its in rdb-dev/certs/ca.crt",
@@ -157,8 +157,8 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
     (exit, hint.to_owned())
 }
 
-/// Whether a connection failed for want of trust; rustls says so in words only.
-fn speaks_of_trust(message: &str) -> bool {
+/// Whether a connection failed on a certificate; only the text of the error tells.
+fn is_certificate_error(message: &str) -> bool {
     ["certificate", "UnknownIssuer"].iter().any(|word| message.contains(word))
 }
 

@@ -1,4 +1,4 @@
-//! Input: which value stands on stdin?
+//! Input: reads a value from stdin.
 //!
 //! A value given as `-` is all of stdin, byte for byte: what `get -n` writes,
 //! `put` reads back as it was.

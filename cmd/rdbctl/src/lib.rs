@@ -1,12 +1,12 @@
-//! rdbctl: what one types to talk to a cluster.
+//! rdbctl: the command line client of a cluster.
 //!
-//! A thin cover over the `client` crate. A run passes four stages, of which
-//! only the second and third touch the world:
+//! A thin wrapper around the `client` crate. A run passes four stages, of which
+//! only the second and third do I/O:
 //!
 //! * [`cli`] is the command line: verbs, flags, examples.
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
-//! * [`run`] makes the calls; with [`load`] it makes many.
-//! * [`rows`], [`place`], [`status`], [`health`], [`wait`], [`snapshot`] and
+//! * [`run`] makes the calls; with [`bench`] it makes many.
+//! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`] and
 //!   [`settings`] turn answers into text, with sheets ([`sheet`]) and sizes ([`size`]); [`failure`]
 //!   turns errors into a message, a hint and one of the codes of [`exit`].
 //!
@@ -15,6 +15,7 @@
 //! Retries, and whether a failed write took effect: the client library knows.
 //! Colour: no answer has any.
 
+pub mod bench;
 pub mod cli;
 mod connect;
 pub mod consent;
@@ -22,10 +23,9 @@ pub mod exit;
 pub mod failure;
 pub mod health;
 pub mod input;
-pub mod load;
+pub mod location;
 pub mod manual;
 mod output;
-pub mod place;
 pub mod rows;
 pub mod run;
 pub mod settings;

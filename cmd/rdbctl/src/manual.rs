@@ -1,4 +1,4 @@
-//! Manual: what a shell and a reader should know of the verbs.
+//! Manual: generates manual pages and shell completions.
 
 use std::fs;
 use std::io;

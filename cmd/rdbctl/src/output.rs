@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 
-use crate::cli::Voice;
+use crate::cli::Verbosity;
 
 /// Moves the cursor to the upper left corner and clears what is below it.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
@@ -12,12 +12,12 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 /// Moves the cursor to the start of the line and clears the line.
 const CLEAR_LINE: &str = "\r\u{1b}[K";
 
-/// The longest passing line: it must not wrap, or it could not be taken back.
-const PASSING_CHARS_MAX: usize = 79;
+/// The longest progress line: a line that wraps cannot be overwritten.
+const PROGRESS_CHARS_MAX: usize = 79;
 
 /// Prints text to stdout as it stands. `Break`: nobody reads any more
-/// (`rdbctl scan c | head`), which is the reader's choice. An error stops the
-/// data, so it is the caller's news.
+/// (`rdbctl scan c | head`), which is the reader's choice. Any other error
+/// loses data, so the caller must report it.
 pub(crate) fn text(text: &str) -> io::Result<ControlFlow<()>> {
     let mut stdout = io::stdout();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
@@ -64,18 +64,18 @@ enum Mode {
 }
 
 impl Progress {
-    pub(crate) fn new(voice: Voice) -> Self {
-        let mode = match voice {
-            Voice::Quiet => Mode::Quiet,
-            Voice::Normal if io::stderr().is_terminal() => Mode::Replace,
+    pub(crate) fn new(verbosity: Verbosity) -> Self {
+        let mode = match verbosity {
+            Verbosity::Quiet => Mode::Quiet,
+            Verbosity::Normal if io::stderr().is_terminal() => Mode::Replace,
             // The steps in between would be written over a line that is to be replaced.
-            Voice::Normal | Voice::Verbose => Mode::Lines,
+            Verbosity::Normal | Verbosity::Verbose => Mode::Lines,
         };
         Self { mode, last: String::new() }
     }
 
     /// Whether lines are replaced, so that there may be many of them.
-    pub(crate) fn passes(&self) -> bool {
+    pub(crate) fn replaces_lines(&self) -> bool {
         self.mode == Mode::Replace
     }
 
@@ -87,7 +87,7 @@ impl Progress {
         match self.mode {
             Mode::Quiet => {}
             Mode::Replace => {
-                let line: String = line.chars().take(PASSING_CHARS_MAX).collect();
+                let line: String = line.chars().take(PROGRESS_CHARS_MAX).collect();
                 prompt(format_args!("{CLEAR_LINE}{line}"));
             }
             Mode::Lines => note(line),
@@ -97,7 +97,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.passes() && !self.last.is_empty() {
+        if self.replaces_lines() && !self.last.is_empty() {
             prompt(CLEAR_LINE);
         }
     }

@@ -12,7 +12,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use client::{Client, Error};
 use serde_json::json;
 
-use crate::cli::{Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Voice};
+use crate::cli::{Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Verbosity};
 use crate::connect::connect;
 use crate::consent::Consent;
 use crate::exit::Exit;
@@ -23,7 +23,7 @@ use crate::{input, manual, output, settings};
 struct Contact {
     client: Client,
     form: Option<Form>,
-    voice: Voice,
+    verbosity: Verbosity,
 }
 
 /// What a verb that worked has to say.
@@ -57,8 +57,8 @@ pub fn run() -> Exit {
             return Exit::Usage;
         }
     };
-    let voice = cli.target.voice();
-    match execute(cli, &matches).and_then(|done| tell(done, voice)) {
+    let verbosity = cli.target.verbosity();
+    match execute(cli, &matches).and_then(|done| tell(done, verbosity)) {
         Ok(exit) => exit,
         Err(failure) => {
             output::note(&failure);
@@ -67,9 +67,9 @@ pub fn run() -> Exit {
     }
 }
 
-fn tell(done: Done, voice: Voice) -> Result<Exit, Failure> {
+fn tell(done: Done, verbosity: Verbosity) -> Result<Exit, Failure> {
     let _read_or_not = deliver(&done.text)?;
-    if let Some(note) = done.note.filter(|_| voice != Voice::Quiet) {
+    if let Some(note) = done.note.filter(|_| verbosity != Verbosity::Quiet) {
         output::note(note);
     }
     Ok(done.exit)
@@ -106,7 +106,7 @@ fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
 
 impl Contact {
     fn new(target: &Target) -> Result<Self, Failure> {
-        Ok(Self { client: connect(target)?, form: target.output, voice: target.voice() })
+        Ok(Self { client: connect(target)?, form: target.output, verbosity: target.verbosity() })
     }
 
     fn form_or(&self, default: Form) -> Form {

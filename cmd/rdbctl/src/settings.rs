@@ -1,4 +1,4 @@
-//! Settings: what is in force, and who said so?
+//! Settings: the value and the source of each global flag, for `rdbctl config`.
 
 use std::path::PathBuf;
 

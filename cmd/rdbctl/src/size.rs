@@ -1,4 +1,4 @@
-//! Size: how many bytes are that, for people? Pure.
+//! Size: formats numbers of bytes. Pure.
 
 use crate::cli::Form;
 

@@ -1,7 +1,7 @@
-//! Snapshot: are those there that were asked for? Pure.
+//! Snapshot: tracks which of the requested snapshots are finished. Pure.
 //!
-//! Nodes are told apart by their names, because an endpoint may be a proxy: who
-//! is met there next need not be who took note of the request.
+//! Nodes are identified by name, not by endpoint: a proxy may send the request to one node and
+//! the next status query to another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +14,18 @@ use crate::failure::silence;
 use crate::sheet::{Sheet, visible};
 use crate::size::shown;
 
-/// What came of asking for snapshots, as far as one has looked.
+/// The progress of one request for snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// By node and group.
     wanted: BTreeMap<(String, u32), Wanted>,
-    /// Endpoints that took no note, and why.
-    deaf: Vec<String>,
-    /// Nodes that answered the last look.
+    /// Endpoints that did not accept the request, and why.
+    failed: Vec<String>,
+    /// Nodes that answered the last poll.
     met: BTreeSet<String>,
     /// Whether an endpoint did not.
     silence: bool,
-    /// Nodes of the cluster, as those say.
+    /// Nodes of the cluster, according to the answers.
     known: BTreeSet<String>,
 }
 
@@ -53,7 +53,7 @@ impl Round {
                         wanted.index = wanted.index.max(goal.index);
                     }
                 }
-                Err(error) => round.deaf.push(format!("{endpoint}: {}", silence(error))),
+                Err(error) => round.failed.push(format!("{endpoint}: {}", silence(error))),
             }
         }
         round
@@ -100,8 +100,9 @@ impl Round {
     /// What was not done, and what to do about it; `None`: everything was.
     #[must_use]
     pub fn shortfall(&self) -> Option<(String, &'static str)> {
-        let deaf = self.deaf.iter().map(|deaf| format!("; took no note: {}", visible(deaf)));
-        let what = self.progress() + &deaf.collect::<String>();
+        let failed =
+            self.failed.iter().map(|failed| format!("; took no note: {}", visible(failed)));
+        let what = self.progress() + &failed.collect::<String>();
         let unmet = self.by_node().keys().any(|node| !self.met.contains(*node));
         let hint = if unmet && self.silence {
             "`rdbctl health` shows who is silent; ask again when all answer"
@@ -110,7 +111,7 @@ impl Round {
         } else if !self.is_over() {
             "the nodes go on: --for waits longer; a node needs room for twice its state, and its \
              log says if there is none"
-        } else if !self.deaf.is_empty() {
+        } else if !self.failed.is_empty() {
             "ask again when they answer; whoever has its snapshots takes no others"
         } else {
             return None;
@@ -188,7 +189,7 @@ mod tests {
         Asked { endpoint: format!("https://{node}:1"), noted }
     }
 
-    fn deaf(node: &str) -> Asked {
+    fn failed(node: &str) -> Asked {
         let (code, message) = ("unreachable".to_owned(), "refused".to_owned());
         let noted = Err(Error::NotApplied { code, message });
         Asked { endpoint: format!("https://{node}:1"), noted }
@@ -267,7 +268,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn who_took_no_note_is_named() {
-        let mut round = Round::of(&[noted("a", &[(1, 9)]), deaf("b")]);
+        let mut round = Round::of(&[noted("a", &[(1, 9)]), failed("b")]);
         round.look(&[has("a", &[(1, 9)])]);
         assert!(round.is_over());
         let (what, hint) = round.shortfall().unwrap();

@@ -7,7 +7,7 @@
 //! * [`screen`] shows both, [`list`] nodes or groups alone.
 //!
 //! The endpoints answer one after another while the cluster goes on, so a few
-//! entries of lag are no news.
+//! entries of lag are normal.
 
 pub mod list;
 pub mod problem;

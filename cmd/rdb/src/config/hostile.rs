@@ -1,4 +1,4 @@
-//! Hostile: any text in place of a node's configuration.
+//! Hostile: fuzzes the parsers of the configuration.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Status: is the cluster there? Asks the nodes over HTTPS, as a client would.
+//! Status: is the dev cluster up? Asks the nodes over HTTPS, as a client would.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const REQUEST: &[u8] = b"GET /v1/status HTTP/1.0\r\nhost: localhost\r\n\r\n";
 
 /// How far the cluster is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judgement {
+pub struct Readiness {
     /// Every running node is ready and every group has a leader.
     pub whole: bool,
     /// A majority is ready and every group has a leader.
@@ -75,7 +75,7 @@ impl StatusClient {
 /// Decides from the nodes' answers, and from which of them run, how far the
 /// cluster of `groups` data groups is.
 #[must_use]
-pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Judgement {
+pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readiness {
     let statuses: Vec<_> = answers.iter().flatten().collect();
     let led = |gid| {
         let leads = |group: &GroupStatus| group.gid == gid && group.leader.is_some();
@@ -91,7 +91,7 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Judge
     let all_answer = running.iter().zip(answers).all(|(runs, status)| !runs || status.is_some());
     let unfounded = all_answer && statuses.iter().all(|status| status.cluster_id.is_empty());
     let text = describe(answers.len(), &statuses, ready, &leaderless);
-    Judgement { whole, serving, unfounded, text }
+    Readiness { whole, serving, unfounded, text }
 }
 
 fn describe(nodes: usize, statuses: &[&Status], ready: usize, leaderless: &[u32]) -> String {
@@ -123,26 +123,26 @@ mod tests {
     #[test]
     fn the_cluster_is_whole_when_all_running_nodes_are_ready_and_see_leaders() {
         let good = status(true, &[Some("a"), Some("b")]);
-        let judgement = judge(1, &[true; 3], &[good.clone(), good.clone(), good.clone()]);
-        assert!(judgement.whole && judgement.serving);
+        let readiness = judge(1, &[true; 3], &[good.clone(), good.clone(), good.clone()]);
+        assert!(readiness.whole && readiness.serving);
 
         let blind = status(true, &[Some("a"), None]);
-        let judgement = judge(1, &[true; 3], &[good.clone(), good.clone(), blind]);
-        assert!(!judgement.whole && judgement.serving);
+        let readiness = judge(1, &[true; 3], &[good.clone(), good.clone(), blind]);
+        assert!(!readiness.whole && readiness.serving);
 
-        let judgement = judge(1, &[true, true, false], &[good.clone(), good.clone(), None]);
-        assert!(judgement.whole);
-        let judgement = judge(1, &[true; 3], &[good.clone(), good, None]);
-        assert!(!judgement.whole && judgement.serving);
+        let readiness = judge(1, &[true, true, false], &[good.clone(), good.clone(), None]);
+        assert!(readiness.whole);
+        let readiness = judge(1, &[true; 3], &[good.clone(), good, None]);
+        assert!(!readiness.whole && readiness.serving);
     }
 
     #[test]
     fn a_group_without_leader_or_a_minority_serves_nobody() {
         let led = status(true, &[Some("a"), Some("b")]);
         let leaderless = status(true, &[Some("a"), None]);
-        let judgement = judge(1, &[true; 2], &[leaderless.clone(), leaderless]);
-        assert!(!judgement.serving);
-        assert_eq!(judgement.text, "2 of 2 nodes answer, 2 ready, no leader yet in group 1");
+        let readiness = judge(1, &[true; 2], &[leaderless.clone(), leaderless]);
+        assert!(!readiness.serving);
+        assert_eq!(readiness.text, "2 of 2 nodes answer, 2 ready, no leader yet in group 1");
         assert!(!judge(1, &[true, false, false], &[led, None, None]).serving);
     }
 
@@ -150,9 +150,9 @@ mod tests {
     fn a_cluster_nobody_knows_of_is_unfounded() {
         let reason = Some("waiting for rdb_replica_1".to_owned());
         let waiting = Some(Status { reason, ..Status::default() });
-        let judgement = judge(1, &[true, false], &[waiting, None]);
-        assert!(judgement.unfounded);
-        assert!(judgement.text.contains("(waiting for rdb_replica_1)"), "{}", judgement.text);
+        let readiness = judge(1, &[true, false], &[waiting, None]);
+        assert!(readiness.unfounded);
+        assert!(readiness.text.contains("(waiting for rdb_replica_1)"), "{}", readiness.text);
         assert!(!judge(1, &[true; 2], &[status(false, &[]), None]).unfounded);
     }
 }

@@ -20,7 +20,7 @@ use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
 use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::dev::report::{self, NodeFacts};
-use crate::dev::status::{self, Judgement, StatusClient};
+use crate::dev::status::{self, Readiness, StatusClient};
 use crate::dev::{port, process};
 use crate::exit::{self, Exit, Failure};
 use crate::output;
@@ -126,20 +126,20 @@ impl Supervisor {
                 }
             }
             let running: Vec<_> = self.nodes.iter().map(Node::runs).collect();
-            let judgement = status::judge(self.plan.marker.groups, &running, &answers);
-            if judgement.whole {
+            let readiness = status::judge(self.plan.marker.groups, &running, &answers);
+            if readiness.whole {
                 output::progress(format_args!("up after {:.1?}", start.elapsed()));
                 return Ok(());
             }
-            serving_since = judgement.serving.then(|| serving_since.unwrap_or_else(Instant::now));
+            serving_since = readiness.serving.then(|| serving_since.unwrap_or_else(Instant::now));
             if serving_since.is_some_and(|since| since.elapsed() > STRAGGLER_TIMEOUT) {
-                output::warning(format_args!("the cluster serves, but {}", judgement.text));
+                output::warning(format_args!("the cluster serves, but {}", readiness.text));
                 return Ok(());
             }
-            self.give_up_if_hopeless(&judgement, &running, start.elapsed() > timeout)?;
-            if judgement.text != said {
-                output::progress(format_args!("waiting: {}", judgement.text));
-                said = judgement.text;
+            self.give_up_if_hopeless(&readiness, &running, start.elapsed() > timeout)?;
+            if readiness.text != said {
+                output::progress(format_args!("waiting: {}", readiness.text));
+                said = readiness.text;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -147,7 +147,7 @@ impl Supervisor {
 
     fn give_up_if_hopeless(
         &self,
-        judgement: &Judgement,
+        readiness: &Readiness,
         running: &[bool],
         late: bool,
     ) -> Result<(), Failure> {
@@ -155,10 +155,10 @@ impl Supervisor {
         let all = running.len();
         let reason = if alive * 2 <= all {
             format!("only {alive} of {all} nodes still run, a majority is needed")
-        } else if alive < all && judgement.unfounded {
+        } else if alive < all && readiness.unfounded {
             format!("only {alive} of {all} nodes still run, a new cluster needs all of them")
         } else if late {
-            format!("the cluster is not up in time: {}", judgement.text)
+            format!("the cluster is not up in time: {}", readiness.text)
         } else {
             return Ok(());
         };

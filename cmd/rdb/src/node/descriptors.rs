@@ -12,7 +12,7 @@ use crate::exit::Failure;
 /// connections of the other nodes, its listeners.
 const OWN: u64 = 256;
 
-/// Too few connections to be worth a start.
+/// A node that could accept fewer clients refuses to start.
 const CONNECTIONS_MIN: u64 = 16;
 
 /// How many of the `wanted` connections the process has descriptors for.

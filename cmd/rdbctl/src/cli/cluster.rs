@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
+use crate::bench::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
 use crate::cli::value::{bytes, duration, span};
-use crate::load::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
 
 /// What can be done with the cluster.
 #[derive(Debug, Subcommand)]

@@ -1,4 +1,4 @@
-//! Target: whom does a verb ask, and how does it answer?
+//! Target: the global flags for endpoints, TLS and output.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -83,9 +83,9 @@ pub enum Form {
     Ndjson,
 }
 
-/// How much is said beside the answer.
+/// How much is written to stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Voice {
+pub enum Verbosity {
     /// Nothing but failures.
     Quiet,
     /// Notes and progress.
@@ -95,13 +95,13 @@ pub enum Voice {
 }
 
 impl Target {
-    /// What `--quiet` and `--verbose` come to.
+    /// The level that `--quiet` and `--verbose` select.
     #[must_use]
-    pub fn voice(&self) -> Voice {
+    pub fn verbosity(&self) -> Verbosity {
         match (self.quiet, self.verbose) {
-            (true, _) => Voice::Quiet,
-            (false, false) => Voice::Normal,
-            (false, true) => Voice::Verbose,
+            (true, _) => Verbosity::Quiet,
+            (false, false) => Verbosity::Normal,
+            (false, true) => Verbosity::Verbose,
         }
     }
 }

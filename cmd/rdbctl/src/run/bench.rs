@@ -1,26 +1,26 @@
-//! Bench: asks before it takes collections, and gives them back.
+//! Bench: prepares the collections, runs the load, and drops them again.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::load::{Plan, Ran, Watch};
+use load::{Plan, Ran, Watch};
 use tokio::time::interval;
 
+use crate::bench::report;
+use crate::bench::rows::{self, Failed, Rows};
 use crate::cli::{Bench, Form, SpreadKind};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::load::report;
-use crate::load::rows::{self, Failed, Rows};
 use crate::output::Progress;
 use crate::run::{Contact, Done, consent, read_failure};
 
-/// How often a terminal hears how far it is.
+/// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Puts the load on the cluster and shows how it did.
 pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Result<Done, Failure> {
-    let Contact { client, voice, .. } = contact;
+    let Contact { client, verbosity, .. } = contact;
     let collections = bench.collection_names();
     for name in &collections {
         if rows::is_foreign(client, name).await.map_err(read_failure)? {
@@ -37,7 +37,7 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
     }
     let target = Rows { client: client.clone(), collections: collections.clone() };
     let ran = {
-        let mut progress = Progress::new(*voice);
+        let mut progress = Progress::new(*verbosity);
         ask(&target, &bench.plan(), &mut progress).await
     };
     let ran = ran.map_err(|Failed(error)| read_failure(error))?;
@@ -53,7 +53,7 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
 /// Asks until the time is over, or Ctrl-C.
 async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
-    let mut ran = pin!(::load::run(target, plan, &watch));
+    let mut ran = pin!(load::run(target, plan, &watch));
     let mut interrupt = pin!(tokio::signal::ctrl_c());
     let mut interrupted = false;
     let mut ticks = interval(PROGRESS_INTERVAL);
@@ -65,7 +65,7 @@ async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<
                 watch.stop();
             }
             // Lines that cannot be replaced would say nothing but that time passes.
-            _ = ticks.tick(), if progress.passes() => {
+            _ = ticks.tick(), if progress.replaces_lines() => {
                 let (seconds, of) = (started.elapsed().as_secs(), plan.time.as_secs());
                 progress.tell(&format!("{seconds} of {of} s, {} calls", watch.done()));
             }

@@ -8,15 +8,15 @@ use client::Error;
 use client::health::Probe;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cli::{ClusterVerb, Form, Health, InspectKey, Snapshot, Status, Voice, Wait};
+use crate::cli::{ClusterVerb, Form, Health, InspectKey, Snapshot, Status, Verbosity, Wait};
 use crate::exit::Exit;
 use crate::failure::{Failure, silence};
+use crate::location::Location;
 use crate::output::{self, Progress};
-use crate::place::Place;
 use crate::run::{Contact, Done, bench, deliver, read_failure, undelivered};
 use crate::snapshot::Round;
 use crate::status::{Report, list, problem, screen};
-use crate::{health, place, wait};
+use crate::{health, location, wait};
 
 /// Between two looks at a cluster that is waited for: a fraction of an election.
 const WAIT_PAUSE: Duration = Duration::from_millis(200);
@@ -53,7 +53,7 @@ async fn report(contact: &Contact) -> Result<Report, Failure> {
     all_silent(silent, "no endpoint gives a status").map_or_else(|| Ok(Report::of(&seen)), Err)
 }
 
-/// The failure if nobody has said anything: the first error has the hint.
+/// The failure if every endpoint failed. The first error decides code and hint.
 fn all_silent<'s>(
     said: impl Iterator<Item = (&'s str, Option<&'s Error>)>,
     what: &str,
@@ -97,7 +97,7 @@ async fn health(contact: &Contact, args: &Health, form: Form) -> Result<Done, Fa
     if let Some(failure) = all_silent(silent, "no endpoint says how it is") {
         return Err(Failure { exit: Exit::Unreachable, ..failure });
     }
-    let ill_only = contact.voice == Voice::Quiet;
+    let ill_only = contact.verbosity == Verbosity::Quiet;
     let text = health::render(&healths, probe, ill_only, form);
     if health::all_well(&healths) {
         return Ok(text.into());
@@ -109,7 +109,7 @@ async fn health(contact: &Contact, args: &Health, form: Form) -> Result<Done, Fa
 async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failure> {
     let started = Instant::now();
     let deadline = started + args.patience;
-    let mut progress = Progress::new(contact.voice);
+    let mut progress = Progress::new(contact.verbosity);
     let mut missing = "no endpoint answered in time".to_owned();
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
         let report = Report::of(&seen);
@@ -133,12 +133,12 @@ async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failur
 async fn snapshot(contact: &Contact, args: &Snapshot, form: Form) -> Result<Done, Failure> {
     let deadline = Instant::now() + args.patience;
     let asked = contact.client.ask_snapshots().await;
-    let deaf = asked.iter().map(|asked| (&*asked.endpoint, asked.noted.as_ref().err()));
-    if let Some(failure) = all_silent(deaf, "no endpoint takes a snapshot") {
+    let errors = asked.iter().map(|asked| (&*asked.endpoint, asked.noted.as_ref().err()));
+    if let Some(failure) = all_silent(errors, "no endpoint takes a snapshot") {
         return Err(failure);
     }
     let mut round = Round::of(&asked);
-    let mut progress = Progress::new(contact.voice);
+    let mut progress = Progress::new(contact.verbosity);
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
         round.look(&seen);
         if round.is_over() {
@@ -154,7 +154,7 @@ async fn snapshot(contact: &Contact, args: &Snapshot, form: Form) -> Result<Done
     let Some((what, hint)) = round.shortfall() else {
         return Ok(Done { text, note: round.note(), ..Done::default() });
     };
-    // What is there is there, whatever else is not.
+    // List the finished snapshots even though others are missing.
     let _read_or_not = deliver(&text)?;
     Err(Failure { exit: Exit::Unavailable, message: what, hint: hint.to_owned() })
 }
@@ -166,15 +166,15 @@ async fn inspect(contact: &Contact, args: &InspectKey, form: Form) -> Result<Don
     let located = located.map_err(read_failure)?;
     let report = Report::of(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
-    // Asked after the truth was read, so that only a replica that lags is behind it.
+    // Asked after the linearizable read, so that only a replica that lags is behind it.
     let held = if *replicas { Some(client.locate_everywhere(collection, key).await) } else { None };
     let exit = if located.row.is_some() { Exit::Success } else { Exit::NotFound };
-    let place = Place {
+    let location = Location {
         collection: collection.clone(),
         key: key.clone(),
         leader: group.and_then(|group| group.leader.clone()),
         located,
         held,
     };
-    Ok(Done { text: place::render(&place, form), exit, ..Done::default() })
+    Ok(Done { text: location::render(&location, form), exit, ..Done::default() })
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::size::short;
 use crate::status::report::{Group, Node, Replica, Report};
 
-/// Behind by more than this is more than the time between two answers explains.
+/// Smaller lags may only mean that the nodes answered at different moments.
 pub const LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// A replica applies what nobody there waits for up to four seconds late, which is thousands of

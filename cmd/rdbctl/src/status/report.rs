@@ -1,4 +1,4 @@
-//! Report: what do several nodes' answers come to, taken together?
+//! Report: merges the statuses of several nodes into one.
 //!
 //! A node knows best about itself, a leader about its group. Where answers
 //! differ, the higher term is right, then the leader's own, then the one that
@@ -165,7 +165,7 @@ fn nodes(answers: &[&Status]) -> Vec<Node> {
         own.reason.clone_from(&status.reason);
         own.reachable = true;
         own.storage = status.storage;
-        // Whoever takes no part does not know who does.
+        // A node that runs no group does not talk to its peers, so its view is ignored.
         let is_idle = have_groups && status.groups.is_empty();
         for other in status.nodes.iter().filter(|_| !is_idle) {
             let node = nodes.entry(&other.name).or_default();

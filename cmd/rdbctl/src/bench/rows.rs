@@ -1,4 +1,4 @@
-//! Rows: the cluster's rows as a bench asks for them.
+//! Rows: sends the calls of a bench to the cluster and checks the answers.
 //!
 //! A read of a row that is there must find a value that was written under its key, or
 //! it counts as failed.

@@ -1,4 +1,4 @@
-//! Place: where does a row live, and who has which version of it? Pure.
+//! Location: where does a row live, and who has which version of it? Pure.
 
 use client::{Held, Located, Row};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::sheet::Sheet;
 
 /// Where a row lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     /// Its collection.
     pub collection: String,
     /// Its key.
@@ -22,31 +22,33 @@ pub struct Place {
     pub held: Option<Vec<Held>>,
 }
 
-/// Shows the place.
+/// Shows the location.
 #[must_use]
-pub fn render(place: &Place, form: Form) -> String {
+pub fn render(location: &Location, form: Form) -> String {
     match form {
         Form::Table => {
-            let replicas = place.held.as_deref().map(|held| replica_sheet(place, held).table());
-            fields(place).table() + &replicas.map(|table| format!("\n{table}")).unwrap_or_default()
+            let replicas =
+                location.held.as_deref().map(|held| replica_sheet(location, held).table());
+            fields(location).table()
+                + &replicas.map(|table| format!("\n{table}")).unwrap_or_default()
         }
         Form::Plain => {
-            let held = place.held.as_deref().unwrap_or_default();
-            fields(place).plain() + &replica_sheet(place, held).plain()
+            let held = location.held.as_deref().unwrap_or_default();
+            fields(location).plain() + &replica_sheet(location, held).plain()
         }
-        Form::Json | Form::Ndjson => format!("{}\n", object(place)),
+        Form::Json | Form::Ndjson => format!("{}\n", object(location)),
     }
 }
 
-fn fields(place: &Place) -> Sheet {
-    let Located { row, shard, group, served_by } = &place.located;
+fn fields(location: &Location) -> Sheet {
+    let Located { row, shard, group, served_by } = &location.located;
     let mut sheet = Sheet::new(["WHAT", "IS"]);
     for (what, is) in [
-        ("collection", Some(place.collection.clone())),
-        ("key", Some(place.key.clone())),
+        ("collection", Some(location.collection.clone())),
+        ("key", Some(location.key.clone())),
         ("shard", shard.map(|shard| shard.to_string())),
         ("group", group.map(|group| group.to_string())),
-        ("leader", place.leader.clone()),
+        ("leader", location.leader.clone()),
         ("version", version(row.as_ref()).map(|version| version.to_string())),
         ("bytes", bytes(row.as_ref()).map(|bytes| bytes.to_string())),
         ("answered by", served_by.clone()),
@@ -56,14 +58,14 @@ fn fields(place: &Place) -> Sheet {
     sheet
 }
 
-fn replica_sheet(place: &Place, held: &[Held]) -> Sheet {
+fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
     let mut sheet = Sheet::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for Held { endpoint, located } in held {
         let found = located.as_ref().ok();
         let row = found.and_then(|located| located.row.as_ref());
         let state = match located {
-            Ok(located) => state(&place.located, located).to_owned(),
+            Ok(located) => state(&location.located, located).to_owned(),
             Err(error) => silence(error),
         };
         sheet.add([
@@ -93,26 +95,26 @@ fn state(truth: &Located, held: &Located) -> &'static str {
     }
 }
 
-fn object(place: &Place) -> Value {
-    let Located { row, shard, group, served_by } = &place.located;
+fn object(location: &Location) -> Value {
+    let Located { row, shard, group, served_by } = &location.located;
     let mut object = json!({
-        "collection": place.collection,
-        "key": place.key,
+        "collection": location.collection,
+        "key": location.key,
         "shard": shard,
         "group": group,
-        "leader": place.leader,
+        "leader": location.leader,
         "version": version(row.as_ref()),
         "bytes": bytes(row.as_ref()),
         "served_by": served_by,
     });
-    if let (Some(held), Some(fields)) = (&place.held, object.as_object_mut()) {
-        let replicas = held.iter().map(|held| replica_object(place, held)).collect();
+    if let (Some(held), Some(fields)) = (&location.held, object.as_object_mut()) {
+        let replicas = held.iter().map(|held| replica_object(location, held)).collect();
         fields.insert("replicas".to_owned(), Value::Array(replicas));
     }
     object
 }
 
-fn replica_object(place: &Place, held: &Held) -> Value {
+fn replica_object(location: &Location, held: &Held) -> Value {
     let endpoint = &held.endpoint;
     match &held.located {
         Ok(located) => json!({
@@ -120,7 +122,7 @@ fn replica_object(place: &Place, held: &Held) -> Value {
             "node": located.served_by,
             "version": version(located.row.as_ref()),
             "bytes": bytes(located.row.as_ref()),
-            "state": state(&place.located, located),
+            "state": state(&location.located, located),
         }),
         Err(error) => json!({"endpoint": endpoint, "silence": silence(error)}),
     }
@@ -149,8 +151,8 @@ mod tests {
         Located { row, shard: Some(417), group: Some(1), served_by: Some(node.to_owned()) }
     }
 
-    fn place() -> Place {
-        Place {
+    fn location() -> Location {
+        Location {
             collection: "users".to_owned(),
             key: "alice".to_owned(),
             located: located(Some(("12345", 7)), "a"),
@@ -159,7 +161,7 @@ mod tests {
         }
     }
 
-    fn with_replicas() -> Place {
+    fn with_replicas() -> Location {
         let (code, message) = ("unreachable".to_owned(), "refused".to_owned());
         let held = |endpoint: &str, located| Held { endpoint: endpoint.to_owned(), located };
         let held = vec![
@@ -167,7 +169,7 @@ mod tests {
             held("https://b:1", Ok(located(Some(("123", 6)), "b"))),
             held("https://c:1", Err(Error::NotApplied { code, message })),
         ];
-        Place { held: Some(held), ..place() }
+        Location { held: Some(held), ..location() }
     }
 
     #[test]
@@ -189,7 +191,7 @@ https://b:1  b     6        3      behind
 https://c:1  -     -        -      refused
 ";
         assert_eq!(render(&with_replicas(), Form::Table), expected);
-        let alone = render(&place(), Form::Table);
+        let alone = render(&location(), Form::Table);
         assert!(expected.starts_with(&alone) && !alone.contains("ENDPOINT"), "{alone}");
     }
 
@@ -199,7 +201,7 @@ https://c:1  -     -        -      refused
         assert_eq!(json["version"], 7);
         assert_eq!(json["replicas"][1]["state"], "behind");
         assert_eq!(json["replicas"][2]["silence"], "refused");
-        assert!(render(&place(), Form::Plain).contains("answered by\ta\n"));
+        assert!(render(&location(), Form::Plain).contains("answered by\ta\n"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! Load: what a bench asks of the cluster, and how that is told.
+//! Bench: the load that `rdbctl bench` puts on a cluster, and its limits.
 //!
-//! The calls and their times are crate `bench`'s; here is who is asked ([`rows`]) and
-//! what people and programs are shown ([`report`]).
+//! The crate `load` schedules and times the calls. [`rows`] sends them to the cluster, and
+//! [`report`] formats the results.
 
 pub mod report;
 pub mod rows;
@@ -9,7 +9,7 @@ pub mod rows;
 /// The longest run.
 pub const SECONDS_MAX: i64 = 300;
 
-/// Clients at most; more say something about this program, not about the cluster.
+/// Clients at most; more would measure this program, not the cluster.
 pub const CLIENTS_MAX: i64 = 1_000;
 
 /// Keys at most; the rows of them all have to be dropped again.
