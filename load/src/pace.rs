@@ -74,10 +74,11 @@ impl Schedule {
     }
 
     /// Waits for the next call; the time at which it was due. `None`: no more are.
+    #[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
     pub(crate) async fn next(&self) -> Option<Instant> {
         self.due.acquire().await.ok()?.forget();
         let number = self.taken.fetch_add(1, Ordering::Relaxed);
-        Some(self.start + Duration::from_secs_f64(as_float(number) / self.rate))
+        Some(self.start + Duration::from_secs_f64(number as f64 / self.rate))
     }
 
     /// How many calls are due but not taken by a client.
@@ -96,9 +97,4 @@ impl Schedule {
         // A rounding error must not add a call.
         (intervals - 1e-6).ceil().max(0.0) as u64
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
-fn as_float(number: u64) -> f64 {
-    number as f64
 }

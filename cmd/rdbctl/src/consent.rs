@@ -3,56 +3,31 @@
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// Whether the user agrees to lose something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consent {
-    /// Said on the command line.
-    Given,
-    /// There is somebody to ask.
-    Ask,
-    /// There is nobody to ask, and silence is no consent.
-    Missing,
-}
-
-impl Consent {
-    /// What `--yes` and a terminal at stdin come to.
-    #[must_use]
-    pub fn of(yes: bool, terminal: bool) -> Self {
-        match (yes, terminal) {
-            (true, _) => Self::Given,
-            (false, true) => Self::Ask,
-            (false, false) => Self::Missing,
-        }
+/// Succeeds if `--yes` was given, or if the user answers `ask` with the `name` of what is to be
+/// destroyed. `ask` is `None` without a terminal, and silence is no consent.
+pub fn confirm(
+    yes: bool,
+    what: &str,
+    name: &str,
+    ask: Option<impl FnOnce(&str) -> String>,
+) -> Result<(), Failure> {
+    if yes {
+        return Ok(());
     }
-
-    /// Lets `ask` ask for the name of what is to be destroyed if there is
-    /// somebody to answer.
-    pub fn obtain(
-        self,
-        what: &str,
-        name: &str,
-        ask: impl FnOnce(&str) -> String,
-    ) -> Result<(), Failure> {
-        match self {
-            Self::Given => Ok(()),
-            Self::Missing => Err(Failure {
-                exit: Exit::Usage,
-                message: format!("{what} cannot be undone and nobody is there to ask"),
-                hint: "add --yes if that is what you want".to_owned(),
-            }),
-            Self::Ask => {
-                let line = ask(&format!("{what} cannot be undone. Type its name to go on: "));
-                if line.trim_end_matches(['\r', '\n']) == name {
-                    return Ok(());
-                }
-                Err(Failure {
-                    exit: Exit::Failure,
-                    message: "nothing was done: that is not its name".to_owned(),
-                    hint: "--yes goes on without asking".to_owned(),
-                })
-            }
-        }
+    let ask = ask.ok_or_else(|| Failure {
+        exit: Exit::Usage,
+        message: format!("{what} cannot be undone and nobody is there to ask"),
+        hint: "add --yes if that is what you want".to_owned(),
+    })?;
+    let line = ask(&format!("{what} cannot be undone. Type its name to go on: "));
+    if line.trim_end_matches(['\r', '\n']) == name {
+        return Ok(());
     }
+    Err(Failure {
+        exit: Exit::Failure,
+        message: "nothing was done: that is not its name".to_owned(),
+        hint: "--yes goes on without asking".to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -60,7 +35,8 @@ mod tests {
     use super::*;
 
     fn obtain(yes: bool, terminal: bool, typed: &str) -> Result<(), Exit> {
-        let asked = Consent::of(yes, terminal).obtain("dropping `c`", "c", |_| typed.to_owned());
+        let asked =
+            confirm(yes, "dropping `c`", "c", terminal.then_some(|_: &str| typed.to_owned()));
         asked.map_err(|failure| failure.exit)
     }
 

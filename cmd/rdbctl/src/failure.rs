@@ -3,8 +3,6 @@
 //! Every failure has a code, a message and a hint what to do next. Pure: an
 //! error of the client library in, those three out.
 
-use std::fmt;
-
 use api::limits::CLIENT_ID_TTL;
 use client::Error;
 
@@ -13,7 +11,8 @@ use crate::exit::Exit;
 const STATUS: &str = "`rdbctl status` shows what is wrong";
 
 /// Why a verb did not do what it was asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("error: {message}\nhint: {hint}")]
 pub struct Failure {
     /// What the script sees.
     pub exit: Exit,
@@ -64,12 +63,6 @@ impl Failure {
             },
         };
         Self { exit, message: message(error), hint }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}\nhint: {}", self.message, self.hint)
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cli::Form;
 use crate::failure::silence;
-use crate::sheet::Sheet;
+use crate::sheet::{Sheet, or_dash};
 
 /// Where a row lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,14 +53,13 @@ fn fields(location: &Location) -> Sheet {
         ("bytes", bytes(row.as_ref()).map(|bytes| bytes.to_string())),
         ("answered by", served_by.clone()),
     ] {
-        sheet.add([what.to_owned(), is.unwrap_or_else(|| "-".to_owned())]);
+        sheet.add([what.to_owned(), or_dash(is)]);
     }
     sheet
 }
 
 fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
     let mut sheet = Sheet::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for Held { endpoint, located } in held {
         let found = located.as_ref().ok();
         let row = found.and_then(|located| located.row.as_ref());
@@ -71,8 +70,8 @@ fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
         sheet.add([
             endpoint.clone(),
             or_dash(found.and_then(|located| located.served_by.clone())),
-            or_dash(version(row).map(|version| version.to_string())),
-            or_dash(bytes(row).map(|bytes| bytes.to_string())),
+            or_dash(version(row)),
+            or_dash(bytes(row)),
             state,
         ]);
     }

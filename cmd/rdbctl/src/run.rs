@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::cli::{Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Verbosity};
 use crate::connect::connect;
-use crate::consent::Consent;
+use crate::consent::confirm;
 use crate::exit::Exit;
 use crate::failure::{Asked, Failure};
 use crate::{input, manual, output, settings};
@@ -126,7 +126,7 @@ fn block_on(work: impl Future<Output = Result<Done, Failure>>) -> Result<Done, F
 
 /// Goes on if the user agrees to lose `name`.
 fn consent(yes: bool, what: &str, name: &str) -> Result<(), Failure> {
-    Consent::of(yes, io::stdin().is_terminal()).obtain(what, name, ask)
+    confirm(yes, what, name, io::stdin().is_terminal().then_some(ask))
 }
 
 /// Asks whoever sits at the terminal. What cannot be read is an empty answer.
@@ -147,7 +147,7 @@ fn tool(verb: &ToolVerb, target: &Target, matches: &ArgMatches) -> Result<Done, 
             Done::default()
         }
         ToolVerb::Version => version(form).into(),
-        ToolVerb::Config => settings::render(&settings::settings(target, matches), form).into(),
+        ToolVerb::Config => settings::render(target, matches, form).into(),
     })
 }
 

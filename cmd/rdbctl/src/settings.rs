@@ -6,28 +6,19 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use serde_json::json;
 
-use crate::cli::{Form, Target};
-use crate::sheet::Sheet;
+use crate::cli::{Form, Target, value};
+use crate::sheet::{Sheet, or_dash};
 
-/// A flag of every verb, with its value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    /// The flag, without its dashes.
-    pub name: &'static str,
-    /// Its value; `None`: it has none.
-    pub value: Option<String>,
-    /// Who set it.
-    pub origin: String,
-}
-
-/// All settings, as `matches` made `target` of the command line.
+/// All settings as text; `matches` is the command line that `target` was parsed from.
 #[must_use]
-pub fn settings(target: &Target, matches: &ArgMatches) -> Vec<Setting> {
+pub fn render(target: &Target, matches: &ArgMatches, form: Form) -> String {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-    let output = target.output.map(|form| form.name().to_owned());
+    let output = target.output.map(value::name);
     let said = |yes: bool| Some(yes.to_string());
     let timeout = format!("{}ms", target.timeout.as_millis());
-    [
+    let mut sheet = Sheet::new(["SETTING", "VALUE", "ORIGIN"]);
+    let mut objects = Vec::new();
+    for (name, id, variable, value) in [
         ("endpoints", "endpoints", Some("RDBCTL_ENDPOINTS"), Some(target.endpoints.join(","))),
         ("cacert", "cacert", Some("RDBCTL_CACERT"), path(&target.cacert)),
         ("cert", "client_cert", Some("RDBCTL_CERT"), path(&target.cert)),
@@ -37,33 +28,16 @@ pub fn settings(target: &Target, matches: &ArgMatches) -> Vec<Setting> {
         ("output", "output", None, output),
         ("quiet", "quiet", None, said(target.quiet)),
         ("verbose", "verbose", None, said(target.verbose)),
-    ]
-    .map(|(name, id, variable, value)| {
+    ] {
         let origin = match (matches.value_source(id), variable) {
             (Some(ValueSource::CommandLine), _) => "flag".to_owned(),
             (Some(ValueSource::EnvVariable), Some(variable)) => format!("environment {variable}"),
             _ => "default".to_owned(),
         };
-        Setting { name, value, origin }
-    })
-    .into()
-}
-
-/// The settings, as text.
-#[must_use]
-pub fn render(settings: &[Setting], form: Form) -> String {
-    let mut sheet = Sheet::new(["SETTING", "VALUE", "ORIGIN"]);
-    for Setting { name, value, origin } in settings {
-        let value = value.clone().unwrap_or_else(|| "-".to_owned());
-        sheet.add([(*name).to_owned(), value, origin.clone()]);
+        objects.push(json!({"setting": name, "value": value, "origin": origin}));
+        sheet.add([name.to_owned(), or_dash(value), origin]);
     }
-    sheet.render(form, || {
-        let object = |setting: &Setting| {
-            let Setting { name, value, origin } = setting;
-            json!({"setting": name, "value": value, "origin": origin})
-        };
-        settings.iter().map(object).collect()
-    })
+    sheet.render(form, || objects)
 }
 
 #[cfg(test)]
@@ -76,7 +50,7 @@ mod tests {
     fn shown(args: &[&str], form: Form) -> String {
         let matches = Cli::command().get_matches_from(["rdbctl"].iter().chain(args));
         let cli = Cli::from_arg_matches(&matches).unwrap();
-        render(&settings(&cli.target, &matches), form)
+        render(&cli.target, &matches, form)
     }
 
     #[test]

@@ -3,8 +3,6 @@
 //! Cells come from clients' data, so whatever would break a line or move a
 //! terminal's cursor is shown as an escape.
 
-use std::fmt::Write;
-
 use serde_json::Value;
 
 use crate::cli::Form;
@@ -65,7 +63,7 @@ impl Sheet {
         for line in &lines {
             let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
             let line = cells.collect::<Vec<_>>().join(GAP);
-            writeln!(text, "{}", line.trim_end()).expect("writing to a string cannot fail");
+            text = text + line.trim_end() + "\n";
         }
         text
     }
@@ -73,13 +71,18 @@ impl Sheet {
     /// A line per row, its fields separated by tabs, without a heading.
     #[must_use]
     pub fn plain(&self) -> String {
-        let mut text = String::new();
-        for row in &self.rows {
-            let fields: Vec<_> = row.iter().map(|cell| visible(cell)).collect();
-            writeln!(text, "{}", fields.join("\t")).expect("writing to a string cannot fail");
-        }
-        text
+        self.rows.iter().map(|row| plain_line(row)).collect()
     }
+}
+
+/// The fields on one line, separated by tabs.
+pub(crate) fn plain_line(fields: &[String]) -> String {
+    fields.iter().map(|field| visible(field)).collect::<Vec<_>>().join("\t") + "\n"
+}
+
+/// The cell for a value that may be missing.
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 /// The text on one line: backslashes and control characters as escapes.

@@ -135,16 +135,10 @@ impl Round {
     pub fn render(&self, form: Form) -> String {
         let mut sheet = Sheet::new(["NODE", "GROUP", "INDEX", "BYTES", "FILE"]);
         for ((node, gid), Wanted { taken, .. }) in &self.wanted {
-            let cell = |of: fn(&SnapshotStatus, Form) -> String| {
-                taken.as_ref().map_or("-".to_owned(), |taken| of(taken, form))
-            };
-            sheet.add([
-                node.clone(),
-                gid.to_string(),
-                cell(|taken, _| taken.index.to_string()),
-                cell(|taken, form| shown(taken.bytes, form)),
-                cell(|taken, _| taken.file.clone()),
-            ]);
+            let file = taken.as_ref().map_or(["-"; 3].map(str::to_owned), |taken| {
+                [taken.index.to_string(), shown(taken.bytes, form), taken.file.clone()]
+            });
+            sheet.add([node.clone(), gid.to_string()].into_iter().chain(file));
         }
         sheet.render(form, || self.wanted.iter().map(object).collect())
     }

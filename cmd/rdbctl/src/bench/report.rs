@@ -6,7 +6,7 @@ use load::tally::Calls;
 use load::{Ran, Tally};
 use serde_json::{Map, Value, json};
 
-use crate::cli::{Bench, Form};
+use crate::cli::{Bench, Form, value};
 use crate::sheet::Sheet;
 
 /// Shows what became of the calls.
@@ -48,8 +48,8 @@ pub fn render<F>(bench: &Bench, ran: &Ran<F>, form: Form) -> String {
                 }),
                 "keys": bench.keys,
                 "value_bytes": bench.value_bytes,
-                "workload": bench.workload.name(),
-                "spread": bench.spread.name(),
+                "workload": value::name(bench.workload),
+                "spread": value::name(bench.spread),
                 "calls": tally.calls.iter().map(object).collect::<Map<_, _>>(),
                 "missed": tally.missed,
                 "failures": tally.failures,
@@ -61,7 +61,7 @@ pub fn render<F>(bench: &Bench, ran: &Ran<F>, form: Form) -> String {
 
 fn headline(bench: &Bench, elapsed: Duration) -> String {
     let Bench { clients, keys, value_bytes, .. } = bench;
-    let (seconds, workload) = (elapsed.as_secs_f64(), bench.workload.name());
+    let (seconds, workload) = (elapsed.as_secs_f64(), value::name(bench.workload));
     let pace = match (bench.rate, &bench.think) {
         (Some(rate), _) => format!(", {rate} calls a second"),
         (None, Some(think)) => format!(" that think for {think:?}"),

@@ -114,7 +114,6 @@ pub struct Wait {
     pub nodes: Option<u32>,
     /// How long to wait.
     #[arg(
-        id = "patience",
         long = "for",
         value_name = "TIME",
         value_parser = duration,
@@ -128,7 +127,6 @@ pub struct Wait {
 pub struct Snapshot {
     /// How long to wait.
     #[arg(
-        id = "patience",
         long = "for",
         value_name = "TIME",
         value_parser = duration,
@@ -235,15 +233,6 @@ pub enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    /// What the flag calls it.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Mixed => "mixed",
-            Self::Put | Self::Get | Self::Append | Self::Range => self.mix().main.name(),
-        }
-    }
-
     fn mix(self) -> Mix {
         match self {
             Self::Put => Mix::only(Action::Put),
@@ -264,18 +253,6 @@ pub enum SpreadKind {
     Zipf,
     /// Every read is of the same one; writes go to all alike.
     OneRead,
-}
-
-impl SpreadKind {
-    /// What the flag calls it.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Zipf => "zipf",
-            Self::OneRead => "one-read",
-        }
-    }
 }
 
 impl Bench {

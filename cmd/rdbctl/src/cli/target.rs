@@ -105,16 +105,3 @@ impl Target {
         }
     }
 }
-
-impl Form {
-    /// Its name on the command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Table => "table",
-            Self::Plain => "plain",
-            Self::Json => "json",
-            Self::Ndjson => "ndjson",
-        }
-    }
-}

@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use api::limits::{IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 
+/// The word that selects this choice on the command line.
+pub(crate) fn name(choice: impl clap::ValueEnum) -> String {
+    choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
 /// An address with its scheme; https unless it says otherwise.
 pub(super) fn endpoint(text: &str) -> Result<String, String> {
     match text.trim() {

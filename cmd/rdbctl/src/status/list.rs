@@ -4,9 +4,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::cli::Form;
-use crate::sheet::Sheet;
+use crate::sheet::{Sheet, or_dash};
 use crate::status::report::{Node, Report};
-use crate::status::screen::{free_size, group_sheet, log_size, or_dash, reachable, ready};
+use crate::status::screen::{free_size, group_sheet, log_size, reachable, ready};
 
 /// A node, with what its replicas do.
 #[derive(Serialize)]

@@ -3,12 +3,10 @@
 //! For people one table of nodes, with a column per group for the replicas'
 //! lag, and one of groups, within about 100 columns. Programs get everything.
 
-use std::fmt::Write;
-
 use serde::Serialize;
 
 use crate::cli::Form;
-use crate::sheet::{Sheet, visible};
+use crate::sheet::{Sheet, or_dash, plain_line, visible};
 use crate::size::shown;
 use crate::status::problem::Problem;
 use crate::status::report::{Group, Node, Report};
@@ -44,16 +42,14 @@ pub fn render(report: &Report, problems: &[Problem], form: Form) -> String {
 fn screen(report: &Report, problems: &[Problem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
     if !report.nodes.is_empty() {
-        write!(text, "\n{}", node_sheet(report).table()).expect("writing to a string cannot fail");
+        text += &format!("\n{}", node_sheet(report).table());
     }
     if !report.groups.is_empty() {
-        write!(text, "\n{}", group_sheet(report, Form::Table).table())
-            .expect("writing to a string cannot fail");
+        text += &format!("\n{}", group_sheet(report, Form::Table).table());
     }
     for problem in problems {
         let (what, hint) = (visible(&problem.what), visible(&problem.hint));
-        write!(text, "\nproblem: {what}\n   hint: {hint}\n")
-            .expect("writing to a string cannot fail");
+        text += &format!("\nproblem: {what}\n   hint: {hint}\n");
     }
     text
 }
@@ -214,13 +210,5 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
     for problem in problems {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);
     }
-    let joined = |line: &Vec<String>| {
-        let fields: Vec<_> = line.iter().map(|field| visible(field)).collect();
-        fields.join("\t") + "\n"
-    };
-    lines.iter().map(joined).collect()
-}
-
-pub(super) fn or_dash(value: Option<impl ToString>) -> String {
-    value.map_or("-".to_owned(), |value| value.to_string())
+    lines.iter().map(|line| plain_line(line)).collect()
 }
