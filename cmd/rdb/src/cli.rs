@@ -38,7 +38,9 @@ enum Verb {
     #[command(after_help = "Examples:
   rdb dev
   rdb dev --data-dir /tmp/cluster --fresh
-  rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB")]
+  rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB
+
+Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by itself.")]
     Dev(DevArgs),
     /// Pass the requests of a proxy on to the nodes, and to another one when a node dies.
     #[command(after_help = "Example, with `server gateway abns@gateway` in haproxy.cfg:

@@ -26,12 +26,15 @@ use crate::exit::CODES;
 
 const EXAMPLES: &str = "\
 Examples:
-  export RDBCTL_CACERT=rdb-dev/certs/ca.crt
-  export RDBCTL_ENDPOINTS=localhost:8443,localhost:8444,localhost:8445
   rdbctl put users alice 1                 writes a row
   rdbctl get users alice                   prints its value
   rdbctl scan users --prefix a             lists rows by key
   rdbctl status                            how the cluster is, on one screen
+  rdbctl status -e db1:8080 --cacert ca.crt
+
+Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
+unless flags or environment give --cacert, --insecure-skip-verify or an endpoint that is not one
+of those nodes. `rdbctl config` shows what is used.
 
 A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
 

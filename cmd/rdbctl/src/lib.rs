@@ -19,6 +19,7 @@ pub mod bench;
 pub mod cli;
 mod connect;
 pub mod consent;
+mod dev;
 pub mod exit;
 pub mod failure;
 pub mod health;

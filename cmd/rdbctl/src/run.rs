@@ -8,6 +8,7 @@ use std::future::Future;
 use std::io::{self, IsTerminal};
 use std::ops::ControlFlow;
 
+use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use client::{Client, Error};
 use serde_json::json;
@@ -17,7 +18,7 @@ use crate::connect::connect;
 use crate::consent::confirm;
 use crate::exit::Exit;
 use crate::failure::{Asked, Failure};
-use crate::{input, manual, output, settings};
+use crate::{dev, input, manual, output, settings};
 
 /// A cluster, and how to answer.
 struct Contact {
@@ -90,7 +91,11 @@ fn undelivered(error: io::Error) -> Failure {
 
 fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
     input::resolve(cli.verb.values_mut(), &mut io::stdin().lock())?;
-    let Cli { target, verb } = cli;
+    let Cli { mut target, verb } = cli;
+    if matches!(verb, Verb::Data(_) | Verb::Cluster(_) | Verb::Tool(ToolVerb::Config)) {
+        let given = matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
+        dev::discover(&mut target, given);
+    }
     match verb {
         Verb::Data(verb) => {
             let contact = Contact::new(&target)?;

@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use serde_json::json;
 
 use crate::cli::{Form, Target, value};
+use crate::dev;
 use crate::sheet::{Sheet, or_dash};
 
 /// All settings as text; `matches` is the command line that `target` was parsed from.
@@ -32,6 +33,7 @@ pub fn render(target: &Target, matches: &ArgMatches, form: Form) -> String {
         let origin = match (matches.value_source(id), variable) {
             (Some(ValueSource::CommandLine), _) => "flag".to_owned(),
             (Some(ValueSource::EnvVariable), Some(variable)) => format!("environment {variable}"),
+            _ if target.is_dev && matches!(id, "endpoints" | "cacert") => dev::FILE.to_owned(),
             _ => "default".to_owned(),
         };
         objects.push(json!({"setting": name, "value": value, "origin": origin}));

@@ -87,6 +87,18 @@ pub fn curl(plan: &Plan) -> String {
     format!("curl --cacert {ca} {url} -H 'Content-Type: application/json' -d '{body}'")
 }
 
+/// A command line that shows the status, with the flags that `rdbctl` cannot find by itself.
+#[must_use]
+pub fn rdbctl(plan: &Plan) -> String {
+    if std::fs::canonicalize("rdb-dev").is_ok_and(|found| found == plan.root) {
+        return "rdbctl status\nIn this directory, rdbctl finds nodes and authority by itself."
+            .into();
+    }
+    let urls: Vec<_> = plan.nodes.iter().map(|node| node.url()).collect();
+    let ca = quoted(&plan.ca().display().to_string());
+    format!("rdbctl status --cacert {ca} -e {}", urls.join(","))
+}
+
 /// The text as one word of a shell command.
 #[must_use]
 pub fn quoted(text: &str) -> String {

@@ -174,6 +174,7 @@ impl Supervisor {
         let facts = self.facts();
         output::data(report::table(&self.plan, &facts));
         output::data(format_args!("\nTry it:\n  {}", report::curl(&self.plan)));
+        output::data(format_args!("  {}", report::rdbctl(&self.plan)));
         output::data("\nCtrl-C stops the cluster; its data stays.");
         report::write(&self.plan, &self.cluster_id, &facts)
     }

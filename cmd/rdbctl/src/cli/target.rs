@@ -7,6 +7,9 @@ use clap::{Args, ValueEnum};
 
 use crate::cli::value::{duration, endpoint};
 
+/// The first node of `rdb dev` with its default ports.
+pub(crate) const ENDPOINT_DEFAULT: &str = "https://localhost:8443";
+
 /// The flags of every verb.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Options of every verb")]
@@ -20,10 +23,10 @@ pub struct Target {
         value_name = "ADDRESSES",
         value_delimiter = ',',
         value_parser = endpoint,
-        default_value = "https://localhost:8443"
+        default_value = ENDPOINT_DEFAULT
     )]
     pub endpoints: Vec<String>,
-    /// The certificates to trust, as PEM [default: those of the system].
+    /// The certificates to trust, as PEM [default: rdb-dev's for its nodes, else the system's].
     #[arg(long, global = true, env = "RDBCTL_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
     /// The certificate to introduce oneself with, as PEM.
@@ -68,6 +71,9 @@ pub struct Target {
     /// Say on stderr which endpoints are asked, what fails there and what is tried again.
     #[arg(short, long, global = true)]
     pub verbose: bool,
+    /// Whether the authority, and endpoints that were not given, come from `rdb-dev/dev.json`.
+    #[arg(skip)]
+    pub is_dev: bool,
 }
 
 /// How to answer.

@@ -9,6 +9,7 @@
 mod answers;
 mod bench;
 mod cluster;
+mod dev;
 mod doors;
 #[path = "../../../../server/tests/doors/fake.rs"]
 mod fake;

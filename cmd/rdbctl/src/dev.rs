@@ -1,0 +1,61 @@
+//! Dev: finds the cluster of `rdb dev` in the working directory.
+//!
+//! Anyone may have left an `rdb-dev` folder there, so its file counts only if all its nodes are on
+//! localhost, and its authority is trusted for those nodes alone. A file that cannot be used is
+//! ignored, so that it never breaks a command for another cluster.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+use crate::cli::target::{ENDPOINT_DEFAULT, Target};
+use crate::output;
+
+/// Where `rdb dev` describes its cluster while it runs.
+pub(crate) const FILE: &str = "rdb-dev/dev.json";
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+struct Cluster {
+    ca: PathBuf,
+    nodes: Vec<Node>,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    https: String,
+}
+
+/// Fills in the dev cluster's authority, and its nodes unless `endpoints_given`. Does nothing if
+/// the user chose whom to trust, or named an endpoint that is not one of those nodes.
+pub(crate) fn discover(target: &mut Target, endpoints_given: bool) {
+    if target.cacert.is_some() || target.insecure_skip_verify {
+        return;
+    }
+    let Some(Cluster { ca, nodes }) = read() else { return };
+    let is_node = |url: &str| nodes.iter().any(|node| local_port(&node.https) == local_port(url));
+    if !endpoints_given {
+        if !is_node(ENDPOINT_DEFAULT) && !target.quiet {
+            output::note(format_args!("note: using the nodes in {FILE}, not {ENDPOINT_DEFAULT}"));
+        }
+        target.endpoints = nodes.iter().map(|node| node.https.clone()).collect();
+    }
+    if target.endpoints.iter().all(|url| is_node(url)) {
+        target.cacert = Some(ca);
+        target.is_dev = true;
+    }
+}
+
+fn read() -> Option<Cluster> {
+    fs::metadata(FILE).ok().filter(|file| file.is_file() && file.len() <= FILE_BYTES_MAX)?;
+    let cluster: Cluster = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
+    let is_local = cluster.nodes.iter().all(|node| local_port(&node.https).is_some());
+    (is_local && !cluster.nodes.is_empty() && cluster.ca.is_file()).then_some(cluster)
+}
+
+/// The port, if the URL is nothing but HTTPS to a port of this machine.
+fn local_port(url: &str) -> Option<u16> {
+    let (host, port) = url.strip_prefix("https://")?.trim_end_matches('/').rsplit_once(':')?;
+    port.parse().ok().filter(|_| matches!(host, "localhost" | "127.0.0.1"))
+}
