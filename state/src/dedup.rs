@@ -44,7 +44,6 @@ mod row;
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::codec::Malformed;
@@ -52,7 +51,7 @@ use api::limits::{
     CLIENT_ID_SKEW, CLIENT_ID_TTL, DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY, INTERNAL_ID_SKEW,
     INTERNAL_ID_TTL,
 };
-use api::{Header, Outcome, RequestClass, RequestId};
+use api::{Answer, Header, Outcome, Rejection, RequestClass, RequestId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
@@ -62,28 +61,6 @@ pub(crate) use self::row::{RowReader, parse_key};
 use crate::seal;
 use crate::tables::Tables;
 use crate::time::{read_number, write_number};
-
-/// What is known of a request's id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Recall {
-    /// Nothing.
-    New,
-    /// The request ran; this is what it came to.
-    Replay(Outcome),
-    /// Another request ran under this id.
-    Reused,
-}
-
-/// Whether a request's issue time lets it run now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
-    /// It may run.
-    Timely,
-    /// It is too old to tell whether it ran before.
-    Stale,
-    /// It is from the future.
-    FromFuture,
-}
 
 /// How much is remembered: constants of the format, smaller in tests.
 #[derive(Clone, Copy, Debug)]
@@ -104,9 +81,8 @@ impl Bounds {
 pub(crate) struct Dedup {
     internal: Class,
     client: Class,
-    bounds: Bounds,
+    pub(crate) bounds: Bounds,
     now_ms: u64,
-    path: Arc<Path>,
 }
 
 /// The memory of one class of requests.
@@ -122,7 +98,7 @@ struct Class {
     first_row: u32,
     /// Where each id's item is. A hash map, because half a million random ids in
     /// a tree cost several times as much to find; it is looked up, never iterated.
-    places: HashMap<RequestId, Place>,
+    places: HashMap<RequestId, ItemAddress>,
     /// The items of the entry that is being applied.
     pending: Pending,
 }
@@ -137,25 +113,19 @@ struct RowMark {
 
 /// Where an item is: in which row, how far behind the row's first item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct ItemAddress {
     row: u32,
     offset: u32,
 }
 
 impl Dedup {
     /// Reads all rows and builds the map.
-    pub(crate) fn load(
-        tables: &Tables,
-        txn: &RoTxn<'_>,
-        path: &Arc<Path>,
-        bounds: Bounds,
-    ) -> Result<Self, Fault> {
+    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         Ok(Self {
-            internal: Class::load(RequestClass::Internal, tables, txn, path)?,
-            client: Class::load(RequestClass::Client, tables, txn, path)?,
-            bounds,
+            internal: Class::load(RequestClass::Internal, tables, txn)?,
+            client: Class::load(RequestClass::Client, tables, txn)?,
+            bounds: Bounds::FORMAT,
             now_ms: 0,
-            path: path.clone(),
         })
     }
 
@@ -172,61 +142,66 @@ impl Dedup {
         for class in [&mut self.internal, &mut self.client] {
             assert!(class.pending.count == 0, "an entry begins while another is open");
             class.pending.mark = Some((now_ms, index));
-            class.expire(self.bounds.expired_per_entry, tables, txn, &self.path)?;
+            class.expire(self.bounds.expired_per_entry, tables, txn)?;
         }
         Ok(())
     }
 
-    /// What is known of the request's id.
-    pub(crate) fn recall(
+    /// The answer to a command that must not run now; `None` if it may, and then its outcome must
+    /// be recorded. A retry gets its first outcome even if its collection is `dropping` by now.
+    pub(crate) fn judge(
         &self,
         tables: &Tables,
         txn: &RoTxn<'_>,
         header: &Header,
-    ) -> Result<Recall, Fault> {
-        let class = self.class(header.class);
-        let Some(place) = class.places.get(&header.id) else { return Ok(Recall::New) };
-        let item = class.item(*place, tables, txn, &self.path)?;
-        if item.id != header.id {
-            let what = format!("item of request {} is another's", header.id);
-            return Err(Fault::corrupt("recall request", &*self.path, what));
-        }
-        Ok(match item.fingerprint == header.fingerprint {
-            true => Recall::Replay(item.outcome),
-            false => Recall::Reused,
-        })
-    }
-
-    /// Whether a request without an item may run now (D3).
-    pub(crate) fn admit(&self, header: &Header) -> Admission {
-        let class = self.class(header.class);
-        let issued = header.issued_at_ms;
-        if issued.saturating_add(class.ttl_ms) < self.now_ms || Some(issued) <= class.floor_ms {
-            Admission::Stale
-        } else if issued > self.now_ms.saturating_add(class.skew_ms) {
-            Admission::FromFuture
+        dropping: bool,
+    ) -> Result<Option<Answer>, Fault> {
+        let class = match header.class {
+            RequestClass::Internal => &self.internal,
+            RequestClass::Client => &self.client,
+        };
+        let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
+        let rejection = if let Some(place) = class.places.get(&header.id) {
+            let item = class.item(*place, tables, txn)?;
+            if item.id != header.id {
+                let what = format!("item of request {} is another's", header.id);
+                return Err(Fault::corrupt("recall request", tables.path(), what));
+            }
+            if item.fingerprint == header.fingerprint {
+                return Ok(Some(Answer::Executed { outcome: item.outcome, replay: true }));
+            }
+            Rejection::IdReused
+        } else if dropping {
+            Rejection::Dropping
+        } else if issued.saturating_add(class.ttl_ms) < now_ms || Some(issued) <= class.floor_ms {
+            // D3: too old to tell whether it ran before.
+            Rejection::Stale { group_time_ms: now_ms }
+        } else if issued > now_ms.saturating_add(class.skew_ms) {
+            Rejection::FromFuture { group_time_ms: now_ms }
         } else {
-            Admission::Timely
-        }
+            return Ok(None);
+        };
+        Ok(Some(Answer::Rejected(rejection)))
     }
 
-    /// Remembers what a request came to. It must be [`Recall::New`].
-    pub(crate) fn record(&mut self, header: &Header, outcome: &Outcome) {
+    /// Remembers the outcome of a command that [`Self::judge`] let run, and returns its answer.
+    pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> Answer {
         let class = match header.class {
             RequestClass::Internal => &mut self.internal,
             RequestClass::Client => &mut self.client,
         };
-        let offset = class.pending.push(header, outcome);
-        let place = Place { row: class.next_row(), offset };
+        let offset = class.pending.push(header, &outcome);
+        let place = ItemAddress { row: class.next_row(), offset };
         let before = class.places.insert(header.id, place);
         assert!(before.is_none(), "D1: request {} ran twice", header.id);
+        Answer::Executed { outcome, replay: false }
     }
 
     /// Ends the entry: writes its rows, and evicts the oldest if there are too many items.
     pub(crate) fn finish(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         for class in [&mut self.internal, &mut self.client] {
-            class.flush(tables, txn, &self.path)?;
-            class.evict(self.bounds.items_max, tables, txn, &self.path)?;
+            class.flush(tables, txn)?;
+            class.evict(self.bounds.items_max, tables, txn)?;
         }
         Ok(())
     }
@@ -236,22 +211,10 @@ impl Dedup {
     pub(crate) fn len(&self) -> usize {
         self.internal.places.len() + self.client.places.len()
     }
-
-    fn class(&self, class: RequestClass) -> &Class {
-        match class {
-            RequestClass::Internal => &self.internal,
-            RequestClass::Client => &self.client,
-        }
-    }
 }
 
 impl Class {
-    fn load(
-        class: RequestClass,
-        tables: &Tables,
-        txn: &RoTxn<'_>,
-        path: &Path,
-    ) -> Result<Self, Fault> {
+    fn load(class: RequestClass, tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let (ttl, skew) = match class {
             RequestClass::Internal => (INTERNAL_ID_TTL, INTERNAL_ID_SKEW),
             RequestClass::Client => (CLIENT_ID_TTL, CLIENT_ID_SKEW),
@@ -260,17 +223,18 @@ impl Class {
             class,
             ttl_ms: millis(ttl),
             skew_ms: millis(skew),
-            floor_ms: read_number(tables, txn, floor_key(class), path)?,
+            floor_ms: read_number(tables, txn, floor_key(class))?,
             rows: VecDeque::new(),
             first_row: 0,
             places: HashMap::new(),
             pending: Pending::default(),
         };
         let prefix = [class.tag()];
-        let rows = tables.dedup.prefix_iter(txn, &prefix).or_fault("read dedup rows", path)?;
+        let rows =
+            tables.dedup.prefix_iter(txn, &prefix).or_fault("read dedup rows", tables.path())?;
         for row in rows {
-            let (key, value) = row.or_fault("read dedup rows", path)?;
-            loaded.load_row(key, value, path)?;
+            let (key, value) = row.or_fault("read dedup rows", tables.path())?;
+            loaded.load_row(key, value, tables.path())?;
         }
         Ok(loaded)
     }
@@ -284,7 +248,7 @@ impl Class {
         let mut row = RowReader::new(body).map_err(malformed)?;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             items += 1;
-            if self.places.insert(item.id, Place { row: number, offset }).is_some() {
+            if self.places.insert(item.id, ItemAddress { row: number, offset }).is_some() {
                 let what = format!("request {} has two dedup items", item.id);
                 return Err(Fault::corrupt("read dedup rows", path, what));
             }
@@ -299,23 +263,17 @@ impl Class {
         self.first_row.wrapping_add(rows)
     }
 
-    fn item(
-        &self,
-        place: Place,
-        tables: &Tables,
-        txn: &RoTxn<'_>,
-        path: &Path,
-    ) -> Result<Item, Fault> {
+    fn item(&self, place: ItemAddress, tables: &Tables, txn: &RoTxn<'_>) -> Result<Item, Fault> {
         let position = place.row.wrapping_sub(self.first_row) as usize;
         let Some(mark) = self.rows.get(position) else {
             assert!(place.row == self.next_row(), "an item is in a row or in the open entry");
             let item = self.pending.item(place.offset);
-            return item.map_err(|error| malformed(b"open entry", &error, path));
+            return item.map_err(|error| malformed(b"open entry", &error, tables.path()));
         };
         let key = row_key(self.class, mark.time_ms, mark.index);
-        let body = seal::read(tables.dedup, txn, &key, path)?;
-        let body = body.ok_or_else(|| missing(&key, path))?;
-        item_at(body, place.offset).map_err(|error| malformed(&key, &error, path))
+        let body = seal::read(tables.dedup, txn, &key, tables.path())?;
+        let body = body.ok_or_else(|| missing(&key, tables.path()))?;
+        item_at(body, place.offset).map_err(|error| malformed(&key, &error, tables.path()))
     }
 
     fn expire(
@@ -323,7 +281,6 @@ impl Class {
         rows_max: usize,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
-        path: &Path,
     ) -> Result<(), Fault> {
         let now_ms = self.pending.mark.map_or(0, |(time_ms, _)| time_ms);
         for _ in 0..rows_max {
@@ -333,63 +290,52 @@ impl Class {
             if now_ms <= kept_until {
                 break;
             }
-            let _latest_issued = self.forget_oldest(tables, txn, path)?;
+            let _latest_issued = self.forget_oldest(tables, txn)?;
         }
         Ok(())
     }
 
     /// Forgets the oldest rows until at most `items_max` items are left, and
     /// refuses from then on whatever was issued when they were (D2).
-    fn evict(
-        &mut self,
-        items_max: u64,
-        tables: &Tables,
-        txn: &mut RwTxn<'_>,
-        path: &Path,
-    ) -> Result<(), Fault> {
+    fn evict(&mut self, items_max: u64, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         let before = self.floor_ms;
         while self.places.len() as u64 > items_max {
-            let latest_issued_ms = self.forget_oldest(tables, txn, path)?;
+            let latest_issued_ms = self.forget_oldest(tables, txn)?;
             self.floor_ms = self.floor_ms.max(Some(latest_issued_ms));
         }
         assert!(self.floor_ms >= before, "D2: the floor sank");
         match self.floor_ms {
             Some(floor) if self.floor_ms != before => {
-                write_number(tables, txn, floor_key(self.class), floor, path)
+                write_number(tables, txn, floor_key(self.class), floor)
             }
             _ => Ok(()),
         }
     }
 
     /// Removes the oldest row and its items; returns the latest issue time in it.
-    fn forget_oldest(
-        &mut self,
-        tables: &Tables,
-        txn: &mut RwTxn<'_>,
-        path: &Path,
-    ) -> Result<u64, Fault> {
+    fn forget_oldest(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<u64, Fault> {
         let mark = self.rows.pop_front().expect("items are in rows");
         let key = row_key(self.class, mark.time_ms, mark.index);
-        let malformed = |error: Malformed| malformed(&key, &error, path);
-        let body = seal::read(tables.dedup, txn, &key, path)?;
+        let malformed = |error: Malformed| malformed(&key, &error, tables.path());
+        let body = seal::read(tables.dedup, txn, &key, tables.path())?;
         let mut row =
-            RowReader::new(body.ok_or_else(|| missing(&key, path))?).map_err(malformed)?;
+            RowReader::new(body.ok_or_else(|| missing(&key, tables.path()))?).map_err(malformed)?;
         let latest_issued_ms = row.latest_issued_ms;
         let mut forgotten = 0;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             forgotten += 1;
             let place = self.places.remove(&item.id);
-            let expected = Place { row: self.first_row, offset };
+            let expected = ItemAddress { row: self.first_row, offset };
             assert!(place == Some(expected), "D1: item of {} is at {place:?}", item.id);
         }
         assert!(forgotten == mark.items, "a row of {} items held {forgotten}", mark.items);
         self.first_row = self.first_row.wrapping_add(1);
-        let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", path)?;
+        let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", tables.path())?;
         assert!(deleted, "a row that was read is deleted");
         Ok(latest_issued_ms)
     }
 
-    fn flush(&mut self, tables: &Tables, txn: &mut RwTxn<'_>, path: &Path) -> Result<(), Fault> {
+    fn flush(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         let pending = std::mem::take(&mut self.pending);
         if pending.count == 0 {
             return Ok(());
@@ -401,7 +347,7 @@ impl Class {
         }
         let key = row_key(self.class, time_ms, index);
         let value = seal::seal(&key, pending.body());
-        tables.dedup.put(txn, &key, &value).or_fault("write dedup row", path)?;
+        tables.dedup.put(txn, &key, &value).or_fault("write dedup row", tables.path())?;
         self.rows.push_back(RowMark { time_ms, index, items: pending.count });
         Ok(())
     }

@@ -5,7 +5,6 @@
 //! lost writes here.
 
 mod failing;
-mod wary;
 
 use std::fs::File;
 use std::path::Path;
@@ -15,7 +14,6 @@ use disk::{Environment, Fault};
 use heed::RwTxn;
 
 pub use failing::FailingFlush;
-pub(crate) use wary::WaryFlush;
 
 /// What a state asks of the disk.
 pub trait Flush: Send + Sync {

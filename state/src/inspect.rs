@@ -17,12 +17,11 @@ use crate::data::verify;
 use crate::folder::Folder;
 use crate::machine::Machine;
 use crate::membership::{LogId, StoredMembership};
-use crate::meta::{MetaMachine, MetaView};
+use crate::meta::MetaView;
 use crate::recovery::{self, Marker, OpenError};
 use crate::snapshot::{BadSnapshot, SnapshotFile, shelf};
 use crate::system;
 use crate::tables::{TABLES_MAX, Table, Tables};
-use crate::time::GroupTime;
 use crate::view::View;
 
 /// How much to read.
@@ -118,67 +117,50 @@ pub fn look_at_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     SnapshotReport { path: path.to_owned(), file, content }
 }
 
-/// Opens the environment in `directory` for reading and calls `read` with a
-/// view of it; `None` if it has no tables.
-pub fn with_view<T>(
-    directory: &Path,
-    read: impl FnOnce(&View) -> Result<T, Fault>,
-) -> Result<Option<T>, Fault> {
+fn look_at_environment(directory: &Path, depth: Depth) -> Result<Option<EnvironmentReport>, Fault> {
+    let file = directory.join(DATA_FILE);
+    let file_bytes = file.metadata().or_fault("measure data file", &file)?.len();
     // A map of 0 bytes takes the size the writer recorded.
     let options =
         Options { map_bytes: 0, databases: TABLES_MAX, readers: 126, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
-    let path: Arc<Path> = directory.into();
-    let txn = environment.heed().clone().static_read_txn().or_fault("begin read", &path)?;
-    let outcome = match Tables::open(&environment, &txn)? {
-        Some(tables) => Some(read(&View::load(txn, tables, path)?)?),
-        None => None,
-    };
+    let report = View::load(&environment)?.map(|view| describe(&view, depth, file_bytes));
     // The view is gone, so this only ends the mapping.
     let _closed = environment.close(Duration::from_secs(1));
-    Ok(outcome)
+    report.transpose()
 }
 
-fn look_at_environment(directory: &Path, depth: Depth) -> Result<Option<EnvironmentReport>, Fault> {
-    let file = directory.join(DATA_FILE);
-    let file_bytes = file.metadata().or_fault("measure data file", &file)?.len();
-    with_view(directory, |view| {
-        let View { txn, tables, path, .. } = view;
-        let origin = system::read_origin(tables, txn, path)?;
-        let position = system::read_position(tables, txn, path)?;
-        let group = origin.as_ref().map(|origin| origin.group);
-        let stats = table_reports(tables, txn, path)?;
-        let meta = match group {
-            Some(GroupId::META) => {
-                let machine = MetaMachine::load(tables, txn, path)?;
-                Some(machine.subscribe().borrow().clone())
-            }
-            Some(_) | None => None,
-        };
-        let scrub = match depth {
-            Depth::Verify => Some(view.verify()?),
-            Depth::Glance => None,
-        };
-        Ok(EnvironmentReport {
-            cluster: origin.map(|origin| origin.cluster),
-            group,
-            applied: position.last,
-            membership: position.membership,
-            group_time_ms: GroupTime::load(tables, txn, path)?.millis(),
-            used_bytes: stats.iter().map(|table| table.bytes).sum(),
-            file_bytes,
-            tables: stats,
-            scrub,
-            meta,
-        })
+fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentReport, Fault> {
+    let View { txn, tables, .. } = view;
+    let origin = system::read_origin(tables, txn)?;
+    let position = system::read_position(tables, txn)?;
+    let group = origin.as_ref().map(|origin| origin.group);
+    let stats = table_reports(tables, txn)?;
+    let meta = match group {
+        Some(GroupId::META) => Machine::load(GroupId::META, tables, txn)?.meta,
+        Some(_) | None => None,
+    };
+    let scrub = match depth {
+        Depth::Verify => Some(view.verify()?),
+        Depth::Glance => None,
+    };
+    Ok(EnvironmentReport {
+        cluster: origin.map(|origin| origin.cluster),
+        group,
+        applied: position.last,
+        membership: position.membership,
+        group_time_ms: view.group_time_ms()?,
+        used_bytes: stats.iter().map(|table| table.bytes).sum(),
+        file_bytes,
+        tables: stats,
+        scrub,
+        meta: meta.map(|meta| Arc::new(meta.state)),
     })
 }
 
-fn table_reports(tables: &Tables, txn: &RoTxn<'_>, path: &Path) -> Result<Vec<TableReport>, Fault> {
-    let Tables { rows, recent, values, indexed, shards, counts, dedup, fences, meta, system } =
-        *tables;
+fn table_reports(tables: &Tables, txn: &RoTxn<'_>) -> Result<Vec<TableReport>, Fault> {
     let report = |(name, table): (&'static str, Table)| -> Result<TableReport, Fault> {
-        let stat = table.stat(txn).or_fault("measure table", path)?;
+        let stat = table.stat(txn).or_fault("measure table", tables.path())?;
         let pages = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
         Ok(TableReport {
             name,
@@ -187,17 +169,5 @@ fn table_reports(tables: &Tables, txn: &RoTxn<'_>, path: &Path) -> Result<Vec<Ta
             bytes: pages as u64 * u64::from(stat.page_size),
         })
     };
-    let named = [
-        ("rows", rows),
-        ("recent", recent),
-        ("values", values),
-        ("indexed", indexed),
-        ("shards", shards),
-        ("counts", counts),
-        ("dedup", dedup),
-        ("fences", fences),
-        ("meta", meta),
-        ("system", system),
-    ];
-    named.into_iter().map(report).collect()
+    tables.named().into_iter().map(report).collect()
 }

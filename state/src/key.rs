@@ -4,8 +4,16 @@
 //! shard is one contiguous range of each table, and so is a collection in it.
 //! A shard moves, is counted and is swept by walking ranges.
 
+use std::ops::Bound;
+
 use api::limits::KEY_BYTES_MAX;
 use api::{CollectionId, ShardId};
+
+/// The rows of one collection in one shard.
+pub(crate) type Partition = (ShardId, CollectionId);
+
+/// First and last key of a range.
+pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 
 /// Bytes of [`place`].
 pub(crate) const PLACE_BYTES: usize = 2 + 4;

@@ -6,7 +6,7 @@ pub mod flush;
 mod folder;
 pub mod inspect;
 mod key;
-pub mod machine;
+mod machine;
 pub mod membership;
 mod memtable;
 pub mod meta;
@@ -14,6 +14,7 @@ pub mod raft_machine;
 pub mod read;
 pub mod recovery;
 mod row;
+mod row_table;
 pub mod scan;
 pub mod scrub;
 mod seal;
@@ -21,7 +22,9 @@ pub mod snapshot;
 mod step;
 pub mod store;
 mod system;
-pub mod tables;
+mod tables;
+#[cfg(test)]
+mod tests;
 mod time;
 pub mod view;
 

@@ -1,57 +1,95 @@
-//! Machine: what a kind of group does with its log inside the store's transaction.
+//! Machine: the deterministic state machine that gives log entries their meaning.
+//!
+//! The store owns the environment, the transaction and the thread. For each entry the machine
+//! advances the group's time, expires old request ids, and passes the content to `data` or `meta`.
+//! It reads only the entry, the tables and constants of the format: no clock, no randomness, no
+//! setting of a node.
 
-use std::path::Path;
-use std::sync::Arc;
-
-use api::{Answers, Payload};
+use api::codec::Malformed;
+use api::{Answers, Command, Content, GroupId, MetaCommand, Payload};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
 
-use crate::memtable::Memtable;
+use crate::data::batch::Batch;
+use crate::data::{fences, indexing, shards, sweep};
+use crate::dedup::Dedup;
+use crate::meta::MetaMachine;
+use crate::row_table::RowTable;
 use crate::tables::Tables;
+use crate::time::GroupTime;
 
-/// A deterministic state machine. The store owns the environment, the
-/// transaction and the thread; the machine owns the meaning of payloads.
-///
-/// Whatever `apply` reads is in the entry, in the tables, or a constant of the
-/// format: no clock, no randomness, no setting of a node.
-pub(crate) trait Machine: Send + Sized + 'static {
-    /// Reads what the machine keeps in memory from the tables. Called again
-    /// whenever the tables were replaced, or a transaction with applies in it
-    /// was not committed. `path` is the environment's, to name in faults.
-    fn load(tables: &Tables, txn: &RoTxn<'_>, path: &Arc<Path>) -> Result<Self, Fault>;
+/// What a group keeps in memory beside its rows. Unusable once a transaction is aborted.
+pub(crate) struct Machine {
+    pub(crate) time: GroupTime,
+    pub(crate) dedup: Dedup,
+    /// `None` in a data group.
+    pub(crate) meta: Option<MetaMachine>,
+}
+
+impl Machine {
+    /// Reads it from the tables.
+    pub(crate) fn load(group: GroupId, tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        let meta = (group == GroupId::META).then(|| MetaMachine::load(tables, txn)).transpose()?;
+        Ok(Self { meta, time: GroupTime::load(tables, txn)?, dedup: Dedup::load(tables, txn)? })
+    }
+
+    /// Reads it again after the tables were replaced. The meta state keeps its subscribers.
+    pub(crate) fn reload(&mut self, tables: &Tables, txn: &RoTxn<'_>) -> Result<(), Fault> {
+        if let Some(meta) = &mut self.meta {
+            meta.state = MetaMachine::load(tables, txn)?.state;
+        }
+        self.time = GroupTime::load(tables, txn)?;
+        self.dedup = Dedup::load(tables, txn)?;
+        Ok(())
+    }
 
     /// Applies the entry at `index`: one answer per command, none for a system
     /// step. Total: an error is a [`Fault`], and the process stops.
-    fn apply(
+    pub(crate) fn apply(
         &mut self,
-        tables: &Tables,
+        rows: &mut RowTable,
         txn: &mut RwTxn<'_>,
         index: u64,
         payload: &Payload,
-    ) -> Result<Answers, Fault>;
-
-    /// The transaction of the last applies is about to be committed: writes what the
-    /// machine kept back until all of them are done.
-    fn write_back(&mut self, _tables: &Tables, _txn: &mut RwTxn<'_>) -> Result<(), Fault> {
-        Ok(())
+    ) -> Result<Answers, Fault> {
+        let tables = rows.tables.clone();
+        let malformed = |error: Malformed| {
+            Fault::corrupt("apply log entry", tables.path(), format!("entry {index}: {error}"))
+        };
+        let (stamp_ms, content) = payload.decode().map_err(malformed)?;
+        let now_ms = self.time.advance(&tables, txn, stamp_ms)?;
+        self.dedup.begin(&tables, txn, now_ms, index)?;
+        let mut answers = Vec::new();
+        match content {
+            Content::Commands(forms) => {
+                answers.reserve_exact(forms.len());
+                let mut batch = Batch::new();
+                for form in forms {
+                    answers.push(if let Some(meta) = &mut self.meta {
+                        let command = MetaCommand::decode(form).map_err(malformed)?;
+                        meta.run(&tables, txn, &mut self.dedup, &command)?
+                    } else {
+                        let command = Command::decode(form).map_err(malformed)?;
+                        batch.run(rows, txn, &mut self.dedup, &command)?
+                    });
+                }
+            }
+            // The meta group ignores the steps of data groups, on every replica alike.
+            _ if self.meta.is_some() => {}
+            Content::Assign { epoch, shards } => shards::assign(rows, txn, epoch, &shards)?,
+            Content::Fence { collection, config } => {
+                // The first fence stays: a repeat changes nothing.
+                let fence = fences::Fence { config, swept: false };
+                rows.fences.get(txn, collection)?.get_or_insert(fence);
+            }
+            Content::Sweep { collection, rows_max } => {
+                sweep::step(rows, txn, collection, rows_max)?;
+            }
+            Content::Index { collection, rows_max } => {
+                indexing::step(rows, txn, collection, rows_max)?;
+            }
+        }
+        self.dedup.finish(&tables, txn)?;
+        Ok(Answers(answers))
     }
-
-    /// The rows that the last applies left out of their table, for whoever looks at the state.
-    fn memtable(&self) -> Memtable {
-        Memtable::default()
-    }
-
-    /// The transaction of the last applies is committed: publishes its effects.
-    fn committed(&mut self);
-
-    /// Reads everything again after the tables were replaced. A machine that is
-    /// watched keeps its watchers.
-    fn reload(&mut self, tables: &Tables, txn: &RoTxn<'_>, path: &Arc<Path>) -> Result<(), Fault> {
-        *self = Self::load(tables, txn, path)?;
-        Ok(())
-    }
-
-    /// The group's time after the last apply; 0 before the first.
-    fn group_time_ms(&self) -> u64;
 }

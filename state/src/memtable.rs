@@ -32,8 +32,6 @@ mod tests;
 mod writer;
 
 use std::iter::Peekable;
-use std::ops::Bound;
-use std::path::Path;
 use std::sync::Arc;
 
 use disk::Fault;
@@ -44,10 +42,12 @@ use imbl::OrdMap;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
+use crate::key::KeyBounds;
 use crate::seal;
 use crate::tables::{Table, Tables};
 use record::Band;
-pub(crate) use writer::{Writer, is_long};
+use writer::Writer;
+pub(crate) use writer::is_long;
 
 /// The longest row that waits, as it is stored. LMDB puts two of these on a page.
 const WAITING_BYTES_MAX: usize = 1 << 10;
@@ -55,33 +55,21 @@ const WAITING_BYTES_MAX: usize = 1 << 10;
 /// A row's key in `rows`.
 type RowKey = Arc<[u8]>;
 
-/// First and last key of a range.
-pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
-
-/// The rows that wait, as of one transaction. A clone costs nothing and stays as it is.
-#[derive(Clone, Default)]
+/// The rows that wait, as of one transaction.
+#[derive(Default)]
 pub(crate) struct Memtable {
     /// The number of each one's last record.
     waiting: OrdMap<RowKey, u64>,
+    writer: Writer,
 }
 
 impl Memtable {
     /// Reads what is on record.
-    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>, path: &Path) -> Result<Self, Fault> {
-        Self::read(tables, txn, path, |_, _| ())
-    }
-
-    /// The same, and tells of each record.
-    fn read(
-        tables: &Tables,
-        txn: &RoTxn<'_>,
-        path: &Path,
-        mut found: impl FnMut(Band, u64),
-    ) -> Result<Self, Fault> {
+    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let mut memtable = Self::default();
-        for record in tables.recent.iter(txn).or_fault("read recent rows", path)? {
-            let (key, value) = record.or_fault("read recent rows", path)?;
-            let broken = || seal::broken(key, path);
+        for record in tables.recent.iter(txn).or_fault("read recent rows", tables.path())? {
+            let (key, value) = record.or_fault("read recent rows", tables.path())?;
+            let broken = || seal::broken(key, tables.path());
             let (band, number) = record::parse(key).ok_or_else(broken)?;
             let record = seal::open(key, value).and_then(record::decode);
             let here = record.filter(|(row_key, _)| Band::of(row_key) == band);
@@ -89,9 +77,14 @@ impl Memtable {
                 (row_key, []) => memtable.waiting.remove(row_key),
                 (row_key, _) => memtable.waiting.insert(row_key.into(), number),
             };
-            found(band, number);
+            memtable.writer.found(band, number);
         }
         Ok(memtable)
+    }
+
+    /// A copy that is only read. The map is persistent, so this takes constant time.
+    pub(crate) fn frozen(&self) -> Self {
+        Self { waiting: self.waiting.clone(), writer: Writer::default() }
     }
 
     /// The stored row under `row_key`, wherever it is (K6).

@@ -90,7 +90,7 @@ impl<C: Binding> RaftStateMachine<C> for Store {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if !force && !has_room_to_build(self) {
             tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
-            self.note_deferred_build();
+            self.shared.meter.builds_deferred.add();
             return None;
         }
         Some(Builder { store: self.clone() })
@@ -135,37 +135,25 @@ impl Store {
     fn useful_snapshot(&self) -> io::Result<Option<SnapshotFile>> {
         let newest = self.newest_snapshot()?;
         let ends_at = newest.as_ref().and_then(|file| file.header().last_index());
-        if ends_at < self.log().purged() {
+        if ends_at < self.shared.options.log.purged() {
             return Ok(Some(self.build_snapshot()?));
         }
         Ok(newest)
     }
 }
 
-/// openraft's words for a snapshot file.
-#[must_use]
-pub fn to_openraft<C: Binding>(file: SnapshotFile) -> SnapshotOf<C, SnapshotFile> {
-    SnapshotOf::<C, SnapshotFile> { meta: meta_of::<C>(&file), snapshot: file }
-}
-
-/// openraft's words for what a snapshot file says about itself.
-#[must_use]
-pub fn meta_of<C: Binding>(file: &SnapshotFile) -> SnapshotMetaOf<C> {
-    let header = file.header();
-    SnapshotMetaOf::<C> { last_log_id: header.last, last_membership: header.membership.clone() }
+fn to_openraft<C: Binding>(file: SnapshotFile) -> SnapshotOf<C, SnapshotFile> {
+    let (last_log_id, last_membership) = (file.header().last, file.header().membership.clone());
+    let meta = SnapshotMetaOf::<C> { last_log_id, last_membership };
+    SnapshotOf::<C, SnapshotFile> { meta, snapshot: file }
 }
 
 /// Entries on their way into one transaction.
+#[derive(Default)]
 struct Chunk<C: Binding> {
     entries: Vec<Entry>,
     responders: Vec<Option<ApplyResponder<C>>>,
     bytes: usize,
-}
-
-impl<C: Binding> Default for Chunk<C> {
-    fn default() -> Self {
-        Self { entries: Vec::new(), responders: Vec::new(), bytes: 0 }
-    }
 }
 
 impl<C: Binding> Chunk<C> {

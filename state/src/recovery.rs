@@ -24,14 +24,15 @@ use std::path::{Path, PathBuf};
 
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
-use disk::fault::{Cause, OrFault};
+use disk::fault::Cause;
 use disk::sealed;
+use failpoints::CrashPoint;
 use serde::{Deserialize, Serialize};
 
 use crate::folder::Folder;
 use crate::snapshot::shelf::Shelf;
 use crate::snapshot::{BadSnapshot, SnapshotFile};
-use crate::step::{Step, Steps};
+use crate::step::Steps;
 use crate::system::FORMAT;
 
 /// The boot of no machine.
@@ -55,19 +56,6 @@ pub struct Marker {
     pub boot_id: String,
     /// Everything was synced and nothing was written since.
     pub clean: bool,
-}
-
-/// Whose state is to be opened, and on which boot of the machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Owner {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The group.
-    pub group: GroupId,
-    /// The life of the data directory.
-    pub incarnation: Incarnation,
-    /// The boot.
-    pub boot_id: String,
 }
 
 /// Why a group's state was not opened.
@@ -131,33 +119,20 @@ pub struct Lost {
     pub purged: u64,
 }
 
-/// What opening a state against its log comes to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Check {
-    /// The log goes on where the state ends.
-    Ok,
-    /// The newest snapshot closes the gap between state and log.
-    RebuildFromSnapshot,
-    /// Nothing here closes the gap.
-    Refuse(Lost),
-}
-
-/// Compares a state with its log: `applied` is the last applied index, `purged`
+/// V3: the log must reach the state. `applied` is the last applied index, `purged`
 /// the index up to which log entries are gone, `snapshot` the last index in the
 /// newest snapshot.
-#[must_use]
-pub fn check(
+pub(crate) fn check(
     group: GroupId,
     applied: Option<u64>,
     purged: Option<u64>,
     snapshot: Option<u64>,
-) -> Check {
+) -> Result<(), Lost> {
     match purged {
         Some(purged) if applied < Some(purged) && snapshot < Some(purged) => {
-            Check::Refuse(Lost { group, applied, snapshot, purged })
+            Err(Lost { group, applied, snapshot, purged })
         }
-        Some(purged) if applied < Some(purged) => Check::RebuildFromSnapshot,
-        Some(_) | None => Check::Ok,
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -188,18 +163,7 @@ pub fn rebuild(
     let file = SnapshotFile::open(snapshot)?;
     shelf.check_owner(&file)?;
     file.verify_content()?;
-    let place = shelf.place(&file);
-    if file.path() != place {
-        let copy = folder.incoming().join(file.name());
-        if file.path() != copy {
-            fs::copy(file.path(), &copy).or_fault("copy snapshot", &copy)?;
-        }
-        let copied = SnapshotFile::open(&copy)?;
-        copied.verify_hash()?;
-        let file = fs::File::open(&copy).or_fault("open snapshot", &copy)?;
-        disk::file::sync_or_remove(&file, &copy)?;
-        disk::file::rename_durably(&copy, &place)?;
-    }
+    shelf.adopt(&file)?;
     // The environment goes first: one without a marker is refused.
     folder.discard_environment()?;
     disk::file::remove_if_present(&folder.marker())?;
@@ -218,17 +182,17 @@ enum Fate {
 
 /// Forgets an environment that cannot be trusted, and marks the folder as in
 /// use by `owner`. Returns whether something was forgotten.
-pub(crate) fn enter(folder: &Folder, owner: &Owner, steps: &Steps) -> Result<bool, OpenError> {
+pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bool, OpenError> {
     let marker = read_marker(folder)?;
     let fate = judge(folder.path(), marker.as_ref(), folder.data().exists(), owner)?;
     if fate == Fate::Discard {
         // Before the marker, or a crash in between would leave the torn
         // environment under a marker that vouches for it.
         folder.discard_environment()?;
-        steps.reach(Step::Discarded)?;
+        steps.reach(CrashPoint::StateDiscarded)?;
     }
-    write_marker(folder, owner, false)?;
-    steps.reach(Step::MarkedDirty)?;
+    store_marker(folder, owner)?;
+    steps.reach(CrashPoint::StateMarked)?;
     Ok(fate == Fate::Discard)
 }
 
@@ -243,8 +207,17 @@ pub fn distrust_all(states: &Path, fault: &Fault) {
     groups.for_each(|group| distrust(&Folder::new(&group.path())));
 }
 
-/// Has the folder's environment never be kept. It may be in use, by a store that stops.
-pub(crate) fn distrust(folder: &Folder) {
+/// A commit or a sync of this folder's environment failed. Must be called before the fault is
+/// reported, because that ends the process.
+pub(crate) fn write_failed(folder: &Folder, fault: &Fault) {
+    // A full map and damaged pages are LMDB's own refusals: the disk was not asked.
+    if matches!(fault.cause, Cause::Io(_)) {
+        distrust(folder);
+    }
+}
+
+/// Makes the next start discard the environment. A store that is stopping may still have it open.
+fn distrust(folder: &Folder) {
     let marked = read_marker(folder).map_err(|error| error.to_string()).and_then(|marker| {
         // Without a marker nothing vouches for it; what was closed was synced.
         let Some(marker) = marker.filter(|marker| !marker.clean) else { return Ok(()) };
@@ -263,8 +236,8 @@ pub(crate) fn distrust(folder: &Folder) {
 }
 
 /// Marks the folder's environment as synced and closed.
-pub(crate) fn leave(folder: &Folder, owner: &Owner) -> Result<(), Fault> {
-    write_marker(folder, owner, true)
+pub(crate) fn leave(folder: &Folder, owner: &Marker) -> Result<(), Fault> {
+    store_marker(folder, &Marker { clean: true, ..owner.clone() })
 }
 
 /// Reads the marker; `None` if there is none.
@@ -286,7 +259,7 @@ fn judge(
     path: &Path,
     marker: Option<&Marker>,
     has_environment: bool,
-    owner: &Owner,
+    owner: &Marker,
 ) -> Result<Fate, OpenError> {
     let Some(marker) = marker else {
         if has_environment {
@@ -316,18 +289,6 @@ fn judge(
     Ok(if whole { Fate::Keep } else { Fate::Discard })
 }
 
-fn write_marker(folder: &Folder, owner: &Owner, clean: bool) -> Result<(), Fault> {
-    let marker = Marker {
-        format: FORMAT,
-        cluster: owner.cluster,
-        group: owner.group,
-        incarnation: owner.incarnation,
-        boot_id: owner.boot_id.clone(),
-        clean,
-    };
-    store_marker(folder, &marker)
-}
-
 fn store_marker(folder: &Folder, marker: &Marker) -> Result<(), Fault> {
     let text = serde_json::to_vec_pretty(marker).expect("a marker is plain JSON");
     sealed::write(&folder.marker(), &text)
@@ -343,18 +304,13 @@ mod tests {
 
     use super::*;
 
-    fn owner(boot: &str) -> Owner {
-        Owner {
-            cluster: ClusterId([1; 16]),
-            group: GroupId(2),
-            incarnation: Incarnation([3; 16]),
-            boot_id: boot.to_owned(),
-        }
+    fn owner(boot: &str) -> Marker {
+        marker(boot, false)
     }
 
     fn marker(boot: &str, clean: bool) -> Marker {
-        let Owner { cluster, group, incarnation, boot_id } = owner(boot);
-        Marker { format: FORMAT, cluster, group, incarnation, boot_id, clean }
+        let (cluster, group, incarnation) = (ClusterId([1; 16]), GroupId(2), Incarnation([3; 16]));
+        Marker { format: FORMAT, cluster, group, incarnation, boot_id: boot.to_owned(), clean }
     }
 
     #[test]
@@ -387,12 +343,12 @@ mod tests {
     #[test]
     fn a_state_behind_its_log_needs_a_snapshot() {
         let check = |applied, purged, snapshot| check(GroupId(3), applied, purged, snapshot);
-        assert_eq!(check(None, None, None), Check::Ok);
-        assert_eq!(check(Some(5), None, None), Check::Ok);
-        assert_eq!(check(Some(5), Some(5), None), Check::Ok);
-        assert_eq!(check(Some(4), Some(5), Some(5)), Check::RebuildFromSnapshot);
-        assert_eq!(check(None, Some(0), Some(0)), Check::RebuildFromSnapshot);
-        let Check::Refuse(lost) = check(None, Some(7), Some(5)) else { panic!("must refuse") };
+        assert_eq!(check(None, None, None), Ok(()));
+        assert_eq!(check(Some(5), None, None), Ok(()));
+        assert_eq!(check(Some(5), Some(5), None), Ok(()));
+        assert_eq!(check(Some(4), Some(5), Some(5)), Ok(()));
+        assert_eq!(check(None, Some(0), Some(0)), Ok(()));
+        let Err(lost) = check(None, Some(7), Some(5)) else { panic!("must refuse") };
         assert_eq!(
             lost.to_string(),
             "state of group 3 is lost: it is applied up to nothing, its newest snapshot ends at \

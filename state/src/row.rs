@@ -16,16 +16,10 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use api::{CollectionId, ShardId};
+use api::CollectionId;
 use disk::Fault;
-use disk::fault::OrFault;
 use failpoints::InjectedBug;
-use heed::RoTxn;
 use xxhash_rust::xxh3::Xxh3Default;
-
-use crate::key;
-use crate::memtable::Memtable;
-use crate::tables::Tables;
 
 /// Bytes before the value.
 const HEAD_BYTES: usize = 8 + 1 + 8 + 16;
@@ -98,33 +92,6 @@ impl<'t> Row<'t> {
         to.write_all(&self.check.to_be_bytes())?;
         to.write_all(self.value)
     }
-}
-
-/// Reads the row of a user key.
-pub(crate) fn read<'t>(
-    tables: &Tables,
-    memtable: &Memtable,
-    txn: &'t RoTxn<'_>,
-    (shard, collection, user_key): (ShardId, CollectionId, &[u8]),
-    path: &Path,
-) -> Result<Option<Row<'t>>, Fault> {
-    read_at(tables, memtable, txn, &key::row(shard, collection, user_key), path)
-}
-
-/// Reads the row that has this key in `rows`.
-pub(crate) fn read_at<'t>(
-    tables: &Tables,
-    memtable: &Memtable,
-    txn: &'t RoTxn<'_>,
-    row_key: &[u8],
-    path: &Path,
-) -> Result<Option<Row<'t>>, Fault> {
-    let stored = memtable.get(tables, txn, row_key).or_fault("read row", path)?;
-    let open = |stored| {
-        let (_, collection, user_key) = key::split(row_key).ok_or("key is short")?;
-        Row::open(collection, user_key, stored)
-    };
-    stored.map(open).transpose().map_err(|what| broken(row_key, what, path))
 }
 
 /// The fault of a row that is not what was written.

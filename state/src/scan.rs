@@ -223,11 +223,7 @@ impl<'r> Span<'r> {
 /// The first byte string that is past `end` or past all that start with `prefix`.
 fn earliest(end: &Option<Bytes>, prefix: &[u8]) -> Option<Bytes> {
     let past = key::past_prefix(prefix).map(Bytes::from);
-    match (end, past) {
-        (Some(end), Some(past)) => Some(end.min(&past).clone()),
-        (Some(end), None) => Some(end.clone()),
-        (None, past) => past,
-    }
+    end.clone().into_iter().chain(past).min()
 }
 
 /// The sorted ranges of many shards, read class by class.
@@ -288,11 +284,11 @@ impl<'v, 's> Merge<'v, 's> {
         };
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds = (Bound::Included(&first[..]), past);
-        let View { txn, tables, path, .. } = self.view;
+        let View { txn, tables, .. } = self.view;
         let entries: Entries<'v> = if self.span.by_value {
-            Box::new(tables.values.range(txn, &bounds).or_fault("open scan", path)?)
+            Box::new(tables.values.range(txn, &bounds).or_fault("open scan", tables.path())?)
         } else {
-            Box::new(self.view.rows(&bounds)?)
+            Box::new(self.view.range(&bounds)?)
         };
         self.cursors.push(Cursor { shard, entries, next: None });
         self.advance(self.cursors.len() - 1)
@@ -321,7 +317,7 @@ impl<'v, 's> Merge<'v, 's> {
 
     /// Moves a cursor on and puts its next class into the heap.
     fn advance(&mut self, number: usize) -> Result<(), Fault> {
-        let path = &self.view.path;
+        let path = self.view.path();
         let cursor = self.cursors.get_mut(number).expect("the heap names cursors");
         let found = cursor.entries.next().transpose().or_fault("scan rows", path)?;
         cursor.next = match found {
@@ -350,13 +346,13 @@ impl<'v, 's> Merge<'v, 's> {
     }
 
     fn candidate(&self, shard: ShardId, entry: &Entry<'v>) -> Result<Candidate<'v>, Fault> {
-        let View { tables, memtable, txn, path } = self.view;
-        let place = (shard, self.collection, entry.user_key);
+        let (View { rows, txn, .. }, path) = (self.view, self.view.path());
         let row_key = || key::row(shard, self.collection, entry.user_key);
         let row: Row<'v> = match entry.stored {
             Some(stored) => Row::open(self.collection, entry.user_key, stored)
                 .map_err(|what| row::broken(&row_key(), what, path))?,
-            None => row::read(tables, memtable, txn, place, path)?
+            None => rows
+                .get(txn, &row_key())?
                 .ok_or_else(|| row::broken(&row_key(), "K4: indexed, but not there", path))?,
         };
         if entry.stored.is_none() && index::class(row.value, entry.user_key) != entry.class {
@@ -416,18 +412,18 @@ struct Page<'t> {
     last: Option<Candidate<'t>>,
     bytes: usize,
     limit: usize,
-    closed: bool,
+    /// A row did not fit, so no later one may be added.
     more: bool,
 }
 
 impl<'t> Page<'t> {
     fn new(limit: usize) -> Self {
         let limit = limit.max(1);
-        Self { rows: Vec::new(), last: None, bytes: 0, limit, closed: false, more: false }
+        Self { rows: Vec::new(), last: None, bytes: 0, limit, more: false }
     }
 
     fn is_full(&self) -> bool {
-        self.closed || self.rows.len() >= self.limit
+        self.more || self.rows.len() >= self.limit
     }
 
     /// Appends the rows of the next class, until one does not fit.
@@ -436,8 +432,7 @@ impl<'t> Page<'t> {
         for row in sorting.heap.into_sorted_vec() {
             let bytes = self.bytes + row.bytes();
             let fits = self.rows.len() < self.limit && bytes <= RANGE_BYTES_MAX;
-            if self.closed || !(fits || self.rows.is_empty()) {
-                self.closed = true;
+            if self.more || !(fits || self.rows.is_empty()) {
                 self.more = true;
                 return;
             }
@@ -454,7 +449,6 @@ impl<'t> Page<'t> {
             });
         }
         if dropped {
-            self.closed = true;
             self.more = true;
         }
     }

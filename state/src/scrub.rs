@@ -15,11 +15,10 @@
 use api::ShardId;
 use disk::Fault;
 
-use crate::data::verify::Report;
+use crate::data::verify::{self, Report};
 use crate::recovery;
 use crate::snapshot::BadSnapshot;
 use crate::store::{Shared, Store};
-use crate::view::View;
 
 /// Rows of remembered requests read in one step.
 pub const STEP_REQUESTS: u64 = 4_096;
@@ -66,59 +65,51 @@ impl Store {
     ///
     /// Blocks on the disk.
     pub fn scrub(&self, pass: &mut Pass) -> Result<u64, Fault> {
-        let shared = self.shared();
+        let shared = &self.shared;
         shared.health.check()?;
         let of_snapshot = matches!(pass.at, At::Snapshots(_));
         step(shared, pass).map_err(|fault| {
             let fault = if of_snapshot { fault } else { recovery::advised(fault, self.group()) };
-            // A store that was closed under the step is no fault.
-            if !shared.health.is_closing() {
-                shared.health.fail(&fault);
-            }
+            shared.health.fail_unless_closing(&fault);
             fault
         })
     }
 }
 
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
-    let (read, next) = match std::mem::take(&mut pass.at) {
+    let mut report = Report::default();
+    let next = match std::mem::take(&mut pass.at) {
         At::Pages => {
             // An install waits for this lock, not for the view.
             let _environment_stays = shared.shelf.copying.lock();
             shared.gate.environment()?.check_pages()?;
-            (0, At::Small)
+            At::Small
         }
         At::Small => {
-            let view = shared.gate.view()?;
-            let rows = sound(view.verify_small()?, &view)?;
-            (rows, At::Shard(ShardId(0)))
+            verify::verify_sealed(&shared.gate.view()?, &mut report)?;
+            At::Shard(ShardId(0))
         }
         At::Shard(from) => {
             let view = shared.gate.view()?;
             match view.shard_from(from)? {
-                None => (0, At::Requests(None)),
+                None => At::Requests(None),
                 Some(shard) => {
-                    let rows = sound(view.verify_shard(shard)?, &view)?;
-                    let next = shard.0.checked_add(1).map(ShardId);
-                    (rows, next.map_or(At::Requests(None), At::Shard))
+                    view.verify_shard(shard, &mut report)?;
+                    shard.0.checked_add(1).map(ShardId).map_or(At::Requests(None), At::Shard)
                 }
             }
         }
         At::Requests(after) => {
             let view = shared.gate.view()?;
-            let (report, last) = view.verify_requests(after.as_deref(), STEP_REQUESTS)?;
-            let next = last.map_or(At::Snapshots(Vec::new()), |last| At::Requests(Some(last)));
-            (sound(report, &view)?, next)
+            let last = verify::verify_dedup(&view, after.as_deref(), STEP_REQUESTS, &mut report)?;
+            last.map_or(At::Snapshots(Vec::new()), |last| At::Requests(Some(last)))
         }
-        At::Snapshots(read) => (0, check_snapshot(shared, read)?),
-        At::End => (0, At::End),
+        At::Snapshots(read) => check_snapshot(shared, read)?,
+        At::End => At::End,
     };
+    let report = report.into_fault(OPERATION, shared.folder.path())?;
     pass.at = next;
-    Ok(read)
-}
-
-fn sound(report: Report, view: &View) -> Result<u64, Fault> {
-    Ok(report.into_fault(OPERATION, &view.path)?.rows_read)
+    Ok(report.rows_read)
 }
 
 /// Reads one snapshot that is not among those `read`.

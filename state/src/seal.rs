@@ -3,12 +3,112 @@
 //! A sealed value is `body | xxh3_64(key, 0, body):8`. The key is in the seal
 //! so that a value moved to another key does not pass.
 
+use std::path::Path;
+
+use api::codec::Malformed;
+use api::{CollectionId, ShardId};
 use disk::Fault;
+use disk::fault::OrFault;
+use heed::{RoTxn, RwTxn};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::tables::Table;
+use crate::key::{self, Partition};
+use crate::tables::{Table, Tables};
 
 const SEAL_BYTES: usize = 8;
+
+/// A small typed value, sealed in a table of its own.
+pub(crate) trait Record: Clone + PartialEq {
+    type Key: Key;
+
+    /// What faults call the record, and the operations on it.
+    const NAME: &str;
+    const READ: &str;
+    const WRITE: &str;
+    const READ_ALL: &str = Self::READ;
+    const DELETE: &str = Self::WRITE;
+
+    fn table(tables: &Tables) -> Table;
+    fn encode(&self) -> Vec<u8>;
+    fn decode(body: &[u8]) -> Result<Self, Malformed>;
+
+    /// Checks and decodes a stored value.
+    fn open(key: &[u8], value: &[u8], path: &Path) -> Result<Self, Fault> {
+        let body = open(key, value).ok_or_else(|| broken(key, path))?;
+        Self::decode(body).map_err(|error| {
+            let what = format!("{} {}: {error}", Self::NAME, hex::encode(key));
+            Fault::corrupt(Self::READ, path, what)
+        })
+    }
+
+    fn read(tables: &Tables, txn: &RoTxn<'_>, key: Self::Key) -> Result<Option<Self>, Fault> {
+        let (key, path) = (key.encode(), tables.path());
+        let value = Self::table(tables).get(txn, key.as_ref()).or_fault("read state row", path)?;
+        value.map(|value| Self::open(key.as_ref(), value, path)).transpose()
+    }
+
+    /// All records, in the order of their keys.
+    fn read_all(tables: &Tables, txn: &RoTxn<'_>) -> Result<Vec<(Self::Key, Self)>, Fault> {
+        let (mut all, path) = (Vec::new(), tables.path());
+        for row in Self::table(tables).iter(txn).or_fault(Self::READ_ALL, path)? {
+            let (key, value) = row.or_fault(Self::READ_ALL, path)?;
+            let decoded = Key::decode(key).ok_or_else(|| broken(key, path))?;
+            all.push((decoded, Self::open(key, value, path)?));
+        }
+        Ok(all)
+    }
+
+    /// Stores `record`; `None` deletes what is there.
+    fn write(
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        key: Self::Key,
+        record: Option<&Self>,
+    ) -> Result<(), Fault> {
+        let (table, key, path) = (Self::table(tables), key.encode(), tables.path());
+        match record.map(|record| seal(key.as_ref(), record.encode())) {
+            Some(value) => table.put(txn, key.as_ref(), &value).or_fault(Self::WRITE, path),
+            None => table.delete(txn, key.as_ref()).map(drop).or_fault(Self::DELETE, path),
+        }
+    }
+}
+
+/// The key of a [`Record`].
+pub(crate) trait Key: Copy + Ord {
+    fn encode(self) -> impl AsRef<[u8]>;
+    fn decode(key: &[u8]) -> Option<Self>;
+}
+
+impl Key for ShardId {
+    fn encode(self) -> impl AsRef<[u8]> {
+        self.0.to_be_bytes()
+    }
+
+    fn decode(key: &[u8]) -> Option<Self> {
+        key.try_into().ok().map(u16::from_be_bytes).map(Self)
+    }
+}
+
+impl Key for CollectionId {
+    fn encode(self) -> impl AsRef<[u8]> {
+        self.0.to_be_bytes()
+    }
+
+    fn decode(key: &[u8]) -> Option<Self> {
+        key.try_into().ok().map(u32::from_be_bytes).map(Self)
+    }
+}
+
+impl Key for Partition {
+    fn encode(self) -> impl AsRef<[u8]> {
+        key::place(self.0, self.1)
+    }
+
+    fn decode(key: &[u8]) -> Option<Self> {
+        let (shard, collection, rest) = key::split(key)?;
+        rest.is_empty().then_some((shard, collection))
+    }
+}
 
 /// The value to store for `body` under `key`.
 pub(crate) fn seal(key: &[u8], mut body: Vec<u8>) -> Vec<u8> {
@@ -26,18 +126,18 @@ pub(crate) fn open<'v>(key: &[u8], value: &'v [u8]) -> Option<&'v [u8]> {
 /// Reads and opens the value under `key`.
 pub(crate) fn read<'t>(
     table: Table,
-    txn: &'t heed::RoTxn<'_>,
+    txn: &'t RoTxn<'_>,
     key: &[u8],
-    path: &std::path::Path,
+    path: &Path,
 ) -> Result<Option<&'t [u8]>, Fault> {
-    let value = table.get(txn, key).map_err(|error| Fault::lmdb("read state row", path, error))?;
+    let value = table.get(txn, key).or_fault("read state row", path)?;
     let Some(value) = value else { return Ok(None) };
     let body = open(key, value).ok_or_else(|| broken(key, path))?;
     Ok(Some(body))
 }
 
 /// The fault of a value that does not pass its seal.
-pub(crate) fn broken(key: &[u8], path: &std::path::Path) -> Fault {
+pub(crate) fn broken(key: &[u8], path: &Path) -> Fault {
     let what = format!("checksum of row {} does not match", hex::encode(key));
     Fault::corrupt("read state row", path, what)
 }

@@ -24,7 +24,6 @@
 //! What entries mean: that is the machine's.
 
 pub(crate) mod backlog;
-mod behind;
 mod gate;
 mod health;
 mod meter;
@@ -32,6 +31,7 @@ mod open;
 mod options;
 mod orders;
 pub(crate) mod thread;
+mod write_behind;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -45,19 +45,17 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-use crate::data::DataMachine;
-use crate::flush::WaryFlush;
 use crate::folder::Folder;
 use crate::machine::Machine;
 use crate::membership::{LeaderId, LogId, StoredMembership};
-use crate::meta::{MetaMachine, MetaView};
-use crate::recovery::{self, Check, OpenError, Owner};
-use crate::snapshot::install::{self, Prepared, Site, Trial};
+use crate::meta::MetaView;
+use crate::recovery::{self, OpenError};
+use crate::snapshot::install::{self, Prepared, Site};
 use crate::snapshot::shelf::Shelf;
 use crate::snapshot::{BadSnapshot, SnapshotFile, build};
 use crate::step::Steps;
 use crate::system::Position;
-use crate::view::View;
+use crate::view::{View, begin_read};
 use backlog::Backlog;
 use gate::Gate;
 use health::Health;
@@ -96,7 +94,7 @@ impl Applied {
 /// One group's state on this node. Clones share it.
 #[derive(Clone)]
 pub struct Store {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     // Not in `Shared`, which the thread holds: the last handle ends the thread.
     orders: Orders,
     backlog: Arc<Backlog>,
@@ -106,7 +104,6 @@ pub struct Store {
 pub(crate) struct Shared {
     pub(crate) folder: Folder,
     pub(crate) options: OpenOptions,
-    pub(crate) owner: Owner,
     pub(crate) shelf: Shelf,
     pub(crate) gate: Gate,
     pub(crate) health: Health,
@@ -117,11 +114,9 @@ pub(crate) struct Shared {
     pub(crate) position: Mutex<Position>,
     /// The snapshot that was accepted last, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
-    /// Reads tables as the group's machine does.
-    trial: Trial,
     meta: Option<watch::Receiver<MetaView>>,
     /// Simulations have no threads.
-    _walking: Option<behind::Walking>,
+    _write_behind: Option<write_behind::Handle>,
 }
 
 impl Store {
@@ -137,50 +132,35 @@ impl Store {
         options: OpenOptions,
         steps: Steps,
     ) -> Result<Self, OpenError> {
-        if options.group == GroupId::META {
-            let subscribe = |machine: &MetaMachine| Some(machine.subscribe());
-            Self::open_machine(directory, options, steps, subscribe)
-        } else {
-            Self::open_machine(directory, options, steps, |_: &DataMachine| None)
-        }
-    }
-
-    pub(crate) fn open_machine<M: Machine>(
-        directory: &Path,
-        options: OpenOptions,
-        steps: Steps,
-        subscribe: impl FnOnce(&M) -> Option<watch::Receiver<MetaView>>,
-    ) -> Result<Self, OpenError> {
-        let trial: Trial =
-            |tables, txn, path| M::load(tables, txn, path).map(|machine| machine.memtable());
-        let flush = Arc::new(WaryFlush::new(options.flush.clone(), Folder::new(directory)));
-        let options = OpenOptions { flush, ..options };
-        let opened = open::open(directory, &options, trial, &steps)?;
-        let machine: M = opened.load_machine()?;
-        let group_time_ms = machine.group_time_ms();
+        let folder = Folder::new(directory);
+        let opened = open::open(&folder, &options, &steps).map_err(|error| match error {
+            OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
+            refused => refused,
+        })?;
+        let txn = begin_read(&opened.environment)?;
+        let machine = Machine::load(options.group, &opened.rows.tables, &txn)?;
+        let group_time_ms = machine.time.millis();
         let applied = Applied { last: opened.position.last, group_time_ms };
         let health = Health::new(directory, options.on_fault.clone());
-        let walking = match options.driver {
-            Driver::Thread => Some(behind::begin(&opened.folder, options.group)?),
+        let write_behind = match options.driver {
+            Driver::Thread => Some(write_behind::begin(&folder, options.group)?),
             Driver::Inline => None,
         };
         let shared = Arc::new(Shared {
-            folder: opened.folder,
-            owner: options.owner(),
+            folder,
             options,
             shelf: opened.shelf,
-            gate: Gate::open(directory, opened.environment, opened.tables, machine.memtable()),
+            gate: Gate::open(directory, opened.environment, opened.rows.frozen()),
             health,
             meter: Meter::default(),
             steps,
             applied: watch::Sender::new(applied),
             position: Mutex::new(opened.position),
             prepared: Mutex::new(None),
-            trial,
-            meta: subscribe(&machine),
-            _walking: walking,
+            meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
+            _write_behind: write_behind,
         });
-        let worker = StateWorker::new(shared.clone(), machine);
+        let worker = StateWorker::new(shared.clone(), machine, opened.rows);
         let orders = Orders::begin(worker, shared.options.driver)?;
         Ok(Self { shared, orders, backlog: Arc::default() })
     }
@@ -226,14 +206,6 @@ impl Store {
         self.shared.meta.clone()
     }
 
-    /// Whether the log, purged up to `purged`, can bring this state up to date.
-    #[must_use]
-    pub fn check_log(&self, purged: Option<u64>) -> Check {
-        let newest = self.listed_snapshot().and_then(|file| file.header().last_index());
-        let applied = self.shared.applied.borrow().index();
-        recovery::check(self.group(), applied, purged, newest)
-    }
-
     /// Bytes of the environment's pages that hold data.
     pub fn used_bytes(&self) -> Result<u64, Fault> {
         self.shared.gate.environment()?.used_bytes()
@@ -266,10 +238,6 @@ impl Store {
         self.shared.meter.builds_deferred.get()
     }
 
-    pub(crate) fn note_deferred_build(&self) {
-        self.shared.meter.builds_deferred.add();
-    }
-
     /// The newest whole snapshot, if there is one. Blocks when it is read for
     /// the first time.
     pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
@@ -281,12 +249,8 @@ impl Store {
     pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
         self.shared.health.check()?;
         let started = Instant::now();
-        let built = build::build(&self.shared).inspect_err(|fault| {
-            // A build that the close cut short is no fault.
-            if !self.shared.health.is_closing() {
-                self.shared.health.fail(fault);
-            }
-        })?;
+        let built = build::build(&self.shared);
+        let built = built.inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
         self.shared.meter.build.record(started.elapsed());
         Ok(built)
     }
@@ -368,14 +332,6 @@ impl Store {
         self.orders.give(order, &self.shared).await.ok_or_else(|| self.shared.health.gone())?;
         answer.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }
-
-    pub(crate) fn shared(&self) -> &Shared {
-        &self.shared
-    }
-
-    pub(crate) fn log(&self) -> &dyn LogWatermark {
-        &*self.shared.options.log
-    }
 }
 
 impl Shared {
@@ -403,7 +359,6 @@ impl Shared {
             folder: &self.folder,
             shelf: &self.shelf,
             map_bytes: self.options.map_bytes,
-            trial: self.trial,
             steps: &self.steps,
         }
     }

@@ -58,13 +58,9 @@ pub(crate) struct Position {
 }
 
 /// Reads whose state this is; `None` if it was never written.
-pub(crate) fn read_origin(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    path: &Path,
-) -> Result<Option<Origin>, Fault> {
+pub(crate) fn read_origin(tables: &Tables, txn: &RoTxn<'_>) -> Result<Option<Origin>, Fault> {
     let read = |key| -> Result<Option<Reader>, Fault> {
-        let body = seal::read(tables.system, txn, key, path)?;
+        let body = seal::read(tables.system, txn, key, tables.path())?;
         Ok(body.map(|body| Reader::new(Bytes::copy_from_slice(body))))
     };
     let (format, cluster, group) = (read(KEY_FORMAT)?, read(KEY_CLUSTER)?, read(KEY_GROUP)?);
@@ -78,7 +74,7 @@ pub(crate) fn read_origin(
             group: GroupId(group.u32("group id")?),
         })
     };
-    decode().map(Some).map_err(|error| malformed(&error, path))
+    decode().map(Some).map_err(|error| malformed(&error, tables.path()))
 }
 
 /// Writes whose state this is. Once, into an empty state.
@@ -86,21 +82,16 @@ pub(crate) fn write_origin(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     origin: &Origin,
-    path: &Path,
 ) -> Result<(), Fault> {
-    put(tables, txn, KEY_FORMAT, vec![origin.format], path)?;
-    put(tables, txn, KEY_CLUSTER, origin.cluster.0.to_vec(), path)?;
-    put(tables, txn, KEY_GROUP, origin.group.0.to_be_bytes().to_vec(), path)
+    put(tables, txn, KEY_FORMAT, vec![origin.format])?;
+    put(tables, txn, KEY_CLUSTER, origin.cluster.0.to_vec())?;
+    put(tables, txn, KEY_GROUP, origin.group.0.to_be_bytes().to_vec())
 }
 
 /// Reads how far the state is applied.
-pub(crate) fn read_position(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    path: &Path,
-) -> Result<Position, Fault> {
-    let applied = seal::read(tables.system, txn, KEY_APPLIED, path)?;
-    let membership = seal::read(tables.system, txn, KEY_MEMBERSHIP, path)?;
+pub(crate) fn read_position(tables: &Tables, txn: &RoTxn<'_>) -> Result<Position, Fault> {
+    let applied = seal::read(tables.system, txn, KEY_APPLIED, tables.path())?;
+    let membership = seal::read(tables.system, txn, KEY_MEMBERSHIP, tables.path())?;
     let decode = || -> Result<Position, Malformed> {
         let mut position = Position::default();
         if let Some(body) = applied {
@@ -113,7 +104,7 @@ pub(crate) fn read_position(
         }
         Ok(position)
     };
-    decode().map_err(|error| malformed(&error, path))
+    decode().map_err(|error| malformed(&error, tables.path()))
 }
 
 /// Writes the last applied entry.
@@ -121,11 +112,10 @@ pub(crate) fn write_applied(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     last: &LogId,
-    path: &Path,
 ) -> Result<(), Fault> {
     let mut body = Vec::with_capacity(32);
     put_log_id(&mut body, last);
-    put(tables, txn, KEY_APPLIED, body, path)
+    put(tables, txn, KEY_APPLIED, body)
 }
 
 /// Writes the last applied membership.
@@ -133,9 +123,8 @@ pub(crate) fn write_membership(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     membership: &StoredMembership,
-    path: &Path,
 ) -> Result<(), Fault> {
-    put(tables, txn, KEY_MEMBERSHIP, encode_membership(membership), path)
+    put(tables, txn, KEY_MEMBERSHIP, encode_membership(membership))
 }
 
 /// `has id:1 | term:8 | node:8 | index:8 | peer::Membership`.
@@ -191,14 +180,8 @@ fn read_log_id(reader: &mut Reader) -> Result<LogId, Malformed> {
     Ok(membership::log_id(term, node, reader.u64("index")?))
 }
 
-fn put(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    key: &[u8],
-    body: Vec<u8>,
-    path: &Path,
-) -> Result<(), Fault> {
-    tables.system.put(txn, key, &seal::seal(key, body)).or_fault("write system row", path)
+fn put(tables: &Tables, txn: &mut RwTxn<'_>, key: &[u8], body: Vec<u8>) -> Result<(), Fault> {
+    tables.system.put(txn, key, &seal::seal(key, body)).or_fault("write system row", tables.path())
 }
 
 fn malformed(error: &Malformed, path: &Path) -> Fault {

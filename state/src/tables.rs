@@ -3,6 +3,9 @@
 //! Every group has all of them; the meta group leaves the data tables empty
 //! and data groups leave `meta` empty. Byte layouts: docs/disk-format.md.
 
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use heed::types::{Bytes, DecodeIgnore};
@@ -17,12 +20,11 @@ pub(crate) const TABLES_MAX: u32 = 16;
 /// How many there are.
 const TABLES: u64 = 10;
 
-/// Handles to the tables. Cheap to copy; valid as long as the environment is open.
-#[derive(Clone, Copy)]
+/// Handles to the tables. Valid as long as the environment is open.
 pub(crate) struct Tables {
     /// `shard:2 | cid:4 | user key` -> row.
     pub rows: Table,
-    /// `number:8` -> a row that changed lately and may not be in `rows` yet: see `memtable`.
+    /// `band:2 | number:8` -> a changed row that may not be in `rows` yet: see `memtable`.
     pub recent: Table,
     /// `shard:2 | cid:4 | value part | mark:2 | key part` -> user key, if the part is cut.
     /// In the order of (value, key): see `data::index`.
@@ -41,15 +43,19 @@ pub(crate) struct Tables {
     pub meta: Table,
     /// Fixed keys: format, cluster, group, applied log id, membership, group time, floors.
     pub system: Table,
+    path: PathBuf,
 }
 
 impl Tables {
     /// Opens the tables, which are made in a new environment.
-    pub(crate) fn create(environment: &Environment, txn: &mut RwTxn<'_>) -> Result<Self, Fault> {
+    pub(crate) fn create(
+        environment: &Environment,
+        txn: &mut RwTxn<'_>,
+    ) -> Result<Arc<Self>, Fault> {
         if let Some(tables) = Self::open(environment, txn)? {
             return Ok(tables);
         }
-        Self::of_each(|name| {
+        Self::of_each(environment.path(), |name| {
             environment
                 .heed()
                 .create_database(txn, Some(name))
@@ -61,14 +67,17 @@ impl Tables {
     /// committed; `None` in a new environment. One that has some of them and not
     /// all, or others, was damaged: a table whose name changed must not count as
     /// an empty one.
-    pub(crate) fn open(environment: &Environment, txn: &RoTxn<'_>) -> Result<Option<Self>, Fault> {
+    pub(crate) fn open(
+        environment: &Environment,
+        txn: &RoTxn<'_>,
+    ) -> Result<Option<Arc<Self>>, Fault> {
         let (heed, path) = (environment.heed(), environment.path());
         let damaged = |what| Fault::corrupt("open state tables", path, what);
         let found = count(environment, txn)?;
         if found == 0 {
             return Ok(None);
         }
-        let tables = Self::of_each(|name| {
+        let tables = Self::of_each(environment.path(), |name| {
             let table = heed.open_database(txn, Some(name)).or_fault("open state table", path)?;
             table.ok_or_else(|| damaged(format!("there is no table {name}")))
         })?;
@@ -78,9 +87,33 @@ impl Tables {
         Ok(Some(tables))
     }
 
+    /// The environment's directory, to name in faults.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// All tables with their names.
+    pub(crate) fn named(&self) -> [(&'static str, Table); 10] {
+        [
+            ("rows", self.rows),
+            ("recent", self.recent),
+            ("values", self.values),
+            ("indexed", self.indexed),
+            ("shards", self.shards),
+            ("counts", self.counts),
+            ("dedup", self.dedup),
+            ("fences", self.fences),
+            ("meta", self.meta),
+            ("system", self.system),
+        ]
+    }
+
     /// All tables, each as `table` gives it for its name.
-    fn of_each(mut table: impl FnMut(&'static str) -> Result<Table, Fault>) -> Result<Self, Fault> {
-        Ok(Self {
+    fn of_each(
+        path: &Path,
+        mut table: impl FnMut(&'static str) -> Result<Table, Fault>,
+    ) -> Result<Arc<Self>, Fault> {
+        Ok(Arc::new(Self {
             rows: table("rows")?,
             recent: table("recent")?,
             values: table("values")?,
@@ -91,7 +124,8 @@ impl Tables {
             fences: table("fences")?,
             meta: table("meta")?,
             system: table("system")?,
-        })
+            path: path.to_owned(),
+        }))
     }
 }
 

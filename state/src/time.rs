@@ -10,7 +10,6 @@
 //!
 //! * X1: group time never goes back.
 
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use disk::Fault;
@@ -29,8 +28,8 @@ pub(crate) struct GroupTime(u64);
 
 impl GroupTime {
     /// Reads the time; 0 before the first entry.
-    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>, path: &Path) -> Result<Self, Fault> {
-        read_number(tables, txn, KEY_GROUP_TIME, path).map(|time| Self(time.unwrap_or_default()))
+    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        read_number(tables, txn, KEY_GROUP_TIME).map(|time| Self(time.unwrap_or_default()))
     }
 
     /// Takes an entry's stamp into account and returns the time now.
@@ -39,12 +38,11 @@ impl GroupTime {
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         stamp_ms: u64,
-        path: &Path,
     ) -> Result<u64, Fault> {
         let stamp_ms =
             if InjectedBug::ClockInApply.is_active() { stamp_ms + clock_ms() } else { stamp_ms };
         if stamp_ms > self.0 {
-            write_number(tables, txn, KEY_GROUP_TIME, stamp_ms, path)?;
+            write_number(tables, txn, KEY_GROUP_TIME, stamp_ms)?;
             self.0 = stamp_ms;
         }
         assert!(self.0 >= stamp_ms, "X1: group time {} is behind stamp {stamp_ms}", self.0);
@@ -69,10 +67,9 @@ pub(crate) fn read_number(
     tables: &Tables,
     txn: &RoTxn<'_>,
     key: &[u8],
-    path: &Path,
 ) -> Result<Option<u64>, Fault> {
-    let Some(body) = seal::read(tables.system, txn, key, path)? else { return Ok(None) };
-    let bytes = <[u8; 8]>::try_from(body).map_err(|_| seal::broken(key, path))?;
+    let Some(body) = seal::read(tables.system, txn, key, tables.path())? else { return Ok(None) };
+    let bytes = <[u8; 8]>::try_from(body).map_err(|_| seal::broken(key, tables.path()))?;
     Ok(Some(u64::from_be_bytes(bytes)))
 }
 
@@ -82,8 +79,7 @@ pub(crate) fn write_number(
     txn: &mut RwTxn<'_>,
     key: &[u8],
     number: u64,
-    path: &Path,
 ) -> Result<(), Fault> {
     let value = seal::seal(key, number.to_be_bytes().to_vec());
-    tables.system.put(txn, key, &value).or_fault("write group number", path)
+    tables.system.put(txn, key, &value).or_fault("write group number", tables.path())
 }

@@ -9,19 +9,13 @@
 //!
 //! * K3: counts equal what counting the rows gives.
 
-use std::path::Path;
-
 use api::codec::{Malformed, Reader};
-use api::{CollectionId, ShardId};
 use bytes::Bytes;
-use disk::Fault;
-use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
-use crate::key;
+use crate::key::Partition;
 use crate::row::Row;
-use crate::seal;
-use crate::tables::Tables;
+use crate::seal::Record;
+use crate::tables::{Table, Tables};
 
 /// How much there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,6 +53,19 @@ impl Counts {
             digest: self.digest.wrapping_add(other.digest),
         }
     }
+}
+
+impl Record for Counts {
+    type Key = Partition;
+
+    const NAME: &str = "counts";
+    const READ: &str = "read counts";
+    const WRITE: &str = "write counts";
+    const DELETE: &str = "delete counts";
+
+    fn table(tables: &Tables) -> Table {
+        tables.counts
+    }
 
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(8 + 8 + 16 + 8);
@@ -68,8 +75,7 @@ impl Counts {
         body
     }
 
-    /// Reads the body of a stored row.
-    pub(crate) fn decode(body: &[u8]) -> Result<Self, Malformed> {
+    fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
         let counts = Self {
             rows: reader.u64("rows")?,
@@ -79,43 +85,6 @@ impl Counts {
         reader.end()?;
         Ok(counts)
     }
-}
-
-/// Reads the counts of a collection in a shard; zeros if there are none.
-pub(crate) fn read(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    (shard, collection): (ShardId, CollectionId),
-    path: &Path,
-) -> Result<Counts, Fault> {
-    let key = key::place(shard, collection);
-    let Some(body) = seal::read(tables.counts, txn, &key, path)? else {
-        return Ok(Counts::default());
-    };
-    Counts::decode(body).map_err(|error| malformed(&key, &error, path))
-}
-
-/// Writes the counts of a collection in a shard; zeros by removing the row.
-pub(crate) fn write(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    (shard, collection): (ShardId, CollectionId),
-    counts: &Counts,
-    path: &Path,
-) -> Result<(), Fault> {
-    let key = key::place(shard, collection);
-    if *counts == Counts::default() {
-        let _was_there = tables.counts.delete(txn, &key).or_fault("delete counts", path)?;
-        return Ok(());
-    }
-    assert!(counts.rows > 0, "K3: no rows, but counts {counts:?}");
-    let value = seal::seal(&key, counts.encode());
-    tables.counts.put(txn, &key, &value).or_fault("write counts", path)
-}
-
-/// The fault of counts that cannot be read.
-pub(crate) fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
-    Fault::corrupt("read counts", path, format!("counts {}: {error}", hex::encode(key)))
 }
 
 #[cfg(test)]

@@ -5,17 +5,12 @@
 //! gone. Its rows are swept later, step by step. Collection ids are never
 //! reused and a fence is never removed: what was dropped cannot come back.
 
-use std::path::Path;
-
 use api::codec::{Malformed, Reader};
 use api::{CollectionId, ConfigVersion};
 use bytes::Bytes;
-use disk::Fault;
-use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
-use crate::seal;
-use crate::tables::Tables;
+use crate::seal::Record;
+use crate::tables::{Table, Tables};
 
 /// A collection that is being dropped, or was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +21,18 @@ pub struct Fence {
     pub swept: bool,
 }
 
-impl Fence {
+impl Record for Fence {
+    type Key = CollectionId;
+
+    const NAME: &str = "fence";
+    const READ: &str = "read fence";
+    const WRITE: &str = "write fence";
+    const READ_ALL: &str = "read fences";
+
+    fn table(tables: &Tables) -> Table {
+        tables.fences
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(8 + 1 + 8);
         body.extend_from_slice(&self.config.0.to_be_bytes());
@@ -45,52 +51,6 @@ impl Fence {
         reader.end()?;
         Ok(Self { config, swept })
     }
-}
-
-/// Reads a collection's fence.
-pub(crate) fn read(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    collection: CollectionId,
-    path: &Path,
-) -> Result<Option<Fence>, Fault> {
-    let key = collection.0.to_be_bytes();
-    let Some(body) = seal::read(tables.fences, txn, &key, path)? else { return Ok(None) };
-    Fence::decode(body).map(Some).map_err(|error| malformed(&key, &error, path))
-}
-
-/// Reads all fences, in the order of their collections.
-pub(crate) fn read_all(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    path: &Path,
-) -> Result<Vec<(CollectionId, Fence)>, Fault> {
-    let mut fences = Vec::new();
-    for row in tables.fences.iter(txn).or_fault("read fences", path)? {
-        let (key, value) = row.or_fault("read fences", path)?;
-        let number = <[u8; 4]>::try_from(key).map_err(|_| seal::broken(key, path))?;
-        let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-        let fence = Fence::decode(body).map_err(|error| malformed(key, &error, path))?;
-        fences.push((CollectionId(u32::from_be_bytes(number)), fence));
-    }
-    Ok(fences)
-}
-
-/// Writes a collection's fence.
-pub(crate) fn write(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    collection: CollectionId,
-    fence: &Fence,
-    path: &Path,
-) -> Result<(), Fault> {
-    let key = collection.0.to_be_bytes();
-    let value = seal::seal(&key, fence.encode());
-    tables.fences.put(txn, &key, &value).or_fault("write fence", path)
-}
-
-fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
-    Fault::corrupt("read fence", path, format!("fence {}: {error}", hex::encode(key)))
 }
 
 #[cfg(test)]

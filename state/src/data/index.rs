@@ -20,8 +20,6 @@
 //!
 //! * K4: every indexed row has exactly one entry, and every entry has its row.
 
-use std::path::Path;
-
 use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
@@ -142,27 +140,17 @@ pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<
 }
 
 /// Writes the entry of an indexed row that has none.
-pub(crate) fn insert(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    entry: &Entry<'_>,
-    path: &Path,
-) -> Result<(), Fault> {
-    tables.values.put(txn, &entry.key, entry.value).or_fault("write value index", path)
+pub(crate) fn insert(tables: &Tables, txn: &mut RwTxn<'_>, entry: &Entry<'_>) -> Result<(), Fault> {
+    tables.values.put(txn, &entry.key, entry.value).or_fault("write value index", tables.path())
 }
 
 /// Removes the entry of an indexed row.
-pub(crate) fn remove(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    entry_key: &[u8],
-    path: &Path,
-) -> Result<(), Fault> {
-    match tables.values.delete(txn, entry_key).or_fault("delete from value index", path)? {
+pub(crate) fn remove(tables: &Tables, txn: &mut RwTxn<'_>, entry_key: &[u8]) -> Result<(), Fault> {
+    match tables.values.delete(txn, entry_key).or_fault("delete from value index", tables.path())? {
         true => Ok(()),
         false => {
             let what = format!("K4: a row has no entry {}", hex::encode(entry_key));
-            Err(Fault::corrupt("delete from value index", path, what))
+            Err(Fault::corrupt("delete from value index", tables.path(), what))
         }
     }
 }

@@ -5,18 +5,13 @@
 //! every put more than the row itself. Then its rows are added in steps, in the
 //! order of their keys; those up to the row key are in.
 
-use std::path::Path;
-
 use api::CollectionId;
 use api::codec::{Malformed, Reader};
 use bytes::Bytes;
-use disk::Fault;
-use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use crate::key::LMDB_KEY_BYTES_MAX;
-use crate::seal;
-use crate::tables::Tables;
+use crate::seal::Record;
+use crate::tables::{Table, Tables};
 
 /// Which rows of a collection are in the value index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +23,28 @@ pub(crate) enum Indexed {
 }
 
 impl Indexed {
+    /// What holds for a collection without a record.
+    pub(crate) const NONE: Self = Self::UpTo(Vec::new());
+
     /// Whether the row with this key in `rows` has an entry, or gets one when it is written.
     pub(crate) fn covers(&self, row_key: &[u8]) -> bool {
         match self {
             Self::UpTo(last) => row_key <= &last[..],
             Self::All => true,
         }
+    }
+}
+
+impl Record for Indexed {
+    type Key = CollectionId;
+
+    const NAME: &str = "indexed";
+    const READ: &str = "read indexed";
+    const WRITE: &str = "write indexed";
+    const DELETE: &str = "forget indexed";
+
+    fn table(tables: &Tables) -> Table {
+        tables.indexed
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -54,46 +65,6 @@ impl Indexed {
             tag => Err(Malformed::UnknownTag { field: "all indexed", tag: tag.into() }),
         }
     }
-}
-
-/// Reads which rows of a collection are indexed.
-pub(crate) fn read(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    collection: CollectionId,
-    path: &Path,
-) -> Result<Indexed, Fault> {
-    let key = collection.0.to_be_bytes();
-    let Some(body) = seal::read(tables.indexed, txn, &key, path)? else {
-        return Ok(Indexed::UpTo(Vec::new()));
-    };
-    Indexed::decode(body).map_err(|error| {
-        Fault::corrupt("read indexed", path, format!("indexed {}: {error}", hex::encode(key)))
-    })
-}
-
-/// Writes which rows of a collection are indexed.
-pub(crate) fn write(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    collection: CollectionId,
-    indexed: &Indexed,
-    path: &Path,
-) -> Result<(), Fault> {
-    let key = collection.0.to_be_bytes();
-    let value = seal::seal(&key, indexed.encode());
-    tables.indexed.put(txn, &key, &value).or_fault("write indexed", path)
-}
-
-/// Forgets a collection that has no rows any more, and never will.
-pub(crate) fn forget(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    collection: CollectionId,
-    path: &Path,
-) -> Result<(), Fault> {
-    let key = collection.0.to_be_bytes();
-    tables.indexed.delete(txn, &key).or_fault("forget indexed", path).map(drop)
 }
 
 #[cfg(test)]

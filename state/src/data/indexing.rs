@@ -7,66 +7,42 @@
 use api::limits::SHARDS;
 use api::{CollectionId, ShardId};
 use disk::Fault;
+use heed::RwTxn;
 
-use super::batch::{Batch, SLICE_ROWS};
-use super::index;
-use super::indexed::{self, Indexed};
+use super::SLICE_ROWS;
+use super::indexed::Indexed;
 use crate::key;
-use crate::row;
+use crate::row_table::RowTable;
 
 /// Adds the next rows of a collection to the index, `rows_max` at most. One that is
 /// being dropped is left alone.
 pub(crate) fn step(
-    batch: &mut Batch<'_, '_>,
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
     collection: CollectionId,
     rows_max: u32,
 ) -> Result<(), Fault> {
-    if batch.fence(collection)?.is_some() {
+    if rows.fences.get(txn, collection)?.is_some() {
         return Ok(());
     }
-    let Indexed::UpTo(mut last) = batch.indexed(collection)?.clone() else { return Ok(()) };
-    batch.settle()?;
+    let indexed = rows.indexed.get(txn, collection)?.clone().unwrap_or(Indexed::NONE);
+    let Indexed::UpTo(mut last) = indexed else { return Ok(()) };
+    let mut shard = key::split(&last).map_or(0, |(shard, ..)| shard.0);
     let mut left = rows_max as usize;
-    while left > 0 {
+    while left > 0 && shard < SHARDS {
         let slice = SLICE_ROWS.min(left);
-        let row_keys = keys_behind(batch, collection, &last, slice)?;
-        for row_key in &row_keys {
-            add(batch, row_key)?;
-        }
+        let row_keys = rows.keys_after(txn, (ShardId(shard), collection), &last, slice)?;
         if row_keys.len() < slice {
-            return indexed::write(batch.tables, batch.txn, collection, &Indexed::All, batch.path);
+            shard += 1;
         }
-        left -= slice;
-        last = row_keys.into_iter().next_back().expect("a slice has rows");
-    }
-    indexed::write(batch.tables, batch.txn, collection, &Indexed::UpTo(last), batch.path)
-}
-
-/// Adds a row to the index.
-fn add(batch: &mut Batch<'_, '_>, row_key: &[u8]) -> Result<(), Fault> {
-    let Batch { tables, txn, held, path, .. } = batch;
-    let (shard, collection, user_key) =
-        key::split(row_key).ok_or_else(|| row::broken(row_key, "key is short", path))?;
-    let found = row::read_at(tables, held.rows.memtable(), txn, row_key, path)?;
-    let row = found.expect("the row was found in this transaction");
-    let entry = index::entry(shard, collection, user_key, row.value);
-    index::insert(tables, txn, &entry, path)
-}
-
-/// The keys of a collection's next rows behind `last`, over all shards.
-fn keys_behind(
-    batch: &Batch<'_, '_>,
-    collection: CollectionId,
-    last: &[u8],
-    keys_max: usize,
-) -> Result<Vec<Vec<u8>>, Fault> {
-    let mut keys = Vec::with_capacity(keys_max);
-    let shard = key::split(last).map_or(0, |(shard, ..)| shard.0);
-    for shard in (shard..SHARDS).map(ShardId) {
-        keys.extend(batch.keys_behind((shard, collection), last, keys_max - keys.len())?);
-        if keys.len() == keys_max {
-            break;
+        left -= row_keys.len();
+        for row_key in row_keys {
+            rows.index(txn, &row_key)?;
+            last = row_key;
         }
     }
-    Ok(keys)
+    // A step that ends exactly on the last row leaves it to the next one to find that out.
+    let indexed = if left > 0 { Indexed::All } else { Indexed::UpTo(last) };
+    *rows.indexed.get(txn, collection)? = Some(indexed);
+    Ok(())
 }

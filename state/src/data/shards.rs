@@ -8,17 +8,16 @@
 //! * sequence: changes executed in the shard, the source of row versions. It moves
 //!   with the shard and is never reset, so a version never comes twice.
 
-use std::path::Path;
-
 use api::codec::{Malformed, Reader};
+use api::limits::SHARDS;
 use api::{Epoch, ShardId};
 use bytes::Bytes;
 use disk::Fault;
-use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
+use heed::RoTxn;
 
-use crate::seal;
-use crate::tables::Tables;
+use crate::row_table::RowTable;
+use crate::seal::Record;
+use crate::tables::{Table, Tables};
 
 /// A shard, as one group knows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +46,10 @@ const STATE_ABSENT: u8 = 0;
 const STATE_SERVING: u8 = 1;
 
 impl Shard {
+    pub(crate) fn is_served(&self) -> bool {
+        self.state == Ownership::Serving
+    }
+
     /// The shard after the group was told to own it in `epoch`. A decision older
     /// than the known one changes nothing; rows and sequence stay as they are.
     pub(crate) fn assigned(self, epoch: Epoch) -> Self {
@@ -54,6 +57,19 @@ impl Shard {
             return self;
         }
         Self { state: Ownership::Serving, epoch, ..self }
+    }
+}
+
+impl Record for Shard {
+    type Key = ShardId;
+
+    const NAME: &str = "shard row";
+    const READ: &str = "read shard row";
+    const WRITE: &str = "write shard row";
+    const READ_ALL: &str = "read shard rows";
+
+    fn table(tables: &Tables) -> Table {
+        tables.shards
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -86,52 +102,20 @@ impl Shard {
     }
 }
 
-/// Reads what the group knows of a shard.
-pub(crate) fn read(
-    tables: &Tables,
+/// Makes the group serve `shards`. Numbers beyond the format are skipped: no key is in them.
+pub(crate) fn assign(
+    rows: &mut RowTable,
     txn: &RoTxn<'_>,
-    shard: ShardId,
-    path: &Path,
-) -> Result<Option<Shard>, Fault> {
-    let key = shard.0.to_be_bytes();
-    let Some(body) = seal::read(tables.shards, txn, &key, path)? else { return Ok(None) };
-    Shard::decode(body).map(Some).map_err(|error| malformed(&key, &error, path))
-}
-
-/// Reads all shards the group knows of, in order: at most
-/// [`SHARDS`](api::limits::SHARDS).
-pub(crate) fn read_all(
-    tables: &Tables,
-    txn: &RoTxn<'_>,
-    path: &Path,
-) -> Result<Vec<(ShardId, Shard)>, Fault> {
-    let mut shards = Vec::new();
-    for row in tables.shards.iter(txn).or_fault("read shard rows", path)? {
-        let (key, value) = row.or_fault("read shard rows", path)?;
-        let number = <[u8; 2]>::try_from(key).map_err(|_| seal::broken(key, path))?;
-        let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-        let shard = Shard::decode(body).map_err(|error| malformed(key, &error, path))?;
-        shards.push((ShardId(u16::from_be_bytes(number)), shard));
-    }
-    Ok(shards)
-}
-
-/// Writes what the group knows of a shard.
-pub(crate) fn write(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    number: ShardId,
-    shard: &Shard,
-    path: &Path,
+    epoch: Epoch,
+    shards: &[ShardId],
 ) -> Result<(), Fault> {
-    let key = number.0.to_be_bytes();
-    let value = seal::seal(&key, shard.encode());
-    tables.shards.put(txn, &key, &value).or_fault("write shard row", path)
-}
-
-fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
-    let what = format!("shard row {}: {error}", hex::encode(key));
-    Fault::corrupt("read shard row", path, what)
+    for number in shards.iter().filter(|shard| shard.0 < SHARDS) {
+        let shard = rows.shards.get(txn, *number)?.get_or_insert_default();
+        let after = shard.assigned(epoch);
+        assert!(after.epoch >= shard.epoch, "the epoch of shard {number} sank");
+        *shard = after;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

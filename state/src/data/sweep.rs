@@ -5,56 +5,45 @@
 //! shards still hold rows.
 
 use api::CollectionId;
-use api::ShardId;
 use disk::Fault;
+use heed::RwTxn;
 
-use super::batch::{Batch, SLICE_ROWS};
-use super::fences::{self, Fence};
-use super::{indexed, shards};
+use super::SLICE_ROWS;
+use super::fences::Fence;
+use super::shards::Shard;
+use crate::row_table::RowTable;
+use crate::seal::Record;
 
 /// Deletes up to `rows_max` rows of a fenced collection and marks it swept when
 /// none is left. A collection without a fence is left alone.
 pub(crate) fn step(
-    batch: &mut Batch<'_, '_>,
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
     collection: CollectionId,
     rows_max: u32,
 ) -> Result<(), Fault> {
-    let Some(fence) = batch.fence(collection)? else { return Ok(()) };
-    if fence.swept {
-        return Ok(());
-    }
+    let unswept = rows.fences.get(txn, collection)?.filter(|fence| !fence.swept);
+    let Some(fence) = unswept else { return Ok(()) };
     let mut left = rows_max as usize;
-    // Entries before this one may have assigned shards, and written rows.
-    batch.settle()?;
-    for (shard, _) in shards::read_all(batch.tables, batch.txn, batch.path)? {
-        left -= sweep_shard(batch, (shard, collection), left)?;
-        if batch.counts((shard, collection))?.rows > 0 {
-            assert!(left == 0, "a step ended early in shard {shard}");
-            return Ok(());
+    // Earlier entries of this transaction may have assigned shards.
+    rows.shards.write_back(txn)?;
+    for (shard, _) in Shard::read_all(&rows.tables, txn)? {
+        while rows.has_rows(txn, (shard, collection))? {
+            if left == 0 {
+                return Ok(());
+            }
+            let keys = rows.keys_after(txn, (shard, collection), &[], SLICE_ROWS.min(left))?;
+            if keys.is_empty() {
+                let what = format!("K3: collection {collection} has counts but no row");
+                return Err(Fault::corrupt("sweep collection", rows.tables.path(), what));
+            }
+            left -= keys.len();
+            for row_key in keys {
+                rows.sweep(txn, &row_key)?;
+            }
         }
     }
-    indexed::forget(batch.tables, batch.txn, collection, batch.path)?;
-    let swept = Fence { swept: true, ..fence };
-    fences::write(batch.tables, batch.txn, collection, &swept, batch.path)
-}
-
-/// Deletes up to `rows_max` rows of a collection in one shard; returns how many.
-fn sweep_shard(
-    batch: &mut Batch<'_, '_>,
-    place: (ShardId, CollectionId),
-    rows_max: usize,
-) -> Result<usize, Fault> {
-    let mut deleted = 0;
-    while deleted < rows_max && batch.counts(place)?.rows > 0 {
-        let keys = batch.keys_behind(place, &[], SLICE_ROWS.min(rows_max - deleted))?;
-        if keys.is_empty() {
-            let what = format!("K3: collection {} has counts but no row", place.1);
-            return Err(Fault::corrupt("sweep collection", batch.path, what));
-        }
-        deleted += keys.len();
-        for row_key in keys {
-            batch.sweep(&row_key)?;
-        }
-    }
-    Ok(deleted)
+    *rows.indexed.get(txn, collection)? = None;
+    *rows.fences.get(txn, collection)? = Some(Fence { swept: true, ..fence });
+    Ok(())
 }

@@ -16,11 +16,11 @@ use disk::fault::OrFault;
 use super::counts::Counts;
 use super::index;
 use super::indexed::Indexed;
-use super::shards::{self, Ownership, Shard};
+use super::shards::Shard;
 use crate::dedup::{self, RowReader};
-use crate::key;
+use crate::key::{self, KeyBounds, Partition};
 use crate::row::Row;
-use crate::seal;
+use crate::seal::{self, Record};
 use crate::tables::Table;
 use crate::view::View;
 
@@ -71,14 +71,15 @@ impl View {
     /// below, what is wrong with the bytes is in the report.
     pub fn verify(&self) -> Result<Report, Fault> {
         let mut report = Report::default();
-        let indexed = verify_rows(self, &Shards::all(), &mut report)?;
-        let entries = self.tables.values.len(&self.txn).or_fault("verify index", &self.path)?;
+        let all = (Bound::Unbounded, Bound::Unbounded);
+        let indexed = verify_rows(self, &all, &mut report)?;
+        let entries = self.tables.values.len(&self.txn).or_fault("verify index", self.path())?;
         // Each indexed row has an entry, and no two rows have the same: with as many
         // entries as such rows, no entry is without one.
         if !report.is_sound() || entries != indexed {
-            verify_index(self, &Shards::all(), &mut report)?;
+            verify_index(self, &all, &mut report)?;
         }
-        verify_counts(self, &Shards::all(), &mut report)?;
+        verify_counts(self, &all, &mut report)?;
         verify_sealed(self, &mut report)?;
         verify_dedup(self, None, u64::MAX, &mut report)?;
         Ok(report)
@@ -86,95 +87,51 @@ impl View {
 
     /// A fault unless everything is sound.
     pub(crate) fn expect_sound(&self) -> Result<(), Fault> {
-        self.verify()?.into_fault("check state", &self.path).map(drop)
+        self.verify()?.into_fault("check state", self.path()).map(drop)
     }
 
-    /// The same for the rows, index entries and counts of one shard.
-    pub(crate) fn verify_shard(&self, shard: ShardId) -> Result<Report, Fault> {
-        let (shards, mut report) = (Shards::one(shard), Report::default());
-        let _indexed = verify_rows(self, &shards, &mut report)?;
-        verify_index(self, &shards, &mut report)?;
-        verify_counts(self, &shards, &mut report)?;
-        Ok(report)
+    /// Checks the rows, index entries and counts of one shard.
+    pub(crate) fn verify_shard(&self, shard: ShardId, report: &mut Report) -> Result<(), Fault> {
+        let first = shard.0.to_be_bytes();
+        let next = shard.0.checked_add(1).map(u16::to_be_bytes);
+        let past = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(&next[..]));
+        let keys = (Bound::Included(&first[..]), past);
+        let _indexed = verify_rows(self, &keys, report)?;
+        verify_index(self, &keys, report)?;
+        verify_counts(self, &keys, report)
     }
 
     /// The first shard from `shard` on that has anything in these tables.
     pub(crate) fn shard_from(&self, shard: ShardId) -> Result<Option<ShardId>, Fault> {
-        let shards = Shards::from(shard);
+        let from = shard.0.to_be_bytes();
+        let keys = &(Bound::Included(&from[..]), Bound::Unbounded);
         let first_of = |key: &[u8]| key.first_chunk().copied().map(u16::from_be_bytes);
-        let row = self.rows(&shards.keys())?.next().transpose().or_fault("verify", &self.path)?;
+        let row = self.range(keys)?.next().transpose().or_fault("verify", self.path())?;
         let mut first = row.and_then(|(key, _)| first_of(key));
         for table in [self.tables.values, self.tables.counts] {
-            let mut rows = table.range(&self.txn, &shards.keys()).or_fault("verify", &self.path)?;
-            let row = rows.next().transpose().or_fault("verify", &self.path)?;
+            let mut rows = table.range(&self.txn, keys).or_fault("verify", self.path())?;
+            let row = rows.next().transpose().or_fault("verify", self.path())?;
             first = first.into_iter().chain(row.and_then(|(key, _)| first_of(key))).min();
         }
         Ok(first.map(ShardId))
     }
 
-    /// The same for the small tables: recent, indexed, shards, fences, meta and system rows.
-    pub(crate) fn verify_small(&self) -> Result<Report, Fault> {
-        let mut report = Report::default();
-        verify_sealed(self, &mut report)?;
-        Ok(report)
-    }
-
     /// Rows of remembered requests.
     pub(crate) fn request_rows(&self) -> Result<u64, Fault> {
-        self.tables.dedup.len(&self.txn).or_fault("count requests", &self.path)
-    }
-
-    /// The same for at most `rows_max` rows of remembered requests behind `after`.
-    /// Returns the last key if there may be more.
-    pub(crate) fn verify_requests(
-        &self,
-        after: Option<&[u8]>,
-        rows_max: u64,
-    ) -> Result<(Report, Option<Vec<u8>>), Fault> {
-        let mut report = Report::default();
-        let last = verify_dedup(self, after, rows_max, &mut report)?;
-        Ok((report, last))
-    }
-}
-
-type Place = (ShardId, CollectionId);
-
-/// Keys of tables whose keys begin with a shard.
-struct Shards {
-    from: Bound<[u8; 2]>,
-    to: Bound<[u8; 2]>,
-}
-
-impl Shards {
-    fn all() -> Self {
-        Self { from: Bound::Unbounded, to: Bound::Unbounded }
-    }
-
-    fn from(shard: ShardId) -> Self {
-        Self { from: Bound::Included(shard.0.to_be_bytes()), to: Bound::Unbounded }
-    }
-
-    fn one(shard: ShardId) -> Self {
-        let next = shard.0.checked_add(1);
-        let to = next.map_or(Bound::Unbounded, |next| Bound::Excluded(next.to_be_bytes()));
-        Self { to, ..Self::from(shard) }
-    }
-
-    fn keys(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
-        (self.from.as_ref().map(<[u8; 2]>::as_slice), self.to.as_ref().map(<[u8; 2]>::as_slice))
+        self.tables.dedup.len(&self.txn).or_fault("count requests", self.path())
     }
 }
 
 /// Every row passes its check (K1), is in a shard that is served and whose
 /// sequence covers it (K2), is counted (K3), and has its entry if it is indexed (K4).
 /// Returns how many are.
-fn verify_rows(view: &View, shards: &Shards, report: &mut Report) -> Result<u64, Fault> {
+fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<u64, Fault> {
     let mut indexed = Coverage::new(view);
     let mut indexed_rows = 0;
-    let mut current: Option<(Place, Counts)> = None;
-    let mut known: Option<(ShardId, Known)> = None;
-    for found in view.rows(&shards.keys())? {
-        let (row_key, stored) = found.or_fault("verify rows", &view.path)?;
+    let mut current: Option<(Partition, Counts)> = None;
+    let mut known = None;
+    for found in view.range(keys)? {
+        let (row_key, stored) = found.or_fault("verify rows", view.path())?;
         report.rows_read += 1;
         let Some((shard, collection, user_key)) = key::split(row_key) else {
             report.problem(|| format!("row {}: key is short", hex::encode(row_key)));
@@ -199,16 +156,18 @@ fn verify_rows(view: &View, shards: &Shards, report: &mut Report) -> Result<u64,
             indexed_rows += 1;
             let entry = index::entry(shard, collection, user_key, row.value);
             let found = view.tables.values.get(&view.txn, &entry.key);
-            if found.or_fault("verify rows", &view.path)? != Some(entry.value) {
+            if found.or_fault("verify rows", view.path())? != Some(entry.value) {
                 report.problem(|| format!("K4: row {} has no entry", hex::encode(row_key)));
             }
         }
         let its = match known {
             Some((last, its)) if last == shard => its,
-            _ => Known::read(view, shard)?,
+            _ => readable(Shard::read(&view.tables, &view.txn, shard))?,
         };
         known = Some((shard, its));
-        verify_version(its, &row, row_key, report);
+        if let Some(record) = its {
+            verify_version(record.unwrap_or_default(), &row, row_key, report);
+        }
     }
     close_place(view, current, report)?;
     Ok(indexed_rows)
@@ -229,83 +188,53 @@ impl<'v> Coverage<'v> {
     /// Whether this row has an entry.
     fn has(&mut self, collection: CollectionId, row_key: &[u8]) -> Result<bool, Fault> {
         if self.last.as_ref().is_none_or(|(last, _)| *last != collection) {
-            let indexed = match self.view.indexed(collection) {
-                Ok(indexed) => Some(indexed),
-                Err(fault) if fault.is_corruption() => None,
-                Err(fault) => return Err(fault),
-            };
-            self.last = Some((collection, indexed));
+            self.last = Some((collection, readable(self.view.indexed(collection))?));
         }
         let indexed = self.last.as_ref().and_then(|(_, indexed)| indexed.as_ref());
         Ok(indexed.is_some_and(|indexed| indexed.covers(row_key)))
     }
 }
 
-/// What the tables say of a shard.
-#[derive(Clone, Copy)]
-enum Known {
-    /// Its row, if there is one.
-    Shard(Option<Shard>),
-    /// Its row cannot be read: that is reported once, by itself.
-    Broken,
-}
-
-impl Known {
-    fn read(view: &View, shard: ShardId) -> Result<Self, Fault> {
-        match shards::read(&view.tables, &view.txn, shard, &view.path) {
-            Ok(shard) => Ok(Self::Shard(shard)),
-            Err(fault) if fault.is_corruption() => Ok(Self::Broken),
-            Err(fault) => Err(fault),
-        }
+/// `None` for a damaged record: the check of its own table reports it, once.
+fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
+    match read {
+        Err(fault) if fault.is_corruption() => Ok(None),
+        read => read.map(Some),
     }
 }
 
-fn verify_version(known: Known, row: &Row<'_>, row_key: &[u8], report: &mut Report) {
-    match known {
-        Known::Shard(Some(shard)) if shard.state == Ownership::Serving => {
-            if row.version == 0 || row.version > shard.sequence {
-                let (version, sequence) = (row.version, shard.sequence);
-                let row_key = hex::encode(row_key);
-                report.problem(|| format!("K2: row {row_key} has {version} of {sequence}"));
-            }
-        }
-        Known::Shard(_) => {
-            report.problem(|| format!("row {} is in no served shard", hex::encode(row_key)));
-        }
-        Known::Broken => {}
+fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Report) {
+    let (version, sequence) = (row.version, shard.sequence);
+    if !shard.is_served() {
+        report.problem(|| format!("row {} is in no served shard", hex::encode(row_key)));
+    } else if version == 0 || version > sequence {
+        report.problem(|| format!("K2: row {} has {version} of {sequence}", hex::encode(row_key)));
     }
 }
 
 /// Compares what was counted of a collection in a shard with what is stored (K3).
 fn close_place(
     view: &View,
-    counted: Option<(Place, Counts)>,
+    counted: Option<(Partition, Counts)>,
     report: &mut Report,
 ) -> Result<(), Fault> {
     let Some((place, counted)) = counted else { return Ok(()) };
     report.total = report.total.plus(counted);
-    match view.shard_counts(place.0, place.1) {
-        Ok(stored) => {
-            if stored != counted {
-                report.problem(|| {
-                    let place = format!("collection {} in shard {}", place.1, place.0);
-                    format!("K3: {place} counts {stored:?}, holds {counted:?}")
-                });
-            }
-            Ok(())
-        }
-        Err(fault) if fault.is_corruption() => Ok(()),
-        Err(fault) => Err(fault),
+    let stored = readable(view.shard_counts(place.0, place.1))?;
+    if let Some(stored) = stored.filter(|stored| *stored != counted) {
+        let place = format!("collection {} in shard {}", place.1, place.0);
+        report.problem(|| format!("K3: {place} counts {stored:?}, holds {counted:?}"));
     }
+    Ok(())
 }
 
 /// Every index entry has its row (K4). Together with the rows' own check, entries
 /// and indexed rows match one to one.
-fn verify_index(view: &View, shards: &Shards, report: &mut Report) -> Result<(), Fault> {
+fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
     let mut indexed = Coverage::new(view);
-    let entries = view.tables.values.range(&view.txn, &shards.keys());
-    for found in entries.or_fault("verify index", &view.path)? {
-        let (stored_key, stored_value) = found.or_fault("verify index", &view.path)?;
+    let entries = view.tables.values.range(&view.txn, keys);
+    for found in entries.or_fault("verify index", view.path())? {
+        let (stored_key, stored_value) = found.or_fault("verify index", view.path())?;
         report.rows_read += 1;
         let parsed = index::parse(stored_key, stored_value);
         let (Some((shard, collection, _)), Some(parsed)) = (key::split(stored_key), parsed) else {
@@ -313,8 +242,8 @@ fn verify_index(view: &View, shards: &Shards, report: &mut Report) -> Result<(),
             continue;
         };
         let row_key = key::row(shard, collection, parsed.user_key);
-        let stored = view.memtable.get(&view.tables, &view.txn, &row_key);
-        let Some(stored) = stored.or_fault("verify index", &view.path)? else {
+        let stored = view.rows.stored(&view.txn, &row_key);
+        let Some(stored) = stored.or_fault("verify index", view.path())? else {
             report.problem(|| format!("K4: entry {} has no row", hex::encode(stored_key)));
             continue;
         };
@@ -335,10 +264,10 @@ fn verify_index(view: &View, shards: &Shards, report: &mut Report) -> Result<(),
 }
 
 /// Counts are of rows that exist: nothing is counted where there is no row.
-fn verify_counts(view: &View, shards: &Shards, report: &mut Report) -> Result<(), Fault> {
-    let counted = view.tables.counts.range(&view.txn, &shards.keys());
-    for found in counted.or_fault("verify counts", &view.path)? {
-        let (key, value) = found.or_fault("verify counts", &view.path)?;
+fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
+    let counted = view.tables.counts.range(&view.txn, keys);
+    for found in counted.or_fault("verify counts", view.path())? {
+        let (key, value) = found.or_fault("verify counts", view.path())?;
         report.rows_read += 1;
         let counts = seal::open(key, value).and_then(|body| Counts::decode(body).ok());
         if counts.is_none_or(|counts| counts.rows == 0) {
@@ -346,8 +275,8 @@ fn verify_counts(view: &View, shards: &Shards, report: &mut Report) -> Result<()
         }
         let past = key::past_prefix(key);
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rows = view.rows(&(Bound::Included(key), past))?;
-        if rows.next().transpose().or_fault("verify counts", &view.path)?.is_none() {
+        let mut rows = view.range(&(Bound::Included(key), past))?;
+        if rows.next().transpose().or_fault("verify counts", view.path())?.is_none() {
             report.problem(|| format!("K3: counts {}, but there is no row", hex::encode(key)));
         }
     }
@@ -356,7 +285,7 @@ fn verify_counts(view: &View, shards: &Shards, report: &mut Report) -> Result<()
 
 /// Records of recent rows, indexed, shards, fences, meta and system rows pass their seals;
 /// those that a group reads now and then decode.
-fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
+pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
     let sealed: [(&str, Table); 6] = [
         ("recent", view.tables.recent),
         ("indexed", view.tables.indexed),
@@ -366,8 +295,8 @@ fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
         ("system", view.tables.system),
     ];
     for (name, table) in sealed {
-        for found in table.iter(&view.txn).or_fault("verify sealed rows", &view.path)? {
-            let (key, value) = found.or_fault("verify sealed rows", &view.path)?;
+        for found in table.iter(&view.txn).or_fault("verify sealed rows", view.path())? {
+            let (key, value) = found.or_fault("verify sealed rows", view.path())?;
             report.rows_read += 1;
             if seal::open(key, value).is_none() {
                 report.problem(|| format!("{name} row {}: broken seal", hex::encode(key)));
@@ -397,7 +326,7 @@ fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
 
 /// Dedup rows pass their seals, decode, and are not from the future. Looks at
 /// `rows_max` rows behind `after`; returns the last one if there may be more.
-fn verify_dedup(
+pub(crate) fn verify_dedup(
     view: &View,
     after: Option<&[u8]>,
     rows_max: u64,
@@ -407,8 +336,8 @@ fn verify_dedup(
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let rows = view.tables.dedup.range(&view.txn, &(from, Bound::Unbounded));
     let mut left = rows_max;
-    for found in rows.or_fault("verify dedup rows", &view.path)? {
-        let (key, value) = found.or_fault("verify dedup rows", &view.path)?;
+    for found in rows.or_fault("verify dedup rows", view.path())? {
+        let (key, value) = found.or_fault("verify dedup rows", view.path())?;
         report.rows_read += 1;
         match seal::open(key, value).and_then(count_items) {
             Some(items) => report.dedup_items += items,

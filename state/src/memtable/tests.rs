@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::path::Path;
 use std::time::Duration;
 
 use api::{CollectionId, ShardId};
-use disk::{Environment, Options, Sync};
 use heed::RoTxn;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -14,7 +12,6 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::key;
 use crate::row::Row;
-use crate::tables::TABLES_MAX;
 
 const COLLECTION: CollectionId = CollectionId(1);
 const KEYS: u32 = 400;
@@ -43,8 +40,9 @@ fn row_key(number: u32) -> Vec<u8> {
 /// Writes or removes some rows, long ones among them.
 fn change(
     random: &mut StdRng,
-    writer: &mut Writer,
-    (tables, txn, path): (&Tables, &mut heed::RwTxn<'_>, &Path),
+    writer: &mut Memtable,
+    tables: &Tables,
+    txn: &mut heed::RwTxn<'_>,
     version: u64,
     model: &mut Model,
 ) {
@@ -53,13 +51,13 @@ fn change(
     let old = model.get(&key);
     let was_long = old.is_some_and(|old| is_long(&Row::open(COLLECTION, &user_key, old).unwrap()));
     if old.is_some() && random.random_ratio(1, 4) {
-        writer.remove(tables, txn, &key, path).unwrap();
+        writer.remove(tables, txn, &key).unwrap();
         model.remove(&key);
         return;
     }
     let value = vec![7; [1, 100, 900, 1_000, 5_000][random.random_range(0..5)]];
     let row = Row::new(COLLECTION, &user_key, version, &value);
-    writer.write(tables, txn, (&key, &row), was_long, path).unwrap();
+    writer.write(tables, txn, (&key, &row), was_long).unwrap();
     let mut stored = Vec::new();
     row.write_to(&mut stored).unwrap();
     model.insert(key, stored);
@@ -68,40 +66,34 @@ fn change(
 #[test]
 fn k6_rows_are_the_same_wherever_they_are() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path();
-    let sync = Sync::OnRequest;
-    let options = Options { map_bytes: 1 << 28, databases: TABLES_MAX, readers: 8, sync };
-    let environment = Environment::open(path, &options).unwrap();
-    let mut txn = environment.heed().write_txn().unwrap();
-    let tables = Tables::create(&environment, &mut txn).unwrap();
-    txn.commit().unwrap();
+    let (environment, tables) = crate::tests::open(dir.path());
     let (mut random, mut model) = (StdRng::seed_from_u64(1), Model::new());
-    let mut writer = Writer::default();
+    let mut writer = Memtable::default();
     let (mut most, mut version) = (0, 0);
     for number in 0..TRANSACTIONS {
-        let seen = (environment.heed().read_txn().unwrap(), writer.memtable().clone());
+        let seen = (environment.heed().read_txn().unwrap(), writer.frozen());
         let before = model.clone();
         let mut txn = environment.heed().write_txn().unwrap();
         for _ in 0..CHANGES {
             version += 1;
-            change(&mut random, &mut writer, (&tables, &mut txn, path), version, &mut model);
+            change(&mut random, &mut writer, &tables, &mut txn, version, &mut model);
         }
         // Whoever applies the next entry sees it before the transaction ends.
-        check(writer.memtable(), &tables, &txn, &model);
-        writer.write_back(&tables, &mut txn, path).unwrap();
+        check(&writer, &tables, &txn, &model);
+        writer.write_back(&tables, &mut txn).unwrap();
         if number % 10 == 9 {
             // It is lost, with all that was in memory.
             txn.abort();
             model.clone_from(&before);
             let txn = environment.heed().read_txn().unwrap();
-            writer = Writer::load(&tables, &txn, path).unwrap();
+            writer = Memtable::load(&tables, &txn).unwrap();
         } else {
             txn.commit().unwrap();
         }
         check(&seen.1, &tables, &seen.0, &before);
         let txn = environment.heed().read_txn().unwrap();
-        check(writer.memtable(), &tables, &txn, &model);
-        check(&Memtable::load(&tables, &txn, path).unwrap(), &tables, &txn, &model);
+        check(&writer, &tables, &txn, &model);
+        check(&Memtable::load(&tables, &txn).unwrap(), &tables, &txn, &model);
         most = most.max(tables.recent.len(&txn).unwrap());
     }
     // Rows have waited, and records are not kept for good.

@@ -3,7 +3,6 @@
 //! Every command is judged before it is proposed; what slips through must still
 //! end the same way on every replica, so every case has an outcome.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
@@ -23,8 +22,8 @@ pub(super) struct Step {
 /// A part of the state that has to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Everything.
-    All,
+    /// The cluster, its nodes, groups and shards.
+    Founding,
     /// Config number and next collection id.
     Counters,
     /// The catalogue's row of this name.
@@ -62,7 +61,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation) -> Step {
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
     };
-    let moved = step.changes.iter().any(|change| matches!(change, Change::All | Change::Counters));
+    let moved = step.changes.contains(&Change::Counters);
     let expected = config.0 + u64::from(moved);
     assert_eq!(state.config.0, expected, "M2: config moves by one, and only with what it counts");
     step
@@ -85,7 +84,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     state.nodes = Arc::new(members.iter().cloned().collect());
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
-    done(0, vec![Change::All])
+    done(0, vec![Change::Counters, Change::Founding])
 }
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);
@@ -161,7 +160,7 @@ fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if !drop.swept.insert(group) {
         return unchanged(Verdict::Already, id.0);
     }
-    if all(&drop.swept, &groups) {
+    if drop.swept.is_superset(&groups) {
         Arc::make_mut(&mut state.drops).remove(&id);
     }
     done(id.0, vec![Change::Drop(id)])
@@ -177,10 +176,6 @@ fn index_values(state: &mut MetaState, id: CollectionId) -> Step {
     Arc::make_mut(&mut state.collections).insert(name.clone(), indexed);
     advance(state);
     done(id.0, vec![Change::Counters, Change::Collection(name)])
-}
-
-fn all(reported: &BTreeSet<GroupId>, groups: &BTreeSet<GroupId>) -> bool {
-    reported.is_superset(groups)
 }
 
 /// A report about a collection that is not being dropped: it lives, its drop is

@@ -47,102 +47,62 @@ const COLLECTION_DROPPING: u8 = 2;
 const COLLECTION_INDEXED: u8 = 3;
 
 /// Reads the whole state and checks it.
-pub(super) fn load(tables: &Tables, txn: &RoTxn<'_>, path: &Path) -> Result<MetaState, Fault> {
+pub(super) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<MetaState, Fault> {
     let mut rows = Loading::default();
-    for row in tables.meta.iter(txn).or_fault("read meta rows", path)? {
-        let (key, value) = row.or_fault("read meta rows", path)?;
-        let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-        rows.take(key, body).map_err(|error| corrupt(&error.to_string(), path))?;
+    for row in tables.meta.iter(txn).or_fault("read meta rows", tables.path())? {
+        let (key, value) = row.or_fault("read meta rows", tables.path())?;
+        let body = seal::open(key, value).ok_or_else(|| seal::broken(key, tables.path()))?;
+        rows.take(key, body).map_err(|error| corrupt(&error.to_string(), tables.path()))?;
     }
-    let state = rows.finish().map_err(|what| corrupt(&what, path))?;
+    let state = rows.finish().map_err(|what| corrupt(&what, tables.path()))?;
     match state.defect() {
         None => Ok(state),
-        Some(what) => Err(corrupt(&what, path)),
+        Some(what) => Err(corrupt(&what, tables.path())),
     }
 }
 
-/// Writes changes of the state to its rows.
-pub(super) struct Rows<'a> {
-    tables: &'a Tables,
-    path: &'a Path,
-}
-
-impl<'a> Rows<'a> {
-    pub(super) fn new(tables: &'a Tables, path: &'a Path) -> Self {
-        Self { tables, path }
-    }
-
-    /// Writes the parts of `state` that changed.
-    pub(super) fn write(
-        &self,
-        txn: &mut RwTxn<'_>,
-        state: &MetaState,
-        changes: &[Change],
-    ) -> Result<(), Fault> {
-        for change in changes {
-            match change {
-                Change::All => self.write_all(txn, state)?,
-                Change::Counters => self.write_counters(txn, state)?,
-                Change::Collection(name) => {
-                    let body = state.collections.get(name).map(collection_body);
-                    self.put_or_delete(txn, collection_key(name), body)?;
+/// Writes the parts of `state` that changed.
+pub(super) fn write(
+    tables: &Tables,
+    txn: &mut RwTxn<'_>,
+    state: &MetaState,
+    changes: &[Change],
+) -> Result<(), Fault> {
+    let (table, path) = (tables.meta, tables.path());
+    let mut set = |key: Vec<u8>, body: Option<Vec<u8>>| match body {
+        Some(body) => {
+            table.put(txn, &key, &seal::seal(&key, body)).or_fault("write meta row", path)
+        }
+        None => table.delete(txn, &key).map(drop).or_fault("delete meta row", path),
+    };
+    for change in changes {
+        match change {
+            Change::Founding => {
+                set(key(KIND_FOUNDING, &[]), state.founding.as_ref().map(founding_body))?;
+                for (id, member) in state.nodes.iter() {
+                    set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
-                Change::Drop(id) => {
-                    let body = state.drops.get(id).map(drop_body);
-                    self.put_or_delete(txn, key(KIND_DROP, &id.0.to_be_bytes()), body)?;
+                for id in state.groups.iter() {
+                    set(key(KIND_GROUP, &id.0.to_be_bytes()), Some(vec![GROUP_ACTIVE]))?;
+                }
+                for (id, owner) in (0_u16..).zip(state.shards.iter()) {
+                    set(key(KIND_SHARD, &id.to_be_bytes()), Some(owner_body(owner)))?;
                 }
             }
+            Change::Counters => {
+                let mut body = state.config.0.to_be_bytes().to_vec();
+                body.extend_from_slice(&state.next_collection.0.to_be_bytes());
+                set(key(KIND_COUNTERS, &[]), Some(body))?;
+            }
+            Change::Collection(name) => {
+                set(collection_key(name), state.collections.get(name).map(collection_body))?;
+            }
+            Change::Drop(id) => {
+                set(key(KIND_DROP, &id.0.to_be_bytes()), state.drops.get(id).map(drop_body))?;
+            }
         }
-        Ok(())
     }
-
-    fn write_all(&self, txn: &mut RwTxn<'_>, state: &MetaState) -> Result<(), Fault> {
-        self.write_counters(txn, state)?;
-        if let Some(founding) = &state.founding {
-            self.put(txn, key(KIND_FOUNDING, &[]), founding_body(founding))?;
-        }
-        for (id, member) in state.nodes.iter() {
-            self.put(txn, key(KIND_NODE, &id.0.to_be_bytes()), member_body(member))?;
-        }
-        for id in state.groups.iter() {
-            self.put(txn, key(KIND_GROUP, &id.0.to_be_bytes()), vec![GROUP_ACTIVE])?;
-        }
-        for (id, owner) in (0_u16..).zip(state.shards.iter()) {
-            self.put(txn, key(KIND_SHARD, &id.to_be_bytes()), owner_body(owner))?;
-        }
-        for (name, collection) in state.collections.iter() {
-            self.put(txn, collection_key(name), collection_body(collection))?;
-        }
-        for (id, drop) in state.drops.iter() {
-            self.put(txn, key(KIND_DROP, &id.0.to_be_bytes()), drop_body(drop))?;
-        }
-        Ok(())
-    }
-
-    fn write_counters(&self, txn: &mut RwTxn<'_>, state: &MetaState) -> Result<(), Fault> {
-        let mut body = state.config.0.to_be_bytes().to_vec();
-        body.extend_from_slice(&state.next_collection.0.to_be_bytes());
-        self.put(txn, key(KIND_COUNTERS, &[]), body)
-    }
-
-    fn put(&self, txn: &mut RwTxn<'_>, key: Vec<u8>, body: Vec<u8>) -> Result<(), Fault> {
-        let value = seal::seal(&key, body);
-        self.tables.meta.put(txn, &key, &value).or_fault("write meta row", self.path)
-    }
-
-    fn put_or_delete(
-        &self,
-        txn: &mut RwTxn<'_>,
-        key: Vec<u8>,
-        body: Option<Vec<u8>>,
-    ) -> Result<(), Fault> {
-        if let Some(body) = body {
-            return self.put(txn, key, body);
-        }
-        let _was_there =
-            self.tables.meta.delete(txn, &key).or_fault("delete meta row", self.path)?;
-        Ok(())
-    }
+    Ok(())
 }
 
 /// The state while its rows are read.

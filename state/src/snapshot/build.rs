@@ -15,9 +15,9 @@ use std::thread;
 use disk::fault::OrFault;
 use disk::file::rename_durably;
 use disk::{Environment, Fault, pages};
+use failpoints::CrashPoint;
 
 use super::{Header, SnapshotFile, pack};
-use crate::step::Step;
 use crate::store::Shared;
 use crate::system;
 
@@ -35,17 +35,17 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
             environment.heed().clear_stale_readers().or_fault("clear readers", bench.as_path())?;
         packed
     };
-    shared.steps.reach(Step::Packed)?;
+    shared.steps.reach(CrashPoint::SnapshotSynced)?;
 
     let place = shelf.place(&packed);
     rename_durably(packed.path(), &place)?;
     let kept = packed.moved_to(place);
     shelf.add(kept.clone());
-    shared.steps.reach(Step::Named)?;
+    shared.steps.reach(CrashPoint::SnapshotNamed)?;
 
     shelf.prune()?;
     shared.folder.clear(&bench)?;
-    shared.steps.reach(Step::Pruned)?;
+    shared.steps.reach(CrashPoint::SnapshotPruned)?;
     Ok(kept)
 }
 
@@ -59,7 +59,7 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
         let nothing_is_committed = shared.shelf.committing.lock();
         let position = {
             let view = shared.gate.view()?;
-            system::read_position(&view.tables, &view.txn, &view.path)?
+            system::read_position(&view.tables, &view.txn)?
         };
         let copying = scope.spawn(move || {
             let mut end = File::from(OwnedFd::from(end));

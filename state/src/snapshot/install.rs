@@ -6,24 +6,22 @@
 //! state, after it the new one: opening finds a snapshot ahead of the
 //! environment and installs it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use api::GroupId;
 use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
-use disk::file::{rename_durably, sync_or_remove};
 use disk::{Environment, Fault, Options, Sync};
-use failpoints::InjectedBug;
-use heed::RoTxn;
+use failpoints::{CrashPoint, InjectedBug};
 
 use super::shelf::Shelf;
 use super::{BadSnapshot, SnapshotFile, pack};
 use crate::folder::Folder;
-use crate::memtable::Memtable;
-use crate::step::{Step, Steps};
+use crate::machine::Machine;
+use crate::step::Steps;
 use crate::system::{self, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
 use crate::view::View;
@@ -31,9 +29,6 @@ use crate::view::View;
 /// A data file has two meta pages, of 4 KiB or more. LMDB takes a shorter one
 /// for a new file, which it cannot make where it only reads.
 const RAW_BYTES_MIN: u64 = 2 << 12;
-
-/// Reads tables as a machine would, to find out whether it could. Gives its memtable.
-pub(crate) type Trial = fn(&Tables, &RoTxn<'_>, &Arc<Path>) -> Result<Memtable, Fault>;
 
 /// A checked, synced data file that waits to become the environment. Dropped,
 /// it goes away.
@@ -62,14 +57,6 @@ impl Drop for Bench {
     }
 }
 
-/// What an environment says about itself.
-struct Content {
-    /// Whose it is.
-    pub origin: Origin,
-    /// How far it is applied.
-    pub position: Position,
-}
-
 /// Where and how snapshots are installed.
 pub(crate) struct Site<'a> {
     /// The group's folder.
@@ -78,8 +65,6 @@ pub(crate) struct Site<'a> {
     pub shelf: &'a Shelf,
     /// The environment's map.
     pub map_bytes: usize,
-    /// The machine's opinion of the tables.
-    pub trial: Trial,
     /// Where a test looks in.
     pub steps: &'a Steps,
 }
@@ -96,10 +81,10 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     if InjectedBug::SnapshotWithoutDedup.is_active() {
         forget_requests(&bench.0, site.map_bytes)?;
     }
-    let content = read_content(&bench.0, site.map_bytes, Some(site.trial));
+    let content = read_content(&bench.0, site.map_bytes, snapshot.header().group);
     let content = content.map_err(damaged)?;
     let header = snapshot.header();
-    let Content { origin, position } = content.ok_or_else(|| differs("no system rows"))?;
+    let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
     if (origin.cluster, origin.group) != (header.cluster, header.group) {
         return Err(differs("another cluster or group"));
     }
@@ -109,7 +94,7 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     if position.membership != header.membership {
         return Err(differs("another membership"));
     }
-    site.steps.reach(Step::Unpacked)?;
+    site.steps.reach(CrashPoint::SnapshotUnpacked)?;
     Ok(Prepared { bench, position, snapshot: snapshot.clone() })
 }
 
@@ -117,37 +102,18 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
 /// crash ends with the new state.
 pub(crate) fn keep(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
     let snapshot = &prepared.snapshot;
-    let place = site.shelf.place(snapshot);
-    if snapshot.path() != place {
-        let received = if snapshot.path().parent() == Some(&site.folder.incoming()) {
-            snapshot.path().to_owned()
-        } else {
-            fetch(site, snapshot)?
-        };
-        let file = File::open(&received).or_fault("open snapshot", &received)?;
-        sync_or_remove(&file, &received)?;
-        rename_durably(&received, &place)?;
-    }
-    site.shelf.add(snapshot.moved_to(place));
-    site.steps.reach(Step::Kept)
-}
-
-/// Copies a snapshot that lies elsewhere, and checks the copy.
-fn fetch(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<PathBuf, Fault> {
-    let to = site.folder.incoming().join(snapshot.name());
-    fs::copy(snapshot.path(), &to).or_fault("copy snapshot", &to)?;
-    let copy = snapshot.moved_to(to.clone());
-    copy.verify_hash().map_err(|bad| bad.into_fault(&to))?;
-    Ok(to)
+    let received = site.folder.incoming().join(snapshot.name());
+    site.shelf.adopt(snapshot).map_err(|bad| bad.into_fault(&received))?;
+    site.steps.reach(CrashPoint::SnapshotKept)
 }
 
 /// Puts the prepared data file in the environment's place, which is closed.
 pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
     site.folder.replace_environment(&prepared.bench.data())?;
-    site.steps.reach(Step::Replaced)?;
+    site.steps.reach(CrashPoint::StateReplaced)?;
     site.folder.remove_lock()?;
     site.folder.sync()?;
-    site.steps.reach(Step::Unlocked)
+    site.steps.reach(CrashPoint::StateUnlocked)
 }
 
 /// Opens the environment in `directory` for reading and asks it who it is;
@@ -155,29 +121,23 @@ pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault>
 fn read_content(
     directory: &Path,
     map_bytes: usize,
-    trial: Option<Trial>,
-) -> Result<Option<Content>, Fault> {
+    group: GroupId,
+) -> Result<Option<(Origin, Position)>, Fault> {
     let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
-    let content = read_open(&environment, trial);
+    let content = View::load(&environment).and_then(|view| {
+        let Some(view) = view else { return Ok(None) };
+        let Some(origin) = system::read_origin(&view.tables, &view.txn)? else { return Ok(None) };
+        let position = system::read_position(&view.tables, &view.txn)?;
+        // It will be served without another check.
+        Machine::load(group, &view.tables, &view.txn)?;
+        view.expect_sound()?;
+        Ok(Some((origin, position)))
+    });
     // Its only transaction has ended, so nothing keeps it open.
     let closed = environment.close(Duration::from_secs(1));
     assert!(closed, "a checked copy closes at once");
     content
-}
-
-fn read_open(environment: &Environment, trial: Option<Trial>) -> Result<Option<Content>, Fault> {
-    let path: Arc<Path> = environment.path().into();
-    let txn = environment.heed().clone().static_read_txn().or_fault("begin read", &path)?;
-    let Some(tables) = Tables::open(environment, &txn)? else { return Ok(None) };
-    let Some(origin) = system::read_origin(&tables, &txn, &path)? else { return Ok(None) };
-    let position = system::read_position(&tables, &txn, &path)?;
-    if let Some(trial) = trial {
-        let memtable = trial(&tables, &txn, &path)?;
-        // It will be served as it is.
-        View { txn, tables, memtable, path }.expect_sound()?;
-    }
-    Ok(Some(Content { origin, position }))
 }
 
 /// What a mutant does to the data file in `bench`.

@@ -121,6 +121,24 @@ impl Shelf {
         sort(&mut stock.files);
     }
 
+    /// Makes a checked file one of the group's snapshots, durably. It is moved if it is in
+    /// `incoming`, else copied.
+    pub(crate) fn adopt(&self, file: &SnapshotFile) -> Result<(), BadSnapshot> {
+        let place = self.place(file);
+        if file.path() != place {
+            let received = self.folder.incoming().join(file.name());
+            if file.path() != received {
+                fs::copy(file.path(), &received).or_fault("copy snapshot", &received)?;
+                file.moved_to(received.clone()).verify_hash()?;
+            }
+            let open = fs::File::open(&received).or_fault("open snapshot", &received)?;
+            disk::file::sync_or_remove(&open, &received)?;
+            disk::file::rename_durably(&received, &place)?;
+        }
+        self.add(file.moved_to(place));
+        Ok(())
+    }
+
     /// Removes all but the newest [`KEPT`].
     pub(crate) fn prune(&self) -> Result<(), Fault> {
         let old = {

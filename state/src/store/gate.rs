@@ -1,23 +1,20 @@
-//! Gate: who may look at the environment now?
+//! Gate: hands out views, and holds them back while a snapshot replaces the environment.
 //!
-//! While a snapshot takes the environment's place there is none. Whoever asks
-//! then waits: what takes long was done before the gate closed.
+//! That wait is short: the snapshot is unpacked and checked before the gate closes.
 //!
-//! A view is a transaction of LMDB and the memtable that belongs to it. The one is there when
-//! a commit ends; so the other is announced before the commit begins, under the transaction's
-//! number.
+//! A view pairs an LMDB transaction with the row table of the same transaction. LMDB shows a
+//! transaction as soon as it commits, so the row table is announced before the commit, under the
+//! transaction's number.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use parking_lot::{Condvar, Mutex};
 
-use crate::memtable::Memtable;
-use crate::tables::Tables;
-use crate::view::View;
+use crate::row_table::RowTable;
+use crate::view::{View, begin_read};
 
 /// The way to the environment.
 pub(crate) struct Gate {
@@ -27,81 +24,68 @@ pub(crate) struct Gate {
 }
 
 enum State {
-    Open(Box<Open>),
+    Open(Open),
     Swapping,
     Closed,
 }
 
 struct Open {
     environment: Environment,
-    tables: Tables,
-    /// The memtables of the last transaction, and of the one that may be committed next.
-    memtables: [(usize, Memtable); 2],
+    /// The rows of the last transaction, and of the one that may be committed next.
+    versions: [(usize, Arc<RowTable>); 2],
 }
 
 impl Open {
-    fn new(environment: Environment, tables: Tables, memtable: Memtable) -> Self {
-        let last = (environment.heed().info().last_txn_id, memtable);
-        Self { environment, tables, memtables: [last.clone(), last] }
+    fn new(environment: Environment, rows: Arc<RowTable>) -> Self {
+        let last = (environment.heed().info().last_txn_id, rows);
+        Self { environment, versions: [last.clone(), last] }
     }
 }
 
 impl Gate {
-    pub(crate) fn open(
-        path: &Path,
-        environment: Environment,
-        tables: Tables,
-        memtable: Memtable,
-    ) -> Self {
-        let state = Mutex::new(State::Open(Box::new(Open::new(environment, tables, memtable))));
+    pub(crate) fn open(path: &Path, environment: Environment, rows: Arc<RowTable>) -> Self {
+        let state = Mutex::new(State::Open(Open::new(environment, rows)));
         Self { path: path.into(), state, changed: Condvar::new() }
-    }
-
-    /// The path of the environment, to name in faults.
-    pub(crate) fn path(&self) -> &Arc<Path> {
-        &self.path
     }
 
     /// One consistent look at what is committed.
     pub(crate) fn view(&self) -> Result<View, Fault> {
         loop {
-            let (environment, tables) = self.enter()?;
-            let txn =
-                environment.heed().clone().static_read_txn().or_fault("begin read", &self.path)?;
-            if let Some(memtable) = self.memtable_of(txn.id()) {
-                return Ok(View { txn, tables, memtable, path: self.path.clone() });
+            let txn = begin_read(&self.environment()?)?;
+            if let Some(rows) = self.rows_of(txn.id()) {
+                return Ok(View::new(txn, rows));
             }
             // Transactions were committed meanwhile, or the environment is another one.
         }
     }
 
-    /// Says which rows are not in their table once transaction `number` is committed.
-    pub(crate) fn announce(&self, number: usize, memtable: Memtable) {
+    /// Gives the rows for views of transaction `number`, which is about to be committed.
+    pub(crate) fn announce(&self, number: usize, rows: Arc<RowTable>) {
         let _old = {
             let mut state = self.state.lock();
             let State::Open(open) = &mut *state else { return };
-            let [last, next] = &mut open.memtables;
+            let [last, next] = &mut open.versions;
             // One that was announced under the same number was not committed.
             if next.0 != number {
                 std::mem::swap(last, next);
             }
-            std::mem::replace(next, (number, memtable))
+            std::mem::replace(next, (number, rows))
         };
     }
 
-    fn memtable_of(&self, number: usize) -> Option<Memtable> {
+    fn rows_of(&self, number: usize) -> Option<Arc<RowTable>> {
         let state = self.state.lock();
         let State::Open(open) = &*state else { return None };
-        let found = open.memtables.iter().find(|(of, _)| *of == number);
-        found.map(|(_, memtable)| memtable.clone())
+        let found = open.versions.iter().find(|(of, _)| *of == number);
+        found.map(|(_, rows)| rows.clone())
     }
 
-    /// The environment and its tables. Whoever keeps them keeps it from closing.
-    pub(crate) fn enter(&self) -> Result<(Environment, Tables), Fault> {
+    /// The environment. It cannot close while the caller keeps it.
+    pub(crate) fn environment(&self) -> Result<Environment, Fault> {
         let mut state = self.state.lock();
         loop {
             match &*state {
-                State::Open(open) => return Ok((open.environment.clone(), open.tables)),
+                State::Open(open) => return Ok(open.environment.clone()),
                 State::Swapping => self.changed.wait(&mut state),
                 State::Closed => {
                     let error = io::Error::other("it is closed");
@@ -109,11 +93,6 @@ impl Gate {
                 }
             }
         }
-    }
-
-    /// The environment.
-    pub(crate) fn environment(&self) -> Result<Environment, Fault> {
-        Ok(self.enter()?.0)
     }
 
     /// Takes the environment out to be replaced. Until [`Gate::reopen`] or
@@ -130,8 +109,8 @@ impl Gate {
     }
 
     /// Puts the new environment in.
-    pub(crate) fn reopen(&self, environment: Environment, tables: Tables, memtable: Memtable) {
-        let open = Box::new(Open::new(environment, tables, memtable));
+    pub(crate) fn reopen(&self, environment: Environment, rows: Arc<RowTable>) {
+        let open = Open::new(environment, rows);
         *self.state.lock() = State::Open(open);
         self.changed.notify_all();
     }

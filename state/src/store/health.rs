@@ -28,13 +28,15 @@ impl Health {
 
     /// Notes a fault. The first one is told to the store's owner.
     pub(crate) fn fail(&self, fault: &Fault) {
-        let mut is_first = false;
-        self.first.get_or_init(|| {
-            is_first = true;
-            fault.to_string()
-        });
-        if is_first {
+        if self.first.set(fault.to_string()).is_ok() {
             (self.on_fault)(fault);
+        }
+    }
+
+    /// The same for background work, which a close may have cut short.
+    pub(crate) fn fail_unless_closing(&self, fault: &Fault) {
+        if !self.is_closing() {
+            self.fail(fault);
         }
     }
 

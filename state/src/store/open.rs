@@ -9,15 +9,15 @@ use disk::{Environment, Fault, Options, Sync};
 
 use super::OpenOptions;
 use crate::folder::Folder;
-use crate::machine::Machine;
-use crate::recovery::{self, Check, OpenError};
-use crate::snapshot::install::{self, Site, Trial};
+use crate::recovery::{self, OpenError};
+use crate::row_table::RowTable;
+use crate::snapshot::BadSnapshot;
+use crate::snapshot::install::{self, Prepared, Site};
 use crate::snapshot::shelf::Shelf;
-use crate::snapshot::{BadSnapshot, SnapshotFile};
 use crate::step::Steps;
 use crate::system::{self, FORMAT, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
-use crate::view::View;
+use crate::view::{View, begin_read};
 
 /// Views open at once. A slot costs 64 bytes; who takes views bounds them.
 const READERS_MAX: u32 = 4096;
@@ -27,10 +27,9 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An opened folder.
 pub(super) struct Opened {
-    pub folder: Folder,
     pub shelf: Shelf,
     pub environment: Environment,
-    pub tables: Tables,
+    pub rows: RowTable,
     pub position: Position,
 }
 
@@ -38,42 +37,53 @@ pub(super) struct Opened {
 /// brings in a snapshot that is ahead of what is left, and reads everything once:
 /// nothing is served before it has passed.
 pub(super) fn open(
-    directory: &Path,
+    folder: &Folder,
     options: &OpenOptions,
-    trial: Trial,
     steps: &Steps,
 ) -> Result<Opened, OpenError> {
-    let opened = open_all(directory, options, trial, steps);
-    opened.map_err(|error| match error {
-        OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
-        refused => refused,
-    })
-}
-
-fn open_all(
-    directory: &Path,
-    options: &OpenOptions,
-    trial: Trial,
-    steps: &Steps,
-) -> Result<Opened, OpenError> {
-    let folder = Folder::new(directory);
     folder.prepare()?;
-    let forgotten = recovery::enter(&folder, &options.owner(), steps)?;
+    let forgotten = recovery::enter(folder, &options.marker(), steps)?;
     if forgotten {
-        let path = directory.display();
+        let path = folder.path().display();
         let why = "the machine went down, or the disk failed";
         tracing::warn!(%path, "{why}; state is rebuilt from snapshot and log");
     }
-    let (cluster, group) = (options.cluster, options.group);
-    let shelf = Shelf::scan(&folder, cluster, group)?;
-    let (environment, tables, position) = open_environment(&folder, options, Environment::open)?;
-    let mut opened = Opened { folder, shelf, environment, tables, position };
-    while let Some(snapshot) = opened.snapshot_ahead() {
-        opened = opened.catch_up(&snapshot, options, trial, steps)?;
+    let shelf = Shelf::scan(folder, options.cluster, options.group)?;
+    let site = Site { folder, shelf: &shelf, map_bytes: options.map_bytes, steps };
+    let (mut environment, mut tables, mut position) =
+        open_environment(folder, options, Environment::open)?;
+    if let Some(prepared) = prepare_newer(&site, &position)? {
+        let closed = environment.close(CLOSE_PATIENCE);
+        assert!(closed, "nobody looks at an environment that is being opened");
+        install::replace(&site, &prepared)?;
+        (environment, tables, position) =
+            open_environment(folder, options, Environment::open_checked)?;
+        assert_eq!(position, prepared.position, "the prepared file is the one that opened");
+        let snapshot = prepared.snapshot.name();
+        tracing::info!(snapshot, index = ?position.last, "state rebuilt");
     }
-    opened.expect_reachable(options)?;
-    opened.expect_sound()?;
-    Ok(opened)
+    // No usable snapshot is ahead of the state any more.
+    let applied = position.last.map(|last| last.index);
+    recovery::check(options.group, applied, options.log.purged(), applied)?;
+    let txn = begin_read(&environment)?;
+    let rows = RowTable::load(&tables, &txn)?;
+    View::new(txn, rows.frozen()).expect_sound()?;
+    Ok(Opened { shelf, environment, rows, position })
+}
+
+/// Unpacks the newest good snapshot that is ahead of `position`. Bad ones are not used again.
+fn prepare_newer(site: &Site<'_>, position: &Position) -> Result<Option<Prepared>, Fault> {
+    for snapshot in site.shelf.files().iter().filter(|file| file.header().last > position.last) {
+        match install::prepare(site, snapshot) {
+            Ok(prepared) => return Ok(Some(prepared)),
+            Err(BadSnapshot::Fault(fault)) => return Err(fault),
+            Err(bad) => {
+                tracing::error!(snapshot = snapshot.name(), %bad, "snapshot not used");
+                site.shelf.forget(snapshot);
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// [`Environment::open`], or [`Environment::open_checked`].
@@ -84,7 +94,7 @@ pub(super) fn open_environment(
     folder: &Folder,
     options: &OpenOptions,
     open_pages: OpenPages,
-) -> Result<(Environment, Tables, Position), OpenError> {
+) -> Result<(Environment, Arc<Tables>, Position), OpenError> {
     let path = folder.path();
     let open = Options {
         map_bytes: options.map_bytes,
@@ -96,8 +106,8 @@ pub(super) fn open_environment(
     let mut txn = environment.heed().write_txn().or_fault("begin write", path)?;
     let tables = Tables::create(&environment, &mut txn)?;
     let own = Origin { format: FORMAT, cluster: options.cluster, group: options.group };
-    match system::read_origin(&tables, &txn, path)? {
-        None => system::write_origin(&tables, &mut txn, &own, path)?,
+    match system::read_origin(&tables, &txn)? {
+        None => system::write_origin(&tables, &mut txn, &own)?,
         Some(found) if found.format != FORMAT => {
             return Err(OpenError::Format { path: path.to_owned(), found: found.format.into() });
         }
@@ -111,69 +121,7 @@ pub(super) fn open_environment(
         }
         Some(_) => {}
     }
-    let position = system::read_position(&tables, &txn, path)?;
-    options.flush.commit(txn, path)?;
+    let position = system::read_position(&tables, &txn)?;
+    options.flush.commit(txn, path).inspect_err(|fault| recovery::write_failed(folder, fault))?;
     Ok((environment, tables, position))
-}
-
-impl Opened {
-    pub(super) fn load_machine<M: Machine>(&self) -> Result<M, Fault> {
-        let path: Arc<Path> = self.folder.path().into();
-        let txn = self.environment.heed().read_txn().or_fault("begin read", &path)?;
-        M::load(&self.tables, &txn, &path)
-    }
-
-    /// Everything agrees with its checksums and with each other.
-    fn expect_sound(&self) -> Result<(), Fault> {
-        let path: Arc<Path> = self.folder.path().into();
-        let txn =
-            self.environment.heed().clone().static_read_txn().or_fault("begin read", &path)?;
-        View::load(txn, self.tables, path)?.expect_sound()
-    }
-
-    /// The newest snapshot, if it is ahead of the environment.
-    fn snapshot_ahead(&self) -> Option<SnapshotFile> {
-        let newest = self.shelf.files().into_iter().next()?;
-        (newest.header().last > self.position.last).then_some(newest)
-    }
-
-    /// Installs the snapshot, or stops using it if it is bad.
-    fn catch_up(
-        self,
-        snapshot: &SnapshotFile,
-        options: &OpenOptions,
-        trial: Trial,
-        steps: &Steps,
-    ) -> Result<Self, OpenError> {
-        let Self { folder, shelf, environment, tables, position } = self;
-        let site =
-            Site { folder: &folder, shelf: &shelf, map_bytes: options.map_bytes, trial, steps };
-        let prepared = match install::prepare(&site, snapshot) {
-            Ok(prepared) => prepared,
-            Err(BadSnapshot::Fault(fault)) => return Err(fault.into()),
-            Err(bad) => {
-                tracing::error!(snapshot = snapshot.name(), %bad, "snapshot not used");
-                shelf.forget(snapshot);
-                return Ok(Self { folder, shelf, environment, tables, position });
-            }
-        };
-        let closed = environment.close(CLOSE_PATIENCE);
-        assert!(closed, "nobody looks at an environment that is being opened");
-        install::replace(&site, &prepared)?;
-        let (environment, tables, position) =
-            open_environment(&folder, options, Environment::open_checked)?;
-        assert_eq!(position, prepared.position, "the prepared file is the one that opened");
-        tracing::info!(snapshot = snapshot.name(), index = ?position.last, "state rebuilt");
-        Ok(Self { folder, shelf, environment, tables, position })
-    }
-
-    /// V3: the log starts where the state ends, or before.
-    fn expect_reachable(&self, options: &OpenOptions) -> Result<(), OpenError> {
-        let applied = self.position.last.map(|last| last.index);
-        // Snapshots ahead of the state were installed above.
-        match recovery::check(options.group, applied, options.log.purged(), applied) {
-            Check::Refuse(lost) => Err(lost.into()),
-            Check::Ok | Check::RebuildFromSnapshot => Ok(()),
-        }
-    }
 }

@@ -1,6 +1,5 @@
 //! Options: what a store must know to open.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,8 @@ use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
 
 use crate::flush::{Flush, LmdbFlush};
-use crate::recovery::Owner;
+use crate::recovery::Marker;
+use crate::system::FORMAT;
 
 /// The environment's map by default: address space, not disk.
 pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
@@ -94,21 +94,15 @@ impl OpenOptions {
         }
     }
 
-    pub(crate) fn owner(&self) -> Owner {
-        Owner {
+    /// The marker of a folder that this store has open.
+    pub(crate) fn marker(&self) -> Marker {
+        Marker {
             cluster: self.cluster,
             group: self.group,
             incarnation: self.incarnation,
             boot_id: self.boot_id.clone(),
+            format: FORMAT,
+            clean: false,
         }
-    }
-}
-
-impl fmt::Debug for OpenOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenOptions")
-            .field("group", &self.group)
-            .field("map_bytes", &self.map_bytes)
-            .finish_non_exhaustive()
     }
 }

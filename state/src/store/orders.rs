@@ -9,8 +9,7 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use super::options::Driver;
-use super::thread::{Inbox, Order, StateWorker, Worker};
-use crate::machine::Machine;
+use super::thread::{Inbox, Order, StateWorker};
 
 /// Orders that may wait for the state thread.
 pub(super) const ORDERS_MAX: usize = 4;
@@ -22,11 +21,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 #[derive(Clone)]
 pub(super) enum Orders {
     Thread(mpsc::Sender<Order>),
-    Inline(Arc<Mutex<dyn Worker>>),
+    Inline(Arc<Mutex<StateWorker>>),
 }
 
 impl Orders {
-    pub(super) fn begin<M: Machine>(worker: StateWorker<M>, driver: Driver) -> Result<Self, Fault> {
+    pub(super) fn begin(worker: StateWorker, driver: Driver) -> Result<Self, Fault> {
         match driver {
             Driver::Thread => {
                 let (orders, inbox) = mpsc::channel(ORDERS_MAX);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use api::{Answers, GroupId};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
-use failpoints::InjectedBug;
+use failpoints::{CrashPoint, InjectedBug};
 use heed::RwTxn;
 use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
@@ -17,10 +17,10 @@ use super::{Applied, Entry, Shared, open};
 use crate::machine::Machine;
 use crate::membership::StoredMembership;
 use crate::recovery::{self, OpenError};
+use crate::row_table::RowTable;
 use crate::snapshot::install::{self, Prepared};
-use crate::step::Step;
 use crate::system::{self, Position};
-use crate::tables::Tables;
+use crate::view::begin_read;
 
 /// How long the thread waits for the log before it looks whether to stop, and
 /// says that it waits.
@@ -95,30 +95,24 @@ impl Inbox {
     }
 }
 
-/// Whoever carries out a store's orders.
-pub(super) trait Worker: Send {
-    /// Carries out one order, and from the inbox those that belong to the same transaction.
-    /// The close is the last one.
-    fn carry_out(&mut self, order: Order, inbox: Option<&mut Inbox>);
-}
-
 /// All that is needed to change a group's state.
-pub(super) struct StateWorker<M> {
+pub(super) struct StateWorker {
     shared: Arc<Shared>,
-    machine: M,
+    machine: Machine,
+    rows: RowTable,
     position: Position,
 }
 
-impl<M: Machine> StateWorker<M> {
-    pub(super) fn new(shared: Arc<Shared>, machine: M) -> Self {
+impl StateWorker {
+    pub(super) fn new(shared: Arc<Shared>, machine: Machine, rows: RowTable) -> Self {
         let position = shared.position.lock().clone();
-        Self { shared, machine, position }
+        Self { shared, machine, rows, position }
     }
 
     /// Starts a thread that takes orders until the close, or until every handle
     /// is gone.
     pub(super) fn spawn(mut self, mut inbox: Inbox) -> Result<(), Fault> {
-        let path = self.shared.gate.path().clone();
+        let path = self.shared.folder.path().to_owned();
         thread::Builder::new()
             .name(format!("state-{}", self.shared.options.group))
             .spawn(move || {
@@ -133,10 +127,9 @@ impl<M: Machine> StateWorker<M> {
             .or_fault("start state thread", &path)?;
         Ok(())
     }
-}
 
-impl<M: Machine> Worker for StateWorker<M> {
-    fn carry_out(&mut self, order: Order, inbox: Option<&mut Inbox>) {
+    /// Carries out one order, and those from the inbox that join its transaction.
+    pub(super) fn carry_out(&mut self, order: Order, inbox: Option<&mut Inbox>) {
         match order {
             Order::Apply(mut apply) => {
                 let applied = self.guarded(|state| state.apply(&mut apply, inbox));
@@ -149,9 +142,7 @@ impl<M: Machine> Worker for StateWorker<M> {
             Order::Close { mut done } => done.tell(self.close()),
         }
     }
-}
 
-impl<M: Machine> StateWorker<M> {
     /// G4: does nothing after a fault, and notes the first one.
     fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.shared.health.has_failed() {
@@ -171,26 +162,30 @@ impl<M: Machine> StateWorker<M> {
         order: &mut Apply,
         mut inbox: Option<&mut Inbox>,
     ) -> Result<Option<()>, Fault> {
+        // A close may have aborted the last transaction. The machine is ahead of the tables
+        // then, and later entries must not be applied without the lost ones.
+        if self.shared.health.is_closing() {
+            return Ok(None);
+        }
         let Some(last) = order.entries.last().map(|entry| entry.log_id) else {
             return Ok(Some(()));
         };
         let started = Instant::now();
         let mut idle = Duration::ZERO;
-        let path = self.shared.gate.path().clone();
-        let (environment, tables) = self.shared.gate.enter()?;
-        let mut txn = environment.heed().write_txn().or_fault("begin write", &path)?;
+        let environment = self.shared.gate.environment()?;
+        let mut txn = environment.heed().write_txn().or_fault("begin write", environment.path())?;
         if InjectedBug::AppliedApart.is_active() {
-            system::write_applied(&tables, &mut txn, &last, &path)?;
+            system::write_applied(&self.rows.tables, &mut txn, &last)?;
             self.end(txn)?;
-            txn = environment.heed().write_txn().or_fault("begin write", &path)?;
+            txn = environment.heed().write_txn().or_fault("begin write", environment.path())?;
         }
         let mut position = self.position.clone();
         let for_meta = loop {
             let mut answers = Vec::with_capacity(order.entries.len());
             for entry in &order.entries {
-                answers.push(self.apply_entry(&tables, &mut txn, entry, &mut position)?);
+                answers.push(self.apply_entry(&mut txn, entry, &mut position)?);
             }
-            self.shared.steps.reach(Step::Applied)?;
+            self.shared.steps.reach(CrashPoint::StateApplied)?;
             // What the meta group decides is looked up here by whoever asked for it.
             if self.shared.options.group == GroupId::META {
                 break answers;
@@ -217,7 +212,7 @@ impl<M: Machine> StateWorker<M> {
                 }
             }
         };
-        let shown = self.commit(&tables, txn, position)?;
+        let shown = self.commit(txn, position)?;
         if let (Some(()), Some(hand_out)) = (shown, order.hand_out.take()) {
             hand_out(for_meta);
         }
@@ -227,47 +222,37 @@ impl<M: Machine> StateWorker<M> {
 
     /// Ends a transaction and publishes it; `None` if the store was closed first. There may
     /// have been a fault since it began (G4).
-    fn commit(
-        &mut self,
-        tables: &Tables,
-        mut txn: RwTxn<'_>,
-        position: Position,
-    ) -> Result<Option<()>, Fault> {
+    fn commit(&mut self, mut txn: RwTxn<'_>, position: Position) -> Result<Option<()>, Fault> {
         if self.shared.health.has_failed() {
             return Err(self.shared.health.gone());
         }
-        let path = self.shared.gate.path().clone();
         let last = position.last.expect("entries were applied");
-        self.machine.write_back(tables, &mut txn)?;
-        system::write_applied(tables, &mut txn, &last, &path)?;
+        self.rows.write_back(&mut txn)?;
+        system::write_applied(&self.rows.tables, &mut txn, &last)?;
         if position.membership != self.position.membership {
-            system::write_membership(tables, &mut txn, &position.membership, &path)?;
+            system::write_membership(&self.rows.tables, &mut txn, &position.membership)?;
         }
         if !self.log_is_flushed(last.index) {
-            // The machine has seen entries that are not committed after all.
-            drop(txn);
-            let (environment, tables) = self.shared.gate.enter()?;
-            self.reload(&environment, &tables)?;
             return Ok(None);
         }
         {
             let _no_copy_begins = self.shared.shelf.committing.lock();
             self.end(txn)?;
         }
-        self.shared.steps.reach(Step::Committed)?;
+        self.shared.steps.reach(CrashPoint::StateCommitted)?;
         self.publish(position);
         Ok(Some(()))
     }
 
-    /// Commits a transaction. Views have the memtable that belongs to it from then on.
+    /// Commits a transaction. Views have its rows from then on.
     fn end(&self, txn: RwTxn<'_>) -> Result<(), Fault> {
-        self.shared.gate.announce(txn.id(), self.machine.memtable());
-        self.shared.options.flush.commit(txn, self.shared.gate.path())
+        self.shared.gate.announce(txn.id(), self.rows.frozen());
+        let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
+        committed.inspect_err(|fault| recovery::write_failed(&self.shared.folder, fault))
     }
 
     fn apply_entry(
         &mut self,
-        tables: &Tables,
         txn: &mut RwTxn<'_>,
         entry: &Entry,
         position: &mut Position,
@@ -281,7 +266,9 @@ impl<M: Machine> StateWorker<M> {
                 position.membership = StoredMembership::new(Some(id), membership.clone());
                 Ok(Answers::default())
             }
-            EntryPayload::Normal(payload) => self.machine.apply(tables, txn, id.index, payload),
+            EntryPayload::Normal(payload) => {
+                self.machine.apply(&mut self.rows, txn, id.index, payload)
+            }
         }
     }
 
@@ -301,59 +288,55 @@ impl<M: Machine> StateWorker<M> {
     fn install(&mut self, prepared: &Prepared) -> Result<(), Fault> {
         assert!(prepared.position.last > self.position.last, "a snapshot goes forward");
         let shared = self.shared.clone();
-        let path = shared.gate.path();
-        let site = shared.site();
+        let path = shared.folder.path();
         {
             let _no_copy_is_running = shared.shelf.copying.lock();
             let Some(environment) = shared.gate.take() else { return Err(shared.health.gone()) };
             if !environment.close(shared.options.drain_patience) {
                 shared.gate.close();
                 let error = io::Error::other("views stayed open");
-                return Err(Fault::io("drain views", &**path, error));
+                return Err(Fault::io("drain views", path, error));
             }
         }
-        let swapped = (|| -> Result<Position, Fault> {
-            shared.steps.reach(Step::Closed)?;
-            install::replace(&site, prepared)?;
-            // Views wait: the file was checked all through when it was prepared.
-            let open_pages = Environment::open_checked;
-            let opened = open::open_environment(&shared.folder, &shared.options, open_pages);
-            let (environment, tables, position) = opened.map_err(|error| unopened(error, self))?;
-            assert_eq!(position, prepared.position, "the prepared file is the one that opened");
-            if !InjectedBug::InstallByHalves.is_active() {
-                self.reload(&environment, &tables)?;
-            }
-            shared.gate.reopen(environment, tables, self.machine.memtable());
-            shared.steps.reach(Step::Reopened)?;
-            Ok(position)
-        })();
-        match swapped {
-            Ok(position) => self.publish(position),
-            Err(fault) => {
-                shared.gate.close();
-                return Err(fault);
-            }
-        }
+        let position = self.swap(prepared).inspect_err(|_| drop(shared.gate.close()))?;
+        self.publish(position);
         shared.shelf.prune()
+    }
+
+    /// Replaces the closed environment and opens the gate again.
+    fn swap(&mut self, prepared: &Prepared) -> Result<Position, Fault> {
+        let Shared { folder, options, gate, steps, .. } = &*self.shared;
+        steps.reach(CrashPoint::StateClosed)?;
+        install::replace(&self.shared.site(), prepared)?;
+        // Views are waiting, and the file was checked when it was prepared: no second check.
+        let opened = open::open_environment(folder, options, Environment::open_checked);
+        let (environment, tables, position) = opened.map_err(|error| match error {
+            OpenError::Fault(fault) => fault,
+            other => Fault::corrupt("reopen state", folder.path(), other.to_string()),
+        })?;
+        assert_eq!(position, prepared.position, "the prepared file is the one that opened");
+        let txn = begin_read(&environment)?;
+        self.rows = RowTable::load(&tables, &txn)?;
+        if !InjectedBug::InstallByHalves.is_active() {
+            self.machine.reload(&tables, &txn)?;
+        }
+        gate.reopen(environment, self.rows.frozen());
+        steps.reach(CrashPoint::StateReopened)?;
+        Ok(position)
     }
 
     /// G3: the machine's effects first, then the position.
     fn publish(&mut self, position: Position) {
         assert!(position.last >= self.position.last, "applied never goes back");
-        self.machine.committed();
+        if let Some(meta) = &self.machine.meta {
+            meta.publish();
+        }
         let last = position.last;
         self.shared.position.lock().clone_from(&position);
         self.position = position;
         self.shared.prepared.lock().take_if(|prepared| prepared.position.last <= last);
-        let group_time_ms = self.machine.group_time_ms();
+        let group_time_ms = self.machine.time.millis();
         self.shared.applied.send_replace(Applied { last, group_time_ms });
-    }
-
-    /// Reads the machine again from what is committed.
-    fn reload(&mut self, environment: &Environment, tables: &Tables) -> Result<(), Fault> {
-        let path = self.shared.gate.path().clone();
-        let txn = environment.heed().read_txn().or_fault("begin read", &path)?;
-        self.machine.reload(tables, &txn, &path)
     }
 
     fn close(&mut self) -> Result<(), Fault> {
@@ -363,25 +346,16 @@ impl<M: Machine> StateWorker<M> {
         if shared.health.has_failed() {
             return Err(shared.health.gone());
         }
-        shared.options.flush.sync(&environment)?;
-        shared.steps.reach(Step::Synced)?;
+        let synced = shared.options.flush.sync(&environment);
+        synced.inspect_err(|fault| recovery::write_failed(&shared.folder, fault))?;
+        shared.steps.reach(CrashPoint::StateSynced)?;
         // Views may outlive the store: they only read, and no one writes any more.
         let path = shared.folder.path().display();
         if !environment.close(shared.options.drain_patience) {
             tracing::warn!(%path, "state closed while views are open");
         }
-        recovery::leave(&shared.folder, &shared.owner)?;
-        shared.steps.reach(Step::MarkedClean)
-    }
-}
-
-fn unopened<M>(error: OpenError, state: &StateWorker<M>) -> Fault {
-    match error {
-        OpenError::Fault(fault) => fault,
-        other => {
-            let path = &**state.shared.gate.path();
-            Fault::corrupt("reopen state", path, other.to_string())
-        }
+        recovery::leave(&shared.folder, &shared.options.marker())?;
+        shared.steps.reach(CrashPoint::StateMarkedClean)
     }
 }
 
@@ -391,7 +365,7 @@ struct Alarm(Arc<Shared>);
 impl Drop for Alarm {
     fn drop(&mut self) {
         if thread::panicking() {
-            let path = &**self.0.gate.path();
+            let path = self.0.folder.path();
             self.0.gate.close();
             self.0.health.fail(&Fault::corrupt("run state thread", path, "it panicked"));
         }

@@ -1,33 +1,28 @@
 //! Harness: a data machine on an environment of its own, entry by entry.
 
-use std::ops::Bound;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::service::{self, Range};
 use api::{
-    Answer, CollectionId, Command, Content, Epoch, Fingerprint, Header, Operation, Outcome,
-    Payload, Rejection, RequestClass, RequestId, ShardId,
+    Answer, CollectionId, Command, Content, Epoch, Fingerprint, GroupId, Header, Operation,
+    Outcome, Payload, Rejection, RequestClass, RequestId, ShardId,
 };
-use disk::{Environment, Fault, Options, Sync};
+use disk::{Environment, Fault};
 use tempfile::TempDir;
 
-use crate::data::DataMachine;
 use crate::data::verify::Report;
 use crate::dedup::Bounds;
 use crate::machine::Machine;
 use crate::read::ReadRejection;
+use crate::row_table::RowTable;
 use crate::scan::{Position, ScanPart, ScanRequest};
-use crate::tables::{TABLES_MAX, Tables};
-use crate::view::View;
-
-/// Every byte of every table: name, key, value.
-pub(super) type Dump = Vec<(&'static str, Vec<u8>, Vec<u8>)>;
+use crate::tests::{self, Dump};
+use crate::view::{View, begin_read};
 
 /// A data group with one replica and no log.
 pub(super) struct Harness {
     dir: TempDir,
-    open: Option<(Environment, Tables, DataMachine)>,
+    open: Option<(Environment, RowTable, Machine)>,
     bounds: Bounds,
     /// The stamp of the next entry.
     pub(super) time_ms: u64,
@@ -72,19 +67,12 @@ impl Harness {
         if let Some((environment, ..)) = self.open.take() {
             assert!(environment.close(Duration::from_secs(5)));
         }
-        let options = Options {
-            map_bytes: 1 << 30,
-            databases: TABLES_MAX,
-            readers: 16,
-            sync: Sync::OnRequest,
-        };
-        let environment = Environment::open(self.dir.path(), &options).unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
-        let tables = Tables::create(&environment, &mut txn).unwrap();
-        let path = Arc::from(environment.path());
-        let machine = DataMachine::load_bounded(&tables, &txn, &path, self.bounds).unwrap();
-        txn.commit().unwrap();
-        self.open = Some((environment, tables, machine));
+        let (environment, tables) = tests::open(self.dir.path());
+        let txn = begin_read(&environment).unwrap();
+        let rows = RowTable::load(&tables, &txn).unwrap();
+        let mut machine = Machine::load(GroupId(1), &tables, &txn).unwrap();
+        machine.dedup.bounds = self.bounds;
+        self.open = Some((environment, rows, machine));
     }
 
     /// Applies one entry in a transaction of its own.
@@ -94,12 +82,11 @@ impl Harness {
 
     /// Applies any payload; a fault leaves the tables as they were.
     pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<Answer>, Fault> {
-        let (environment, tables, machine) = self.open.as_mut().unwrap();
+        let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
-        let answers = machine.apply(tables, &mut txn, self.index + 1, payload)?;
-        machine.write_back(tables, &mut txn)?;
+        let answers = machine.apply(rows, &mut txn, self.index + 1, payload)?;
+        rows.write_back(&mut txn)?;
         txn.commit().unwrap();
-        machine.committed();
         self.index += 1;
         self.log.push(payload.clone());
         Ok(answers.0)
@@ -108,23 +95,23 @@ impl Harness {
     /// Another replica, which applied the same entries in one transaction.
     pub(super) fn merged(&self) -> Self {
         let mut other = Self::bounded(self.bounds);
-        let (environment, tables, machine) = other.open.as_mut().unwrap();
+        let (environment, rows, machine) = other.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
         for (index, payload) in (1..).zip(&self.log) {
-            machine.apply(tables, &mut txn, index, payload).unwrap();
+            machine.apply(rows, &mut txn, index, payload).unwrap();
         }
-        machine.write_back(tables, &mut txn).unwrap();
+        rows.write_back(&mut txn).unwrap();
         txn.commit().unwrap();
         other
     }
 
     /// Applies an entry whose transaction is then lost, as in a crash.
     pub(super) fn apply_and_lose(&mut self, content: &Content) {
-        let (environment, tables, machine) = self.open.as_mut().unwrap();
+        let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
         let payload = Payload::encode(self.time_ms, content);
-        machine.apply(tables, &mut txn, self.index + 1, &payload).unwrap();
-        machine.write_back(tables, &mut txn).unwrap();
+        machine.apply(rows, &mut txn, self.index + 1, &payload).unwrap();
+        rows.write_back(&mut txn).unwrap();
         txn.abort();
         self.reopen();
     }
@@ -186,10 +173,8 @@ impl Harness {
 
     /// A view of what is committed.
     pub(super) fn view(&self) -> View {
-        let (environment, tables, machine) = self.open.as_ref().unwrap();
-        let txn = environment.heed().clone().static_read_txn().unwrap();
-        let memtable = machine.memtable();
-        View { txn, tables: *tables, memtable, path: environment.path().into() }
+        let (environment, rows, _) = self.open.as_ref().unwrap();
+        View::new(begin_read(environment).unwrap(), rows.frozen())
     }
 
     /// Reads one row.
@@ -249,46 +234,15 @@ impl Harness {
 
     /// Every byte of every table, rows wherever they are.
     pub(super) fn dump(&self) -> Dump {
-        let view = self.view();
-        let View { txn, tables, .. } = &view;
-        let mut dump = Vec::new();
-        for row in view.rows(&(Bound::Unbounded, Bound::Unbounded)).unwrap() {
-            let (key, value) = row.unwrap();
-            dump.push(("rows", key.to_vec(), value.to_vec()));
-        }
-        for (name, table) in [
-            ("values", tables.values),
-            ("indexed", tables.indexed),
-            ("shards", tables.shards),
-            ("counts", tables.counts),
-            ("dedup", tables.dedup),
-            ("fences", tables.fences),
-            ("system", tables.system),
-        ] {
-            for row in table.iter(txn).unwrap() {
-                let (key, value) = row.unwrap();
-                dump.push((name, key.to_vec(), value.to_vec()));
-            }
-        }
-        dump
+        tests::dump(&self.view())
     }
 
     /// Writes or removes bytes behind the machine's back. Rows are in their places by then.
     pub(super) fn damage(&mut self, name: &str, key: &[u8], value: Option<&[u8]>) {
-        let (environment, tables, machine) = self.open.as_mut().unwrap();
+        let (environment, rows, _) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
-        machine.held.rows.settle(tables, &mut txn, environment.path());
-        let table = match name {
-            "rows" => tables.rows,
-            "values" => tables.values,
-            "indexed" => tables.indexed,
-            "shards" => tables.shards,
-            "counts" => tables.counts,
-            "dedup" => tables.dedup,
-            "fences" => tables.fences,
-            "system" => tables.system,
-            name => panic!("no table {name}"),
-        };
+        rows.merge_all(&mut txn);
+        let (_, table) = rows.tables.named().into_iter().find(|(its, _)| *its == name).unwrap();
         match value {
             Some(value) => table.put(&mut txn, key, value).unwrap(),
             None => assert!(table.delete(&mut txn, key).unwrap()),

@@ -1,7 +1,6 @@
 //! Scripts: golden scripts in `state/scripts/data`, one behaviour each.
 //!
-//! A block is commands, `---`, and what they answered. `RDB_WRITE_SCRIPTS=1`
-//! writes the answers of this run into the scripts. The vocabulary:
+//! The vocabulary:
 //!
 //! * `time MS`: the stamp of the entries that follow
 //! * `put|putvalue|delete|deletevalue|append shard= c= k= [v=] [if=] [max=]`
@@ -17,8 +16,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs;
-use std::path::{Path, PathBuf};
 
 use api::outcome::Value;
 use api::service::{Bounds, Range, Row};
@@ -32,6 +29,7 @@ use super::harness::{Harness, commands};
 use crate::dedup;
 use crate::read::ReadRejection;
 use crate::scan::{Position, ScanRequest};
+use crate::tests::run_scripts;
 
 /// One line of a script.
 enum Step {
@@ -52,47 +50,12 @@ struct Arguments {
 
 #[test]
 fn scripts_answer_as_they_are_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/data");
-    let mut scripts: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    scripts.sort();
-    assert!(!scripts.is_empty());
-    let write = std::env::var_os("RDB_WRITE_SCRIPTS").is_some();
-    for path in scripts {
-        let script = fs::read_to_string(&path).unwrap();
-        let answered = answer(&script);
-        if write {
-            fs::write(&path, &answered).unwrap();
+    run_scripts("data", Harness::new, |harness, block, answered| {
+        for step in parse(block) {
+            answered.push_str(&perform(harness, step));
+            harness.assert_sound();
         }
-        let name = path.display();
-        assert!(write || script == answered, "{name}: expected\n{script}\nfound\n{answered}");
-    }
-}
-
-/// The script with the answers of this run.
-fn answer(script: &str) -> String {
-    let mut harness = Harness::new();
-    let mut answered = String::new();
-    let mut block = Vec::new();
-    let mut lines = script.lines();
-    while let Some(line) = lines.next() {
-        writeln!(answered, "{line}").unwrap();
-        if line == "---" {
-            for step in parse(&block) {
-                answered.push_str(&perform(&mut harness, step));
-                harness.assert_sound();
-            }
-            block.clear();
-            let rest = lines.by_ref().find(|line| line.is_empty());
-            if rest.is_some() {
-                answered.push('\n');
-            }
-        } else if !line.is_empty() && !line.starts_with('#') {
-            block.push(line);
-        }
-    }
-    assert!(block.is_empty(), "commands without an answer: {block:?}");
-    answered
+    });
 }
 
 fn parse(block: &[&str]) -> Vec<Step> {

@@ -3,8 +3,11 @@
 use api::service::{Bounds, Range};
 use api::{CollectionId, ShardId};
 
-use super::harness::{Dump, Harness};
+use super::harness::Harness;
+use crate::data::counts::Counts;
 use crate::key;
+use crate::seal::Record;
+use crate::tests::Dump;
 
 fn filled() -> Harness {
     let mut harness = Harness::serving(&[0, 1]);
@@ -95,7 +98,14 @@ fn a_scan_meets_damage_as_a_fault() {
 #[test]
 fn replicas_with_other_rows_have_other_digests() {
     let (harness, mut other) = (filled(), filled());
-    let totals = |harness: &Harness| harness.view().shard_totals().unwrap();
+    let totals = |harness: &Harness| {
+        let view = harness.view();
+        let counts = Counts::read_all(&view.tables, &view.txn).unwrap();
+        [0, 1].map(ShardId).map(|shard| {
+            let its = counts.iter().filter(|((of, _), _)| *of == shard);
+            (shard, its.map(|(_, counts)| *counts).fold(Counts::default(), Counts::plus))
+        })
+    };
     assert_eq!(totals(&harness), totals(&other));
     other.put(1, 1, &[1], &[1; 200]);
     let (ours, theirs) = (totals(&harness), totals(&other));

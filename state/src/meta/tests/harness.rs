@@ -1,24 +1,23 @@
 //! Harness: a meta machine, entry by entry, without a store.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use api::{
-    Answers, Content, Header, MetaCommand, MetaOperation, Payload, RequestClass, RequestId, ShardId,
+    Answers, Content, GroupId, Header, MetaCommand, MetaOperation, Payload, RequestClass,
+    RequestId, ShardId,
 };
-use disk::{Environment, Options, Sync};
+use disk::Environment;
 use tempfile::TempDir;
 
 use crate::machine::Machine;
-use crate::meta::{MetaMachine, MetaState};
-use crate::tables::{TABLES_MAX, Tables};
+use crate::meta::MetaState;
+use crate::row_table::RowTable;
+use crate::tests::{self, Dump};
+use crate::view::{View, begin_read};
 
 /// A meta group with one replica and no log.
 pub(super) struct Harness {
     environment: Environment,
-    tables: Tables,
-    machine: MetaMachine,
-    path: Arc<Path>,
+    rows: RowTable,
+    machine: Machine,
     index: u64,
     _dir: TempDir,
 }
@@ -26,19 +25,11 @@ pub(super) struct Harness {
 impl Harness {
     pub(super) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let options = Options {
-            map_bytes: 64 << 20,
-            databases: TABLES_MAX,
-            readers: 8,
-            sync: Sync::OnRequest,
-        };
-        let environment = Environment::open(dir.path(), &options).unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
-        let tables = Tables::create(&environment, &mut txn).unwrap();
-        let path: Arc<Path> = dir.path().into();
-        let machine = MetaMachine::load(&tables, &txn, &path).unwrap();
-        txn.commit().unwrap();
-        Self { environment, tables, machine, path, index: 0, _dir: dir }
+        let (environment, tables) = tests::open(dir.path());
+        let txn = begin_read(&environment).unwrap();
+        let rows = RowTable::load(&tables, &txn).unwrap();
+        let machine = Machine::load(GroupId::META, &tables, &txn).unwrap();
+        Self { environment, rows, machine, index: 0, _dir: dir }
     }
 
     /// Applies payloads in one transaction.
@@ -47,37 +38,32 @@ impl Harness {
         let mut answers = Vec::new();
         for payload in payloads {
             self.index += 1;
-            let answer = self.machine.apply(&self.tables, &mut txn, self.index, payload).unwrap();
+            let answer = self.machine.apply(&mut self.rows, &mut txn, self.index, payload).unwrap();
             answers.push(answer);
         }
         txn.commit().unwrap();
-        self.machine.committed();
-        assert_eq!(self.machine.state.defect(), None);
-        assert_eq!(**self.machine.subscribe().borrow(), self.machine.state);
+        let meta = self.machine.meta.as_ref().unwrap();
+        meta.publish();
+        assert_eq!(self.state().defect(), None);
+        assert_eq!(**meta.views.borrow(), *self.state());
         answers
     }
 
     /// Loads the machine again, as a restart does.
     pub(super) fn reopen(&mut self) {
-        let before = self.machine.state.clone();
+        let before = self.state().clone();
         let txn = self.environment.heed().read_txn().unwrap();
-        self.machine = MetaMachine::load(&self.tables, &txn, &self.path).unwrap();
-        assert_eq!(self.machine.state, before, "what was written is what was meant");
+        self.machine = Machine::load(GroupId::META, &self.rows.tables, &txn).unwrap();
+        assert_eq!(*self.state(), before, "what was written is what was meant");
     }
 
     pub(super) fn state(&self) -> &MetaState {
-        &self.machine.state
+        &self.machine.meta.as_ref().unwrap().state
     }
 
     /// Every byte of every table.
-    pub(super) fn dump(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let txn = self.environment.heed().read_txn().unwrap();
-        let mut rows = Vec::new();
-        for table in [self.tables.meta, self.tables.dedup, self.tables.system] {
-            let found = table.iter(&txn).unwrap().map(|row| row.unwrap());
-            rows.extend(found.map(|(key, value)| (key.to_vec(), value.to_vec())));
-        }
-        rows
+    pub(super) fn dump(&self) -> Dump {
+        tests::dump(&View::new(begin_read(&self.environment).unwrap(), self.rows.frozen()))
     }
 }
 

@@ -1,7 +1,6 @@
 //! Scripts: golden scripts in `state/scripts/meta`, one behaviour each.
 //!
-//! A block is commands, `---`, and what they answered. `RDB_WRITE_SCRIPTS=1`
-//! writes the answers of this run into the scripts. The vocabulary:
+//! The vocabulary:
 //!
 //! * `found cluster groups [shards]`, `create name`, `drop name`,
 //!   `fence cid group`, `sweep cid group`, `index cid`: a command in an entry of its own.
@@ -12,8 +11,6 @@
 //! * `reopen`
 
 use std::fmt::Write;
-use std::fs;
-use std::path::{Path, PathBuf};
 
 use api::limits::SHARDS;
 use api::{
@@ -21,6 +18,7 @@ use api::{
 };
 
 use super::harness::{Harness, payload};
+use crate::tests::run_scripts;
 
 /// Ids of requests that a script does not number itself.
 const FIRST_ID: u64 = 1000;
@@ -33,46 +31,12 @@ struct Run {
 
 #[test]
 fn scripts_answer_as_they_are_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/meta");
-    let mut scripts: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    scripts.sort();
-    assert!(!scripts.is_empty());
-    let write = std::env::var_os("RDB_WRITE_SCRIPTS").is_some();
-    for path in scripts {
-        let script = fs::read_to_string(&path).unwrap();
-        let answered = answer(&script);
-        if write {
-            fs::write(&path, &answered).unwrap();
-            continue;
+    let new = || Run { harness: Harness::new(), next_id: FIRST_ID, time_ms: 1_000_000 };
+    run_scripts("meta", new, |run, block, answered| {
+        for command in block {
+            run.perform(command, answered);
         }
-        assert_eq!(script, answered, "{}", path.display());
-    }
-}
-
-/// The script with the answers of this run.
-fn answer(script: &str) -> String {
-    let mut run = Run { harness: Harness::new(), next_id: FIRST_ID, time_ms: 1_000_000 };
-    let mut answered = String::new();
-    let mut block = Vec::new();
-    let mut lines = script.lines();
-    while let Some(line) = lines.next() {
-        writeln!(answered, "{line}").unwrap();
-        if line != "---" {
-            block.push(line);
-            continue;
-        }
-        for command in block.drain(..).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            run.perform(command, &mut answered);
-        }
-        // The old answers end at an empty line.
-        lines.by_ref().take_while(|line| !line.is_empty()).for_each(drop);
-        answered.push('\n');
-    }
-    while answered.ends_with("\n\n") {
-        answered.pop();
-    }
-    answered
+    });
 }
 
 impl Run {

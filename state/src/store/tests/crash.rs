@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use disk::Fault;
+use failpoints::CrashPoint;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
@@ -12,13 +13,13 @@ use super::lab::{
     Lab, NEXT_BOOT, THIS_BOOT, answers, applied, copy_folder, expected, log_to, shown,
 };
 use crate::snapshot::BadSnapshot;
-use crate::step::{Step, Steps};
+use crate::step::Steps;
 use crate::store::{Entry, Store};
 
 /// Copies of a folder, one per step that was reached while recording.
 #[derive(Clone, Default)]
 struct Images {
-    taken: Arc<Mutex<Vec<(Step, TempDir)>>>,
+    taken: Arc<Mutex<Vec<(CrashPoint, TempDir)>>>,
     recording: Arc<Mutex<bool>>,
 }
 
@@ -39,7 +40,7 @@ impl Images {
         *self.recording.lock() = true;
     }
 
-    fn take(&self) -> Vec<(Step, TempDir)> {
+    fn take(&self) -> Vec<(CrashPoint, TempDir)> {
         *self.recording.lock() = false;
         std::mem::take(&mut *self.taken.lock())
     }
@@ -73,8 +74,8 @@ fn a_crash_while_applying_leaves_whole_chunks() {
     lab.apply(&store, &log[5..]);
     for (step, image) in images.take() {
         let stood = match step {
-            Step::Applied => Some(4),
-            Step::Committed => Some(12),
+            CrashPoint::StateApplied => Some(4),
+            CrashPoint::StateCommitted => Some(12),
             step => panic!("{step:?}"),
         };
         assert_eq!(revive(image.path(), THIS_BOOT, &log), stood, "{step:?}");
@@ -96,10 +97,13 @@ fn a_crash_while_building_leaves_the_old_snapshots_or_the_new_one() {
     images.record();
     store.build_snapshot().unwrap();
     let taken = images.take();
-    let steps: Vec<Step> = taken.iter().map(|(step, _)| *step).collect();
-    assert_eq!(steps, [Step::Packed, Step::Named, Step::Pruned]);
+    let steps: Vec<CrashPoint> = taken.iter().map(|(step, _)| *step).collect();
+    assert_eq!(
+        steps,
+        [CrashPoint::SnapshotSynced, CrashPoint::SnapshotNamed, CrashPoint::SnapshotPruned]
+    );
     for (step, image) in taken {
-        let newest = if step == Step::Packed { 9 } else { 14 };
+        let newest = if step == CrashPoint::SnapshotSynced { 9 } else { 14 };
         assert_eq!(revive(image.path(), THIS_BOOT, &log), Some(14), "{step:?}");
         assert_eq!(revive(image.path(), NEXT_BOOT, &log), Some(newest), "{step:?}");
     }
@@ -119,11 +123,17 @@ fn a_crash_while_installing_leaves_old_or_new() {
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log[..=20]));
 
-    let steps: Vec<Step> = taken.iter().map(|(step, _)| *step).collect();
-    let to_unlocked = [Step::Unpacked, Step::Kept, Step::Closed, Step::Replaced, Step::Unlocked];
-    assert_eq!(steps, [&to_unlocked[..], &[Step::Reopened]].concat());
+    let steps: Vec<CrashPoint> = taken.iter().map(|(step, _)| *step).collect();
+    let to_unlocked = [
+        CrashPoint::SnapshotUnpacked,
+        CrashPoint::SnapshotKept,
+        CrashPoint::StateClosed,
+        CrashPoint::StateReplaced,
+        CrashPoint::StateUnlocked,
+    ];
+    assert_eq!(steps, [&to_unlocked[..], &[CrashPoint::StateReopened]].concat());
     for (step, image) in taken {
-        let is_new = step != Step::Unpacked;
+        let is_new = step != CrashPoint::SnapshotUnpacked;
         let same_boot = if is_new { 20 } else { 5 };
         assert_eq!(revive(image.path(), THIS_BOOT, &log), Some(same_boot), "{step:?}");
         let next_boot = if is_new { Some(20) } else { None };
@@ -135,18 +145,18 @@ fn a_crash_while_installing_leaves_old_or_new() {
 fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
     let log = log_to(25);
     let all = [
-        Step::Applied,
-        Step::Committed,
-        Step::Packed,
-        Step::Named,
-        Step::Pruned,
-        Step::Kept,
-        Step::Closed,
-        Step::Replaced,
-        Step::Unlocked,
-        Step::Reopened,
-        Step::Synced,
-        Step::MarkedClean,
+        CrashPoint::StateApplied,
+        CrashPoint::StateCommitted,
+        CrashPoint::SnapshotSynced,
+        CrashPoint::SnapshotNamed,
+        CrashPoint::SnapshotPruned,
+        CrashPoint::SnapshotKept,
+        CrashPoint::StateClosed,
+        CrashPoint::StateReplaced,
+        CrashPoint::StateUnlocked,
+        CrashPoint::StateReopened,
+        CrashPoint::StateSynced,
+        CrashPoint::StateMarkedClean,
     ];
     for at in all {
         let lab = Lab::new();
@@ -166,7 +176,7 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
             || lab.wait(store.install(snapshot)).is_err();
         let closed = store.close();
         assert!(closed.is_err(), "{at:?}");
-        if !matches!(at, Step::Synced | Step::MarkedClean) {
+        if !matches!(at, CrashPoint::StateSynced | CrashPoint::StateMarkedClean) {
             assert!(failed, "{at:?}");
             assert_eq!(lab.faults.lock().len(), 1, "{at:?}");
         }
@@ -180,7 +190,9 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
 fn a_fault_while_a_snapshot_is_checked_leaves_the_store_as_it_was() {
     let lab = Lab::new();
     let store = lab.open_hooked(|step| match step {
-        Step::Unpacked => Err(Fault::io("test", "x", std::io::Error::other("disk full"))),
+        CrashPoint::SnapshotUnpacked => {
+            Err(Fault::io("test", "x", std::io::Error::other("disk full")))
+        }
         _ => Ok(()),
     });
     lab.apply(&store, &log_to(3));
@@ -213,8 +225,14 @@ fn a_crash_while_recovering_is_recovered_from() {
     let store = Store::open_watched(&crashed.path(), options, steps).unwrap();
     assert_eq!(applied(&store), Some(9));
     let taken = std::mem::take(&mut *taken.lock());
-    let steps: Vec<Step> = taken.iter().map(|(step, _)| *step).collect();
-    let all = [Step::Discarded, Step::MarkedDirty, Step::Unpacked, Step::Replaced, Step::Unlocked];
+    let steps: Vec<CrashPoint> = taken.iter().map(|(step, _)| *step).collect();
+    let all = [
+        CrashPoint::StateDiscarded,
+        CrashPoint::StateMarked,
+        CrashPoint::SnapshotUnpacked,
+        CrashPoint::StateReplaced,
+        CrashPoint::StateUnlocked,
+    ];
     assert_eq!(steps, all);
     for (step, image) in taken {
         for boot in [THIS_BOOT, NEXT_BOOT, "a third boot"] {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::ops::Bound;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +20,7 @@ use crate::membership::log_id;
 use crate::recovery::OpenError;
 use crate::scrub::Pass;
 use crate::store::{Entry, OpenOptions, Store};
+use crate::tests::Dump;
 
 /// Flips in a folder that was closed, and as many in one that was not.
 const FLIPS: usize = 250;
@@ -82,36 +82,8 @@ fn open(lab: &Lab) -> Result<Store, OpenError> {
     Store::open(&lab.path(), OpenOptions { group: GROUP, ..lab.options(THIS_BOOT) })
 }
 
-type Dump = BTreeMap<(&'static str, Vec<u8>), Vec<u8>>;
-
-/// Everything that can be read, each row also by looking it up.
 fn dump(store: &Store) -> Dump {
-    let view = store.view().unwrap();
-    let tables = view.tables;
-    let all = [
-        ("values", tables.values),
-        ("indexed", tables.indexed),
-        ("shards", tables.shards),
-        ("counts", tables.counts),
-        ("dedup", tables.dedup),
-        ("fences", tables.fences),
-        ("meta", tables.meta),
-        ("system", tables.system),
-    ];
-    let mut dump = Dump::new();
-    for row in view.rows(&(Bound::Unbounded, Bound::Unbounded)).unwrap() {
-        let (key, value) = row.unwrap();
-        assert_eq!(view.memtable.get(&tables, &view.txn, key).unwrap(), Some(value));
-        dump.insert(("rows", key.to_vec()), value.to_vec());
-    }
-    for (name, table) in all {
-        for row in table.iter(&view.txn).unwrap() {
-            let (key, value) = row.unwrap();
-            assert_eq!(table.get(&view.txn, key).unwrap(), Some(value));
-            dump.insert((name, key.to_vec()), value.to_vec());
-        }
-    }
-    dump
+    crate::tests::dump(&store.view().unwrap())
 }
 
 /// The folders of a group that was closed, and of one that was killed, what both
@@ -262,8 +234,8 @@ fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     // The value of one row, wherever LMDB keeps it.
     let data = lab.path().join("data.mdb");
     let bytes = fs::read(&data).unwrap();
-    let live = before.rows.iter().filter(|((table, _), _)| *table == "rows");
-    let (_, row) = live.max_by_key(|(_, row)| row.len()).unwrap();
+    let live = before.rows.iter().filter(|(table, ..)| *table == "rows");
+    let (.., row) = live.max_by_key(|(.., row)| row.len()).unwrap();
     let at = bytes.windows(row.len()).rposition(|window| window == &row[..]).unwrap();
     flip(&data, (at as u64 + 500) * 8);
     let fault = scrub(&store).unwrap_err();
@@ -287,8 +259,7 @@ fn s1_a_page_or_a_snapshot_that_changed_under_a_running_group_is_found() {
                 let data = lab.path().join("data.mdb");
                 let bytes = fs::read(&data).unwrap();
                 // A leaf whose number is right, and whose row is the newest.
-                let (_, row) =
-                    before.rows.iter().find(|((table, _), _)| *table == "shards").unwrap();
+                let (.., row) = before.rows.iter().find(|(table, ..)| *table == "shards").unwrap();
                 let at = bytes.windows(row.len()).rposition(|window| window == &row[..]).unwrap();
                 flip(&data, (at / 4096 * 4096 * 8) as u64);
             }

@@ -12,6 +12,7 @@ use api::{
     NodeId, Payload, RequestClass, RequestId, ShardId,
 };
 use disk::Fault;
+use failpoints::CrashPoint;
 use openraft::EntryPayload;
 use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
@@ -21,7 +22,7 @@ use crate::membership::{Membership, log_id};
 use crate::meta::MetaState;
 use crate::recovery::OpenError;
 use crate::snapshot::SnapshotFile;
-use crate::step::{Step, Steps};
+use crate::step::Steps;
 use crate::store::{Entry, LogWatermark, OpenOptions, Store};
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -137,7 +138,7 @@ impl Lab {
 
     pub(super) fn open_hooked(
         &self,
-        hook: impl Fn(Step) -> Result<(), disk::Fault> + Send + Sync + 'static,
+        hook: impl Fn(CrashPoint) -> Result<(), disk::Fault> + Send + Sync + 'static,
     ) -> Store {
         self.open_watched(Steps::hooked(hook)).unwrap()
     }

@@ -10,7 +10,7 @@ use disk::Fault;
 
 use super::lab::{CLUSTER, Lab, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown};
 use crate::inspect::{self, Depth};
-use crate::recovery::{self, Check, OpenError};
+use crate::recovery::{self, OpenError};
 use crate::store::{OpenOptions, Store};
 
 #[test]
@@ -138,8 +138,10 @@ fn state_that_its_log_cannot_reach_is_refused_and_rebuilt_from_a_peer() {
     let store = lab.open();
     assert_eq!(applied(&store), Some(15));
     assert_eq!(shown(&store), expected(&log_to(15)));
-    assert_eq!(store.check_log(Some(15)), Check::Ok);
-    assert!(matches!(store.check_log(Some(16)), Check::Refuse(_)));
+    let newest = store.listed_snapshot().unwrap().header().last_index();
+    let check = |purged| recovery::check(GroupId::META, applied(&store), Some(purged), newest);
+    assert_eq!(check(15), Ok(()));
+    assert!(check(16).is_err());
 }
 
 #[test]

@@ -34,10 +34,10 @@ const STEPS: u32 = 400;
 const BYTES_MIN: u64 = 256 << 20;
 
 /// The thread ends when this is dropped.
-pub(super) type Walking = SyncSender<()>;
+pub(super) type Handle = SyncSender<()>;
 
 /// Starts to walk over the state's data file.
-pub(super) fn begin(folder: &Folder, group: GroupId) -> Result<Walking, Fault> {
+pub(super) fn begin(folder: &Folder, group: GroupId) -> Result<Handle, Fault> {
     let (walking, end) = mpsc::sync_channel(0);
     let walk = Walk { path: folder.data(), changed: None, end };
     let thread = thread::Builder::new().name(format!("behind-{group}"));

@@ -1,10 +1,14 @@
-//! Blind: puts leave the same behind, whether they wait for each other or not.
+//! Puts: many of them leave the same rows in one transaction as in many.
 
 use api::limits::BATCH_COMMANDS_MAX;
 use api::{Command, Condition, Operation};
 
 use super::harness::{Harness, commands};
-use crate::data::blind::{PAGES_MAX, ROWS_MAX};
+
+const MANY_ROWS: usize = 1 << 16;
+
+/// 32 MiB.
+const MANY_PAGES: usize = 8 << 10;
 
 fn put(harness: &mut Harness, number: usize, value: &[u8]) -> Command {
     let (key, value) = (format!("{number:05}").into(), value.to_vec().into());
@@ -15,8 +19,8 @@ fn put(harness: &mut Harness, number: usize, value: &[u8]) -> Command {
 #[test]
 fn more_puts_than_may_wait_are_all_there() {
     let mut harness = Harness::serving(&[0]);
-    // The first one comes again when it no longer waits, the last one while it does.
-    let numbers = (0..=ROWS_MAX).chain([0, ROWS_MAX]);
+    // The first and the last row are written twice.
+    let numbers = (0..=MANY_ROWS).chain([0, MANY_ROWS]);
     let puts: Vec<_> = numbers.map(|number| put(&mut harness, number, b"v")).collect();
     for entry in puts.chunks(BATCH_COMMANDS_MAX) {
         harness.apply(&commands(entry));
@@ -29,26 +33,26 @@ fn more_puts_than_may_wait_are_all_there() {
         row.map(|row| row.version)
     };
     let last = puts.len() as u64;
-    assert_eq!([0, 1, ROWS_MAX].map(version), [last - 1, 2, last].map(Some));
+    assert_eq!([0, 1, MANY_ROWS].map(version), [last - 1, 2, last].map(Some));
 }
 
 #[test]
 fn puts_to_a_large_table_come_to_the_same_without_waiting() {
     let mut harness = Harness::serving(&[0]);
     // Two rows of this size are on a page.
-    let rows = 0..2 * PAGES_MAX + 2;
+    let rows = 0..2 * MANY_PAGES + 2;
     let half_a_page = [7; 1_900];
     let puts: Vec<_> = rows.map(|number| put(&mut harness, number, &half_a_page)).collect();
     for entry in puts.chunks(BATCH_COMMANDS_MAX) {
         harness.apply(&commands(entry));
     }
     let view = harness.view();
-    assert!(view.tables.rows.stat(&view.txn).unwrap().leaf_pages > PAGES_MAX);
+    assert!(view.tables.rows.stat(&view.txn).unwrap().leaf_pages > MANY_PAGES);
     drop(view);
     let puts = [(3, "short"), (3, "other"), (99_999, "new")];
     let puts = puts.map(|(number, value)| put(&mut harness, number, value.as_bytes()));
     harness.apply(&commands(&puts));
     harness.assert_sound();
-    // To who applies all at once, the table is empty until the end, and every put waits.
+    // A replica that applies everything in one transaction never uses its memtable.
     assert_eq!(harness.merged().dump(), harness.dump());
 }

@@ -1,0 +1,293 @@
+//! Row table: the one way to read or change a user's rows.
+//!
+//! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
+//! touches the shard's sequence, the collection's counts and the value index. [`RowTable`] hides
+//! all of that. Every change of a row goes through `RowTable::replace`, in log order.
+//!
+//! The state thread owns the only mutable row table of a group. With each commit it publishes a
+//! [`RowTable::frozen`] copy for the views of that transaction.
+//!
+//! # Invariants
+//!
+//! * K2: a row's version is the shard's sequence at its write: within a shard, no
+//!   version comes twice, not even after a delete.
+//! * K3, K4: a row, its index entry and its counts change together.
+
+mod cache;
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use api::{CollectionId, ShardId};
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::{RoTxn, RwTxn};
+
+use crate::data::counts::Counts;
+use crate::data::decision::Change;
+use crate::data::fences::Fence;
+use crate::data::index;
+use crate::data::indexed::Indexed;
+use crate::data::shards::Shard;
+use crate::key::{self, KeyBounds, Partition};
+use crate::memtable::{self, Memtable};
+use crate::row::{self, Row};
+use crate::tables::Tables;
+use cache::Cache;
+
+pub(crate) use memtable::Rows;
+
+/// The rows of a group as of one transaction, and the records that describe them.
+pub(crate) struct RowTable {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) shards: Cache<Shard>,
+    pub(crate) fences: Cache<Fence>,
+    pub(crate) indexed: Cache<Indexed>,
+    counts: Cache<Counts>,
+    memtable: Memtable,
+}
+
+/// The row that a change is about.
+struct Target<'k> {
+    shard: ShardId,
+    collection: CollectionId,
+    user_key: &'k [u8],
+    row_key: &'k [u8],
+    /// Whether it has an index entry while it exists.
+    indexed: bool,
+}
+
+/// What must be undone of a row that is overwritten or removed.
+struct Old {
+    version: u64,
+    check: u128,
+    counted_bytes: u64,
+    is_long: bool,
+    /// The key of its index entry.
+    entry_key: Option<Vec<u8>>,
+}
+
+impl Target<'_> {
+    /// Its index entry while it holds `value`.
+    fn entry(&self, value: &[u8]) -> Option<index::Entry<'_>> {
+        self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
+    }
+
+    fn old(&self, row: &Row<'_>) -> Old {
+        Old {
+            version: row.version,
+            check: row.check,
+            counted_bytes: row.counted_bytes(self.user_key),
+            is_long: memtable::is_long(row),
+            entry_key: self.entry(row.value).map(|entry| entry.key),
+        }
+    }
+}
+
+impl RowTable {
+    /// The rows as `txn` sees them. Reads all of `recent`.
+    pub(crate) fn load(tables: &Arc<Tables>, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        Ok(Self::new(tables, Memtable::load(tables, txn)?))
+    }
+
+    fn new(tables: &Arc<Tables>, memtable: Memtable) -> Self {
+        Self {
+            tables: tables.clone(),
+            shards: Cache::new(tables),
+            fences: Cache::new(tables),
+            indexed: Cache::new(tables),
+            counts: Cache::new(tables),
+            memtable,
+        }
+    }
+
+    /// A copy for readers, which later changes do not reach. Takes constant time.
+    pub(crate) fn frozen(&self) -> Arc<Self> {
+        Arc::new(Self::new(&self.tables, self.memtable.frozen()))
+    }
+
+    /// The row under `row_key`, checked (K1).
+    pub(crate) fn get<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> Result<Option<Row<'t>>, Fault> {
+        let path = self.tables.path();
+        let stored = self.stored(txn, row_key).or_fault("read row", path)?;
+        let Some(stored) = stored else { return Ok(None) };
+        let (_, collection, user_key) = self.split(row_key)?;
+        let row = Row::open(collection, user_key, stored);
+        row.map(Some).map_err(|what| row::broken(row_key, what, path))
+    }
+
+    /// The bytes under `row_key`, unchecked.
+    pub(crate) fn stored<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> heed::Result<Option<&'t [u8]>> {
+        self.memtable.get(&self.tables, txn, row_key)
+    }
+
+    /// The keys in `bounds` and their bytes, unchecked, in order.
+    pub(crate) fn range<'t>(
+        &'t self,
+        txn: &'t RoTxn<'_>,
+        bounds: &KeyBounds<'_>,
+    ) -> heed::Result<Rows<'t>> {
+        self.memtable.range(&self.tables, txn, bounds)
+    }
+
+    /// The next row keys of a partition: after `last`, or from its start if `last` is outside it.
+    pub(crate) fn keys_after(
+        &self,
+        txn: &RoTxn<'_>,
+        (shard, collection): Partition,
+        last: &[u8],
+        keys_max: usize,
+    ) -> Result<Vec<Vec<u8>>, Fault> {
+        let prefix = key::place(shard, collection);
+        let from = match last.starts_with(&prefix) {
+            true => Bound::Excluded(last),
+            false => Bound::Included(&prefix[..]),
+        };
+        let past = key::past_prefix(&prefix);
+        let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        self.range(txn, &(from, past))
+            .and_then(|rows| rows.take(keys_max).map(|row| Ok(row?.0.to_vec())).collect())
+            .or_fault("read row keys", self.tables.path())
+    }
+
+    /// Whether the counts say that a partition has rows.
+    pub(crate) fn has_rows(&mut self, txn: &RoTxn<'_>, of: Partition) -> Result<bool, Fault> {
+        Ok(self.counts.get(txn, of)?.is_some_and(|counts| counts.rows > 0))
+    }
+
+    /// Shows the present row to `decide` and makes the change that it returns. Gives the new
+    /// version after a write, else that of the row that was there, or 0.
+    pub(crate) fn update<T>(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        row_key: &[u8],
+        decide: impl FnOnce(Option<&Row<'_>>) -> (Change, T),
+    ) -> Result<(u64, T), Fault> {
+        let target = self.target(txn, row_key)?;
+        // LMDB refuses to look up a key that it could not store.
+        let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
+        let present = if fits { self.get(txn, row_key)? } else { None };
+        let present_version = present.map_or(0, |row| row.version);
+        let (change, decided) = decide(present.as_ref());
+        let value = match &change {
+            Change::Write(value) => Some(value),
+            Change::Remove if present.is_some() => None,
+            Change::Remove | Change::Keep => return Ok((present_version, decided)),
+        };
+        let old = present.map(|row| target.old(&row));
+        let version = self.next_version(txn, target.shard, old.as_ref())?;
+        let new = value.map(|value| Row::new(target.collection, target.user_key, version, value));
+        self.replace(txn, &target, old.as_ref(), new)?;
+        Ok((new.map_or(present_version, |row| row.version), decided))
+    }
+
+    /// Removes a row of a dropped collection. No client asked for it, so it takes no version.
+    pub(crate) fn sweep(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
+        let target = self.target(txn, row_key)?;
+        let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
+        let old = target.old(&row);
+        self.replace(txn, &target, Some(&old), None)
+    }
+
+    /// Adds an existing row to the value index.
+    pub(crate) fn index(&self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
+        let (shard, collection, user_key) = self.split(row_key)?;
+        let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
+        let entry = index::entry(shard, collection, user_key, row.value);
+        index::insert(&self.tables, txn, &entry)
+    }
+
+    /// Writes everything that is only in memory. Must come before every commit.
+    pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        self.shards.write_back(txn)?;
+        self.fences.write_back(txn)?;
+        self.indexed.write_back(txn)?;
+        self.counts.write_back(txn)?;
+        self.memtable.write_back(&self.tables, txn)
+    }
+
+    /// Inserts, overwrites or removes a row, with its index entry and its counts.
+    fn replace(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        target: &Target<'_>,
+        old: Option<&Old>,
+        new: Option<Row<'_>>,
+    ) -> Result<(), Fault> {
+        let Target { shard, collection, user_key, row_key, .. } = *target;
+        let tables = &self.tables;
+        let replaces_long = old.is_some_and(|old| old.is_long);
+        match &new {
+            Some(row) => self.memtable.write(tables, txn, (row_key, row), replaces_long)?,
+            None => self.memtable.remove(tables, txn, row_key)?,
+        }
+
+        let old_entry = old.and_then(|old| old.entry_key.as_ref());
+        let new_entry = new.and_then(|row| target.entry(row.value));
+        // Long values with the same beginning have the same entry.
+        if old_entry != new_entry.as_ref().map(|entry| &entry.key) {
+            if let Some(entry_key) = old_entry {
+                index::remove(tables, txn, entry_key)?;
+            }
+            if let Some(entry) = &new_entry {
+                index::insert(tables, txn, entry)?;
+            }
+        }
+
+        let record = self.counts.get(txn, (shard, collection))?;
+        let mut counts = record.unwrap_or_default();
+        if let Some(old) = old {
+            counts.subtract(old.counted_bytes, old.check).ok_or_else(|| {
+                let what = format!("K3: a row of collection {collection} in shard {shard}");
+                Fault::corrupt("count row", tables.path(), format!("{what} was never counted"))
+            })?;
+        }
+        if let Some(row) = &new {
+            counts.add(user_key, row);
+        }
+        *record = (counts.rows > 0).then_some(counts);
+        Ok(())
+    }
+
+    /// Takes the next version of a shard, which must be above the old row's (K2).
+    fn next_version(
+        &mut self,
+        txn: &RoTxn<'_>,
+        shard: ShardId,
+        old: Option<&Old>,
+    ) -> Result<u64, Fault> {
+        let record = self.shards.get(txn, shard)?.as_mut().expect("only an owned shard is written");
+        record.sequence += 1;
+        let version = record.sequence;
+        if let Some(old) = old.filter(|old| old.version >= version) {
+            let what = format!("K2: version {} in shard {shard} before {version}", old.version);
+            return Err(Fault::corrupt("number row", self.tables.path(), what));
+        }
+        Ok(version)
+    }
+
+    fn target<'k>(&mut self, txn: &RoTxn<'_>, row_key: &'k [u8]) -> Result<Target<'k>, Fault> {
+        let (shard, collection, user_key) = self.split(row_key)?;
+        let indexed = self.indexed.get(txn, collection)?;
+        let indexed = indexed.as_ref().is_some_and(|indexed| indexed.covers(row_key));
+        Ok(Target { shard, collection, user_key, row_key, indexed })
+    }
+
+    fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {
+        key::split(row_key).ok_or_else(|| row::broken(row_key, "key is short", self.tables.path()))
+    }
+
+    /// Moves every row out of the memtable.
+    #[cfg(test)]
+    pub(crate) fn merge_all(&mut self, txn: &mut RwTxn<'_>) {
+        self.memtable.merge_all(&self.tables, txn);
+    }
+}
