@@ -43,7 +43,7 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::folder::Folder;
 use crate::machine::Machine;
@@ -305,7 +305,8 @@ impl Store {
         let Some(prepared) = prepared else { return Ok(()) };
         let (done, installed) = Done::new();
         let order = Order::Install { prepared: Box::new(prepared), done };
-        self.order(order, installed).await?;
+        self.orders.reserve(&self.shared).await?.give(order);
+        installed.await.unwrap_or_else(|_| Err(self.shared.health.gone()))?;
         self.shared.meter.install.record(started.elapsed());
         Ok(())
     }
@@ -321,16 +322,6 @@ impl Store {
         // An inline store is closed by now.
         let closed = closed.try_recv().or_else(|_| closed.blocking_recv());
         closed.unwrap_or_else(|_| Err(health.gone()))
-    }
-
-    async fn order(
-        &self,
-        order: Order,
-        answer: oneshot::Receiver<Result<(), Fault>>,
-    ) -> Result<(), Fault> {
-        self.shared.health.check()?;
-        self.orders.give(order, &self.shared).await.ok_or_else(|| self.shared.health.gone())?;
-        answer.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }
 }
 

@@ -1,10 +1,9 @@
-//! Backlog: committed entries that nobody has to see yet.
+//! Backlog: collects log entries, so that many share one LMDB transaction.
 //!
-//! A transaction costs more than the few entries in it: every page that it changes is
-//! written, however little of it changed. So entries wait for each other until somebody
-//! wants to read what they wrote, until they are many, or for [`UNSEEN_MAX`]. Meanwhile
-//! the state thread has them in an open transaction: at once on a leader, which answers
-//! its clients, and after [`HELD_MAX`] on a follower.
+//! A transaction writes every page that it touches, so a large one costs less per entry. Entries
+//! are applied in an open transaction: at once on a leader, which must answer clients, and every
+//! [`APPLY_EVERY`] on a follower. The transaction is committed when a reader needs it, when it is
+//! large, or when its time is up.
 //!
 //! # Invariants
 //!
@@ -12,11 +11,11 @@
 //!
 //! # Limits
 //!
-//! [`UNSEEN_BYTES_MAX`], so that a reader never waits for much.
+//! [`PENDING_BYTES_MAX`], so that a reader never waits for much.
 //!
 //! # Not here
 //!
-//! What nobody has seen is in memory only. The log has it, and gives it again after a restart.
+//! Durability: after a restart, pending entries come from the log again.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -24,61 +23,50 @@ use std::time::Duration;
 use api::{Answers, GroupId};
 use disk::Fault;
 use openraft::EntryPayload;
-use tokio::sync::{Mutex, Notify};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::thread::{Apply, Done, HandOut, Order};
 use super::{Entry, Store};
 
-/// How long an entry is not seen at most. Many rounds of a busy group: most pages that
-/// are written then hold several changed rows.
-pub(super) const UNSEEN_MAX: Duration = Duration::from_secs(4);
+/// The longest transaction on a follower. In a busy group, most pages that are written then hold
+/// several changed rows.
+const FOLLOWER_COMMIT_MAX: Duration = Duration::from_secs(4);
 
-/// The same for entries whose clients were answered: more of them wait for answers while
-/// the transaction is committed, so that it must not be long.
-const ANSWERED_MAX: Duration = Duration::from_millis(300);
+/// The longest one on a leader, where the next clients wait for answers during the commit.
+const LEADER_COMMIT_MAX: Duration = Duration::from_millis(300);
 
-/// How long the state thread does not hear of an entry that nobody waits for. Its work
-/// comes in small pieces then, between which others get the processor.
-pub(super) const HELD_MAX: Duration = Duration::from_millis(50);
+/// A follower applies in pieces: seconds of work at once would starve other threads.
+pub(super) const APPLY_EVERY: Duration = Duration::from_millis(50);
 
-/// Bytes of payload that may be unseen: some forty thousand small writes. A reader who
-/// comes waits until those of them that wait for each other are in their places, and the
-/// changed pages are written: some sixty milliseconds of work.
-const UNSEEN_BYTES_MAX: usize = 8 << 20;
+/// Bytes of payload that force a commit: some forty thousand small writes.
+const PENDING_BYTES_MAX: usize = 8 << 20;
 
-/// They may be one part in so many of the map, where pages that a transaction changes
-/// need room beside the old ones: a small command changes several pages.
+/// So does this fraction of the map: a small command changes several pages, and changed pages
+/// need room beside the old ones.
 const MAP_PARTS: usize = 2048;
 
-/// The entries of one group that wait for each other.
+/// The entries of one group that are not visible yet.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// Held until entries are applied, so that none overtakes them (G5).
-    unseen: Mutex<Unseen>,
+    /// Entries are taken out and queued under this one lock, so none overtakes another (G5).
+    pending: Mutex<Pending>,
     /// The greatest index that a reader asked for.
     wanted: AtomicU64,
     reader_came: Notify,
 }
 
+/// What came since a commit was last ordered.
 #[derive(Default)]
-struct Unseen {
-    /// Not applied yet.
+struct Pending {
+    /// Those that the state thread was not given yet.
     entries: Vec<Entry>,
-    /// The first one, applied or not.
+    /// The index of the first one, given or not.
     first: Option<u64>,
     /// Payload of all of them.
     bytes: usize,
-    /// A task will have them seen.
-    is_watched: bool,
-}
-
-impl Unseen {
-    fn push(&mut self, entries: Vec<Entry>) {
-        self.first = self.first.or(entries.first().map(|entry| entry.log_id.index));
-        self.bytes += entries.iter().map(payload_bytes).sum::<usize>();
-        self.entries.extend(entries);
-    }
+    has_timer: bool,
 }
 
 impl Store {
@@ -95,28 +83,22 @@ impl Store {
         let asked = entries.len();
         let hand_out =
             move |mut answers: Vec<Answers>| hand_out(answers.split_off(answers.len() - asked));
-        let mut unseen = self.backlog.unseen.lock().await;
-        unseen.push(entries);
-        if self.is_due(&unseen) {
-            return self.show(&mut unseen, Some(Box::new(hand_out))).await;
-        }
-        self.watch(&mut unseen, ANSWERED_MAX);
-        self.apply_unseen(&mut unseen, Some(Box::new(hand_out)), false).await
+        self.orders.admit(&entries, &self.shared).await?;
+        let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
+        self.submit(Some(Box::new(hand_out)), push).await
     }
 
     /// Takes over entries that nobody waits for, and applies them soon.
     pub async fn apply_soon(&self, entries: Vec<Entry>) -> Result<(), Fault> {
-        self.shared.health.check()?;
-        let mut unseen = self.backlog.unseen.lock().await;
-        unseen.push(entries);
-        if self.is_due(&unseen) {
-            return self.show(&mut unseen, None).await;
+        self.orders.admit(&entries, &self.shared).await?;
+        let is_due = self.push(&mut self.backlog.pending.lock(), entries, self.follower_delay());
+        if is_due {
+            self.settle().await?;
         }
-        self.watch(&mut unseen, self.unseen_max());
         Ok(())
     }
 
-    /// Has the entries up to `index` applied and visible without delay, now or when they come.
+    /// Makes the entries up to `index` visible without delay, now or when they come.
     pub fn want(&self, index: u64) {
         self.backlog.wanted.fetch_max(index, Ordering::AcqRel);
         if !self.shared.applied.borrow().covers(index) {
@@ -124,71 +106,75 @@ impl Store {
         }
     }
 
-    /// Has all entries that came applied and visible.
+    /// Applies and commits all entries that have come, and waits until they are visible.
     pub async fn settle(&self) -> Result<(), Fault> {
-        self.shared.health.check()?;
-        self.show(&mut *self.backlog.unseen.lock().await, None).await
+        self.submit(None, |_| true).await
     }
 
-    fn is_due(&self, unseen: &Unseen) -> bool {
-        // Whoever has read all there was reads on, and is not to wait for it.
+    /// Adds entries. Returns whether to commit now; if not, a timer is running.
+    fn push(&self, pending: &mut Pending, entries: Vec<Entry>, delay: Duration) -> bool {
+        pending.first = pending.first.or(entries.first().map(|entry| entry.log_id.index));
+        pending.bytes += entries.iter().map(payload_bytes).sum::<usize>();
+        pending.entries.extend(entries);
+        // A reader that has caught up will probably want the next entry too.
         let wanted = self.backlog.wanted.load(Ordering::Acquire) + 1;
-        let bytes_max = UNSEEN_BYTES_MAX.min(self.shared.options.map_bytes / MAP_PARTS);
-        unseen.bytes >= bytes_max
-            || unseen.first.is_some_and(|first| first <= wanted)
-            // What the meta group decides is waited for by this node itself.
-            || self.group() == GroupId::META
-    }
-
-    fn watch(&self, unseen: &mut Unseen, unseen_max: Duration) {
-        if !std::mem::replace(&mut unseen.is_watched, true) {
-            tokio::spawn(self.clone().show_within(unseen_max));
+        let bytes_max = PENDING_BYTES_MAX.min(self.shared.options.map_bytes / MAP_PARTS);
+        let is_due = pending.bytes >= bytes_max
+|| pending.first.is_some_and(|first| first <= wanted)
+// This node itself waits for what the meta group decides.
+|| self.group() == GroupId::META;
+        if !is_due && !std::mem::replace(&mut pending.has_timer, true) {
+            tokio::spawn(self.clone().commit_within(delay));
         }
+        is_due
     }
 
-    async fn show_within(self, unseen_max: Duration) {
-        let end = Instant::now() + unseen_max;
-        loop {
-            let next = end.min(Instant::now() + HELD_MAX);
+    async fn commit_within(self, delay: Duration) {
+        let end = Instant::now() + delay;
+        let mut is_due = false;
+        while !is_due {
+            let next = end.min(Instant::now() + APPLY_EVERY);
             let reader_came = timeout_at(next, self.backlog.reader_came.notified()).await.is_ok();
-            let mut unseen = self.backlog.unseen.lock().await;
-            // A fault is told to the store's owner, and to whoever comes next.
-            if reader_came || next == end {
-                unseen.is_watched = false;
-                let _told = self.show(&mut unseen, None).await;
-                return;
-            }
-            if !unseen.entries.is_empty() {
-                let _told = self.apply_unseen(&mut unseen, None, false).await;
+            is_due = reader_came || next == end;
+            let has_work = {
+                let mut pending = self.backlog.pending.lock();
+                pending.has_timer = !is_due;
+                if is_due { pending.first.is_some() } else { !pending.entries.is_empty() }
+            };
+            if has_work {
+                // A fault is reported to the store's owner, and to the next caller.
+                let _reported = self.submit(None, |_| is_due).await;
             }
         }
     }
 
-    /// Each node has a time of its own for each group, from half of [`UNSEEN_MAX`] on: the
-    /// ends of such transactions take long, and are not to fall together on all nodes.
-    fn unseen_max(&self) -> Duration {
+    /// At least half of [`FOLLOWER_COMMIT_MAX`], and different for each node and group: such
+    /// commits take long, and must not coincide on all nodes.
+    fn follower_delay(&self) -> Duration {
         let [chance, ..] = self.shared.options.incarnation.0;
         let share = (u32::from(chance) + 89 * (self.group().0 % 256)) % 256;
-        UNSEEN_MAX / 2 + UNSEEN_MAX / 2 * share / 256
+        FOLLOWER_COMMIT_MAX / 2 + FOLLOWER_COMMIT_MAX / 2 * share / 256
     }
 
-    async fn show(&self, unseen: &mut Unseen, hand_out: Option<HandOut>) -> Result<(), Fault> {
-        if unseen.first.take().is_none() {
-            return Ok(());
-        }
-        unseen.bytes = 0;
-        self.apply_unseen(unseen, hand_out, true).await
-    }
-
-    async fn apply_unseen(
+    /// Gives the pending entries to the state thread and waits for it, and so for all earlier
+    /// orders. `prepare` may add entries, and says whether to commit.
+    async fn submit(
         &self,
-        unseen: &mut Unseen,
         hand_out: Option<HandOut>,
-        show: bool,
+        prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
-        let entries = std::mem::take(&mut unseen.entries);
+        let slot = self.orders.reserve(&self.shared).await?;
         let (done, applied) = Done::new();
-        self.order(Order::Apply(Apply { entries, hand_out, show, done }), applied).await
+        {
+            let mut pending = self.backlog.pending.lock();
+            let commit = prepare(&mut pending);
+            if commit {
+                (pending.first, pending.bytes) = (None, 0);
+            }
+            let entries = std::mem::take(&mut pending.entries);
+            slot.give(Order::Apply(Apply { entries, hand_out, commit, done }));
+        }
+        applied.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }
 }
 

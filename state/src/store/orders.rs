@@ -1,4 +1,4 @@
-//! Orders: the way to whoever changes the state.
+//! Orders: the queue to the state thread or, in a simulation, a direct call in its place.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use disk::Fault;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::Shared;
 use super::options::Driver;
 use super::thread::{Inbox, Order, StateWorker};
+use super::{Entry, Shared};
 
 /// Orders that may wait for the state thread.
 pub(super) const ORDERS_MAX: usize = 4;
@@ -36,33 +36,30 @@ impl Orders {
         }
     }
 
-    /// Gives an order; `None` if nobody takes any more.
-    pub(super) async fn give(&self, order: Order, store: &Shared) -> Option<()> {
-        match self {
-            Self::Thread(orders) => orders.send(order).await.ok(),
-            Self::Inline(worker) => {
-                // The thread would wait for the log in the middle of its work.
-                if let Order::Apply(apply) = &order
-                    && let Some(last) = apply.entries.last()
-                {
-                    while !store.options.log.wait_until(last.log_id.index, Duration::ZERO) {
-                        if store.health.is_closing() {
-                            return None;
-                        }
-                        tokio::time::sleep(LOOK_EVERY).await;
-                    }
-                }
-                // Nor would it take anything after the close.
-                if store.health.is_closing() {
-                    return None;
-                }
-                worker.lock().carry_out(order, None);
-                Some(())
+    /// Lets an inline store wait for the log before it accepts entries. The thread waits when it
+    /// commits; an inline store would block the simulation there.
+    pub(super) async fn admit(&self, entries: &[Entry], store: &Shared) -> Result<(), Fault> {
+        if let (Self::Inline(_), Some(last)) = (self, entries.last()) {
+            while !store.options.log.wait_until(last.log_id.index, Duration::ZERO) {
+                store.health.check()?;
+                tokio::time::sleep(LOOK_EVERY).await;
             }
+        }
+        store.health.check()
+    }
+
+    /// Waits for room in the queue.
+    pub(super) async fn reserve(&self, store: &Shared) -> Result<Slot<'_>, Fault> {
+        store.health.check()?;
+        match self {
+            Self::Thread(orders) => {
+                orders.reserve().await.map(Slot::Thread).map_err(|_| store.health.gone())
+            }
+            Self::Inline(worker) => Ok(Slot::Inline(worker)),
         }
     }
 
-    /// The same for who may wait on the spot.
+    /// Gives an order from outside the runtime; `None` if the thread has ended.
     pub(super) fn give_blocking(&self, order: Order) -> Option<()> {
         match self {
             Self::Thread(orders) => orders.blocking_send(order).ok(),
@@ -70,6 +67,21 @@ impl Orders {
                 worker.lock().carry_out(order, None);
                 Some(())
             }
+        }
+    }
+}
+
+/// Room for one order. Giving it needs no `await`, so it may be done under a lock.
+pub(super) enum Slot<'o> {
+    Thread(mpsc::Permit<'o, Order>),
+    Inline(&'o Mutex<StateWorker>),
+}
+
+impl Slot<'_> {
+    pub(super) fn give(self, order: Order) {
+        match self {
+            Self::Thread(permit) => permit.send(order),
+            Self::Inline(worker) => worker.lock().carry_out(order, None),
         }
     }
 }

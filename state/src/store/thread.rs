@@ -55,7 +55,7 @@ pub(crate) struct Apply {
     pub hand_out: Option<HandOut>,
     /// Whether these entries, and all before them, are to be visible. If not, the
     /// transaction may stay open for the next ones.
-    pub show: bool,
+    pub commit: bool,
     /// Told when they are applied, and visible if they are to be.
     pub done: Done,
 }
@@ -195,7 +195,7 @@ impl StateWorker {
             if let Some(hand_out) = order.hand_out.take() {
                 hand_out(answers);
             }
-            let Some(inbox) = inbox.as_deref_mut().filter(|_| !order.show) else {
+            let Some(inbox) = inbox.as_deref_mut().filter(|_| !order.commit) else {
                 break Vec::new();
             };
             order.done.tell(Ok(()));
@@ -212,12 +212,12 @@ impl StateWorker {
                 }
             }
         };
-        let shown = self.commit(txn, position)?;
-        if let (Some(()), Some(hand_out)) = (shown, order.hand_out.take()) {
+        let committed = self.commit(txn, position)?;
+        if let (Some(()), Some(hand_out)) = (committed, order.hand_out.take()) {
             hand_out(for_meta);
         }
         self.shared.meter.apply.record(started.elapsed() - idle);
-        Ok(shown)
+        Ok(committed)
     }
 
     /// Ends a transaction and publishes it; `None` if the store was closed first. There may

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::data::{entry, log_to, open, open_inline};
-use super::lab::{Lab, THIS_BOOT, answers, applied};
+use super::lab::{FakeLog, Lab, THIS_BOOT, answers, applied};
 use crate::store::Store;
-use crate::store::backlog::HELD_MAX;
+use crate::store::backlog::APPLY_EVERY;
 
 /// The last entry that was applied before a test begins.
 const BEFORE: u64 = 2;
@@ -38,7 +39,7 @@ fn they_wait_for_each_other_but_not_for_long() {
         store.applied().wait_for(|applied| applied.covers(3)).await.unwrap();
         assert_eq!(applied(&store), Some(5));
         // A store without a thread has no open transaction to leave them in.
-        assert_eq!(start.elapsed(), HELD_MAX);
+        assert_eq!(start.elapsed(), APPLY_EVERY);
     });
 }
 
@@ -118,4 +119,26 @@ fn a_snapshot_never_overtakes_what_is_kept() {
     assert_eq!(applied(&follower), Some(9), "ahead of the snapshot, and stays there");
     to.apply(&follower, &[entry(10)]);
     assert_eq!(*to.faults.lock(), Vec::<String>::new());
+}
+
+#[test]
+fn nothing_overtakes_a_commit_that_waits_for_the_log_even_if_a_close_aborts_it() {
+    let mut lab = Lab::new();
+    lab.log = FakeLog::flushed_to(BEFORE);
+    let store = open(&lab, THIS_BOOT);
+    lab.apply(&store, &log_to(BEFORE));
+    lab.wait(store.apply(vec![entry(3)], drop)).unwrap();
+    let (sender, mut answered) = tokio::sync::oneshot::channel();
+    let mut first = Box::pin(store.settle());
+    let mut second = Box::pin(store.settle());
+    let mut later = Box::pin(store.apply(vec![entry(4)], |answers| drop(sender.send(answers))));
+    lab.wait(async {
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(later.as_mut().now_or_never().is_none());
+    });
+    store.close().unwrap();
+    assert!(lab.wait(first).is_err() && lab.wait(second).is_err() && lab.wait(later).is_err());
+    assert!(answered.try_recv().is_err(), "entry 4 ran without entry 3");
+    assert_eq!(applied(&open(&lab, THIS_BOOT)), Some(BEFORE));
 }
