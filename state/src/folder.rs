@@ -59,7 +59,7 @@ impl Folder {
     }
 
     /// A new, empty directory for work in progress.
-    pub(crate) fn workbench(&self, name: &str) -> Result<PathBuf, Fault> {
+    pub(crate) fn workdir(&self, name: &str) -> Result<PathBuf, Fault> {
         let path = self.scratch().join(name);
         self.clear(&path)?;
         fs::create_dir_all(&path).or_fault("make directory", &path)?;

@@ -15,16 +15,16 @@ pub(crate) type Partition = (ShardId, CollectionId);
 /// First and last key of a range.
 pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 
-/// Bytes of [`place`].
-pub(crate) const PLACE_BYTES: usize = 2 + 4;
+/// Bytes of [`prefix`].
+pub(crate) const PREFIX_BYTES: usize = 2 + 4;
 
 /// The longest key LMDB takes.
 pub(crate) const LMDB_KEY_BYTES_MAX: usize = 511;
 
-const _: () = assert!(PLACE_BYTES + KEY_BYTES_MAX <= LMDB_KEY_BYTES_MAX);
+const _: () = assert!(PREFIX_BYTES + KEY_BYTES_MAX <= LMDB_KEY_BYTES_MAX);
 
 /// What all keys of one collection in one shard start with; also the key in `counts`.
-pub(crate) fn place(shard: ShardId, collection: CollectionId) -> [u8; PLACE_BYTES] {
+pub(crate) fn prefix(shard: ShardId, collection: CollectionId) -> [u8; PREFIX_BYTES] {
     let [s0, s1] = shard.0.to_be_bytes();
     let [c0, c1, c2, c3] = collection.0.to_be_bytes();
     [s0, s1, c0, c1, c2, c3]
@@ -32,10 +32,10 @@ pub(crate) fn place(shard: ShardId, collection: CollectionId) -> [u8; PLACE_BYTE
 
 /// The key of a row: `shard:2 | cid:4 | user key`.
 pub(crate) fn row(shard: ShardId, collection: CollectionId, key: &[u8]) -> Vec<u8> {
-    [&place(shard, collection), key].concat()
+    [&prefix(shard, collection), key].concat()
 }
 
-/// Takes the place off the front of a key.
+/// Takes the prefix off the front of a key.
 pub(crate) fn split(key: &[u8]) -> Option<(ShardId, CollectionId, &[u8])> {
     let (shard, rest) = key.split_first_chunk::<2>()?;
     let (collection, rest) = rest.split_first_chunk::<4>()?;
@@ -89,7 +89,7 @@ mod tests {
                     assert_eq!(row(shard, collection, user_key), input.bytes);
                     Taken::Read
                 }
-                false => Taken::refused("too short for a place"),
+                false => Taken::refused("too short for a prefix"),
             }
         });
     }

@@ -1,4 +1,42 @@
-//! State: what a group's log adds up to.
+//! State: applies a Raft group's log to an LMDB environment, and answers reads from it.
+//!
+//! Each group on a node has one [`Store`]. A data group's store holds the rows of its shards. The
+//! meta group's holds the nodes, the shard map and the catalogue of collections.
+//!
+//! # A write
+//!
+//! Say entry 7 holds `put books/dune`, and a majority has it in its log.
+//!
+//! 1. openraft hands the entry to [`raft_machine`]. The store's backlog passes it to the group's
+//!    state thread, the only writer, which keeps one LMDB transaction open for many entries.
+//! 2. `machine` decodes it. [`data`] checks that the group serves the shard, and `dedup` that the
+//!    request has not run before. A retry gets the first outcome and changes nothing.
+//! 3. `row_table` gives the row the shard's next version, and updates the counts and the value
+//!    index. The client is answered now: the log already makes the write durable.
+//! 4. When a reader needs index 7, or after a delay, the transaction is committed together with
+//!    the applied position, and [`Store::applied`] moves on.
+//!
+//! # A read
+//!
+//! The caller names the index that it needs with [`Store::want`], waits until that is applied,
+//! and takes a [`View`]: one read transaction, in which rows, shard ownership and position belong
+//! to the same instant. [`read`] and [`scan`] work on views, and do not block applying.
+//!
+//! # A crash
+//!
+//! The durable truth of a group is its newest [`snapshot`] plus its log. The environment is a
+//! cache of these, and is not synced on commit. It survives a crash of the process. After a crash
+//! of the machine or a failed write, [`recovery`] discards it and it is rebuilt.
+//!
+//! # What must hold
+//!
+//! * Replicas that apply the same entries have the same rows and give the same answers, however
+//!   they group entries into transactions. So applying reads no clock, randomness or setting.
+//! * No entry is committed here before this node's log has flushed it.
+//! * Stored values carry checksums, which are verified on every read, on opening, and by
+//!   [`scrub`]. A failed check or write is a fault: the store stops and repairs nothing.
+//!
+//! Each module states its numbered invariants. docs/disk-format.md has the byte layouts.
 
 pub mod data;
 mod dedup;

@@ -1,16 +1,12 @@
-//! Memtable: rows that changed lately, on their way into the table `rows`.
+//! Memtable: buffers changed rows, and merges them into the table `rows` in key order.
 //!
-//! LMDB writes pages. A put that goes straight to its place changes a page of 4 KiB for some
-//! hundred bytes, and with millions of rows no other put of its transaction is on that page.
-//! So a row that changes waits: its transaction adds a record of it to the table `recent`, one
-//! behind the other, and where that is stays in memory. When there are many records, rows move
-//! to `rows` in the order of their keys, neighbours together; then records are forgotten. It
-//! is the upper level of a log-structured merge-tree (O'Neil et al., 1996), whose lower level
-//! is one B+ tree.
+//! LMDB writes whole pages. With millions of rows, each put of a hundred bytes would write a page
+//! of 4 KiB of its own. So a changed row is first appended as a record to the table `recent`, and
+//! a map in memory points from its key to that record. When `recent` has grown, rows are merged
+//! into `rows`, neighbours together, and their records are deleted. This is the upper level of a
+//! log-structured merge-tree (O'Neil et al., 1996) whose lower level is one B+ tree.
 //!
-//! * [`Memtable`] is what waits, as of one transaction: for whoever looks at the state.
-//! * [`Writer`] is what changes it.
-//! * `record`: the bytes of a record.
+//! Only the row table uses it. Reading is here, writing and merging are in `writer`.
 //!
 //! # Layout
 //!
@@ -23,8 +19,8 @@
 //!
 //! # Limits
 //!
-//! [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) of records before rows move on. A row above
-//! [`WAITING_BYTES_MAX`] never waits: it has pages to itself anyway.
+//! [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) of records before merging starts. A row above
+//! [`BUFFERED_BYTES_MAX`] is not buffered: it has pages to itself anyway.
 
 mod record;
 #[cfg(test)]
@@ -49,22 +45,22 @@ use record::Band;
 use writer::Writer;
 pub(crate) use writer::is_long;
 
-/// The longest row that waits, as it is stored. LMDB puts two of these on a page.
-const WAITING_BYTES_MAX: usize = 1 << 10;
+/// The longest stored row that is buffered. LMDB puts two of these on a page.
+const BUFFERED_BYTES_MAX: usize = 1 << 10;
 
 /// A row's key in `rows`.
 type RowKey = Arc<[u8]>;
 
-/// The rows that wait, as of one transaction.
+/// The buffered rows, as of one transaction.
 #[derive(Default)]
 pub(crate) struct Memtable {
     /// The number of each one's last record.
-    waiting: OrdMap<RowKey, u64>,
+    buffered: OrdMap<RowKey, u64>,
     writer: Writer,
 }
 
 impl Memtable {
-    /// Reads what is on record.
+    /// Rebuilds the map from the records in `recent`.
     pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let mut memtable = Self::default();
         for record in tables.recent.iter(txn).or_fault("read recent rows", tables.path())? {
@@ -74,8 +70,8 @@ impl Memtable {
             let record = seal::open(key, value).and_then(record::decode);
             let here = record.filter(|(row_key, _)| Band::of(row_key) == band);
             match here.ok_or_else(broken)? {
-                (row_key, []) => memtable.waiting.remove(row_key),
-                (row_key, _) => memtable.waiting.insert(row_key.into(), number),
+                (row_key, []) => memtable.buffered.remove(row_key),
+                (row_key, _) => memtable.buffered.insert(row_key.into(), number),
             };
             memtable.writer.found(band, number);
         }
@@ -84,7 +80,7 @@ impl Memtable {
 
     /// A copy that is only read. The map is persistent, so this takes constant time.
     pub(crate) fn frozen(&self) -> Self {
-        Self { waiting: self.waiting.clone(), writer: Writer::default() }
+        Self { buffered: self.buffered.clone(), writer: Writer::default() }
     }
 
     /// The stored row under `row_key`, wherever it is (K6).
@@ -94,7 +90,7 @@ impl Memtable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> heed::Result<Option<&'t [u8]>> {
-        match self.waiting.get(row_key) {
+        match self.buffered.get(row_key) {
             Some(number) => recorded(tables.recent, txn, (row_key, *number)).map(Some),
             None => tables.rows.get(txn, row_key),
         }
@@ -109,15 +105,14 @@ impl Memtable {
     ) -> heed::Result<Rows<'t>> {
         Ok(Rows {
             placed: tables.rows.range(txn, bounds)?.peekable(),
-            waiting: self.waiting.range::<_, [u8]>(*bounds).peekable(),
+            buffered: self.buffered.range::<_, [u8]>(*bounds).peekable(),
             recent: tables.recent,
             txn,
         })
     }
 }
 
-/// The row that this record is of. There is one: LMDB's transaction and the memtable belong
-/// together.
+/// The row in a record. It must exist, since `txn` and the memtable belong together.
 fn recorded<'t>(
     recent: Table,
     txn: &'t RoTxn<'_>,
@@ -132,7 +127,7 @@ fn recorded<'t>(
 /// Rows of both levels, in the order of their keys.
 pub(crate) struct Rows<'t> {
     placed: Peekable<RoRange<'t, Bytes, Bytes>>,
-    waiting: Peekable<RangedIter<'t, RowKey, u64, DefaultSharedPtr>>,
+    buffered: Peekable<RangedIter<'t, RowKey, u64, DefaultSharedPtr>>,
     recent: Table,
     txn: &'t RoTxn<'t>,
 }
@@ -141,16 +136,16 @@ impl<'t> Iterator for Rows<'t> {
     type Item = heed::Result<(&'t [u8], &'t [u8])>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let waiting = self.waiting.peek().map(|(row_key, _)| &row_key[..]);
-        match (self.placed.peek(), waiting) {
-            (Some(Ok((placed, _))), Some(waiting)) if *placed == waiting => {
+        let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
+        match (self.placed.peek(), buffered) {
+            (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {
                 let _older = self.placed.next();
             }
-            (Some(Ok((placed, _))), Some(waiting)) if *placed > waiting => {}
+            (Some(Ok((placed, _))), Some(buffered)) if *placed > buffered => {}
             (Some(_), _) => return self.placed.next(),
             (None, _) => {}
         }
-        let (row_key, number) = self.waiting.next()?;
+        let (row_key, number) = self.buffered.next()?;
         let row = recorded(self.recent, self.txn, (row_key, *number));
         Some(row.map(|row| (&row_key[..], row)))
     }

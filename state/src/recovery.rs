@@ -5,10 +5,9 @@
 //! it whole in the page cache, a crash of the machine may leave anything. The
 //! marker beside it tells which of the two happened.
 //!
-//! After a write or a sync that failed it says the same as after a crash of the machine:
-//! the system may have dropped changes, and shows them as long as their pages stay in
-//! memory. The log's failures count too. Its pages are mostly on the same disk, and only
-//! the log asks at once what became of them.
+//! A failed write or sync counts as a crash of the machine: the kernel may have dropped the
+//! changes, yet shows them as long as their pages stay in memory. So does a failure of the log,
+//! which is usually on the same disk, and notices sooner because it syncs.
 //!
 //! # Invariants
 //!
@@ -35,7 +34,7 @@ use crate::snapshot::{BadSnapshot, SnapshotFile};
 use crate::step::Steps;
 use crate::system::FORMAT;
 
-/// The boot of no machine.
+/// A boot id that never matches, so that the environment is discarded.
 const NO_BOOT: &str = "none: a write failed";
 
 /// How an environment was left, and by whom. `marker` in the group's directory,
@@ -196,9 +195,9 @@ pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bo
     Ok(fate == Fate::Discard)
 }
 
-/// The log met `fault`. If the disk did not take what was written to it, that may be so of
-/// the states as well, which nobody syncs: none of those that are in use in the groups'
-/// directories in `states` is kept. A full disk or map refuses, and loses nothing.
+/// The log met `fault`. A disk that lost its writes may have lost those of the states too, which
+/// are not synced. So every open environment under `states` is discarded at the next start. A full
+/// disk or map loses nothing, and does not count.
 pub fn distrust_all(states: &Path, fault: &Fault) {
     if !matches!(fault.cause, Cause::Io(_)) || fault.is_out_of_space() {
         return;
@@ -219,13 +218,13 @@ pub(crate) fn write_failed(folder: &Folder, fault: &Fault) {
 /// Makes the next start discard the environment. A store that is stopping may still have it open.
 fn distrust(folder: &Folder) {
     let marked = read_marker(folder).map_err(|error| error.to_string()).and_then(|marker| {
-        // Without a marker nothing vouches for it; what was closed was synced.
+        // Without a marker it is refused anyway; a clean one was synced.
         let Some(marker) = marker.filter(|marker| !marker.clean) else { return Ok(()) };
         let marker = Marker { boot_id: NO_BOOT.to_owned(), clean: false, ..marker };
         store_marker(folder, &marker).map_err(|fault| fault.to_string())
     });
     let Err(why) = marked else { return };
-    // What is not there is not trusted, and removing it takes no room.
+    // The marker cannot be written. Removing the file has the same effect, and needs no space.
     if let Err(fault) = folder.discard_environment() {
         let data = folder.data();
         tracing::error!(

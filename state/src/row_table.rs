@@ -146,7 +146,7 @@ impl RowTable {
         last: &[u8],
         keys_max: usize,
     ) -> Result<Vec<Vec<u8>>, Fault> {
-        let prefix = key::place(shard, collection);
+        let prefix = key::prefix(shard, collection);
         let from = match last.starts_with(&prefix) {
             true => Bound::Excluded(last),
             false => Bound::Included(&prefix[..]),

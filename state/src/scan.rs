@@ -34,7 +34,7 @@ use disk::fault::OrFault;
 
 use crate::data::counts::Counts;
 use crate::data::index;
-use crate::key::{self, PLACE_BYTES};
+use crate::key::{self, PREFIX_BYTES};
 use crate::read::ReadRejection;
 use crate::row::{self, Row};
 use crate::view::View;
@@ -275,12 +275,12 @@ impl<'v, 's> Merge<'v, 's> {
     }
 
     fn add(&mut self, shard: ShardId) -> Result<(), Fault> {
-        let place = key::place(shard, self.collection);
+        let prefix = key::prefix(shard, self.collection);
         let (first, past) = &self.span.classes;
-        let first = [&place, &first[..]].concat();
+        let first = [&prefix, &first[..]].concat();
         let past = match past {
-            Some(past) => Some([&place, &past[..]].concat()),
-            None => key::past_prefix(&place),
+            Some(past) => Some([&prefix, &past[..]].concat()),
+            None => key::past_prefix(&prefix),
         };
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds = (Bound::Included(&first[..]), past);
@@ -329,7 +329,7 @@ impl<'v, 's> Merge<'v, 's> {
                         user_key: parsed.user_key,
                         stored: None,
                     }),
-                    false => stored_key.get(PLACE_BYTES..).map(|user_key| Entry {
+                    false => stored_key.get(PREFIX_BYTES..).map(|user_key| Entry {
                         class: user_key,
                         user_key,
                         stored: Some(stored_value),

@@ -101,7 +101,7 @@ impl Key for CollectionId {
 
 impl Key for Partition {
     fn encode(self) -> impl AsRef<[u8]> {
-        key::place(self.0, self.1)
+        key::prefix(self.0, self.1)
     }
 
     fn decode(key: &[u8]) -> Option<Self> {

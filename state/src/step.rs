@@ -1,7 +1,7 @@
-//! Step: where may the process die, and does a test want to look there?
+//! Step: lets this crate's tests act at crash points.
 //!
-//! Work on files announces every point between two effects. A test hooks in,
-//! keeps a copy of the folder as a crash would leave it, or fails the step.
+//! Work on files announces every point between two effects. A test hooks in, and keeps a copy of
+//! the folder as a crash would leave it, or fails the step.
 
 use std::sync::Arc;
 

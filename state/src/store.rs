@@ -271,7 +271,7 @@ impl Store {
         let accepted = SnapshotFile::open(&path).and_then(|file| {
             file.verify_size(self.shared.options.snapshot_raw_bytes_max)?;
             let prepared = install::prepare(&self.shared.site(), &file)?;
-            // What openraft installs next; nobody else's bench is touched.
+            // Kept for the install that openraft asks for next.
             *self.shared.prepared.lock() = Some(prepared);
             Ok(file)
         });
@@ -287,7 +287,7 @@ impl Store {
     /// A bad snapshot leaves everything as it was. A snapshot that is not ahead
     /// of the state changes nothing.
     pub async fn install(&self, snapshot: SnapshotFile) -> Result<(), BadSnapshot> {
-        // Entries that are kept may be in the snapshot, and ahead of it.
+        // The backlog may be ahead of the snapshot.
         self.settle().await?;
         let started = Instant::now();
         let shared = self.shared.clone();

@@ -55,8 +55,7 @@ impl GroupTime {
     }
 }
 
-/// What a mutant reads of this machine's clock: within a second, so that it is still
-/// a time at which requests are carried out.
+/// The clock that an injected bug reads: less than a second, so that requests are still admitted.
 fn clock_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.subsec_millis().into()

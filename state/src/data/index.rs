@@ -26,7 +26,7 @@ use disk::fault::OrFault;
 use heed::RwTxn;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::key::{self, LMDB_KEY_BYTES_MAX, PLACE_BYTES};
+use crate::key::{self, LMDB_KEY_BYTES_MAX, PREFIX_BYTES};
 use crate::tables::Tables;
 
 /// Bytes of a value that order its entry.
@@ -41,7 +41,7 @@ const ESCAPED_ZERO: [u8; 2] = [0x00, 0xff];
 const HASH_BYTES: usize = 16;
 
 const _: () = assert!(
-    PLACE_BYTES + 2 * VALUE_PART_BYTES + MARK_WHOLE.len() + KEY_PART_BYTES + HASH_BYTES
+    PREFIX_BYTES + 2 * VALUE_PART_BYTES + MARK_WHOLE.len() + KEY_PART_BYTES + HASH_BYTES
         <= LMDB_KEY_BYTES_MAX,
     "an index entry of zeros must fit an LMDB key"
 );
@@ -73,8 +73,8 @@ pub(crate) fn entry<'k>(
 ) -> Entry<'k> {
     // Room for all but values full of zeros.
     let parts = value.len().min(VALUE_PART_BYTES) + user_key.len().min(KEY_PART_BYTES);
-    let mut key = Vec::with_capacity(PLACE_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
-    key.extend_from_slice(&key::place(shard, collection));
+    let mut key = Vec::with_capacity(PREFIX_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
+    key.extend_from_slice(&key::prefix(shard, collection));
     put_value(&mut key, value);
     match cut(user_key, KEY_PART_BYTES) {
         None => {
@@ -127,7 +127,7 @@ pub(crate) fn upper_edge(value: &[u8]) -> Vec<u8> {
 
 /// Takes a stored entry apart; `None` if it is not one.
 pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<Parsed<'t>> {
-    let entry = stored_key.get(PLACE_BYTES..)?;
+    let entry = stored_key.get(PREFIX_BYTES..)?;
     let (mark, mark_end) = find_mark(entry)?;
     let key_part = entry.get(mark_end..)?;
     let (user_key, key_class_end) = match key_part.len().checked_sub(HASH_BYTES) {
@@ -288,7 +288,7 @@ mod tests {
             let (stored_key, stored_value) = rest.split_at(length);
             match input.decode(|_| parse(stored_key, stored_value)) {
                 Some(parsed) => {
-                    assert!(stored_key[PLACE_BYTES..].starts_with(parsed.class));
+                    assert!(stored_key[PREFIX_BYTES..].starts_with(parsed.class));
                     let short = parsed.user_key.len() <= KEY_PART_BYTES;
                     assert!(short || parsed.user_key == stored_value);
                     Taken::Read

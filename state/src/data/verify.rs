@@ -137,10 +137,10 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
             report.problem(|| format!("row {}: key is short", hex::encode(row_key)));
             continue;
         };
-        let place = (shard, collection);
-        if current.is_none_or(|(last, _)| last != place) {
-            close_place(view, current.take(), report)?;
-            current = Some((place, Counts::default()));
+        let partition = (shard, collection);
+        if current.is_none_or(|(last, _)| last != partition) {
+            close_partition(view, current.take(), report)?;
+            current = Some((partition, Counts::default()));
         }
         let row = match Row::open(collection, user_key, stored) {
             Ok(row) => row,
@@ -169,7 +169,7 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
             verify_version(record.unwrap_or_default(), &row, row_key, report);
         }
     }
-    close_place(view, current, report)?;
+    close_partition(view, current, report)?;
     Ok(indexed_rows)
 }
 
@@ -213,17 +213,17 @@ fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Repo
 }
 
 /// Compares what was counted of a collection in a shard with what is stored (K3).
-fn close_place(
+fn close_partition(
     view: &View,
     counted: Option<(Partition, Counts)>,
     report: &mut Report,
 ) -> Result<(), Fault> {
-    let Some((place, counted)) = counted else { return Ok(()) };
+    let Some((partition, counted)) = counted else { return Ok(()) };
     report.total = report.total.plus(counted);
-    let stored = readable(view.shard_counts(place.0, place.1))?;
+    let stored = readable(view.shard_counts(partition.0, partition.1))?;
     if let Some(stored) = stored.filter(|stored| *stored != counted) {
-        let place = format!("collection {} in shard {}", place.1, place.0);
-        report.problem(|| format!("K3: {place} counts {stored:?}, holds {counted:?}"));
+        let partition = format!("collection {} in shard {}", partition.1, partition.0);
+        report.problem(|| format!("K3: {partition} counts {stored:?}, holds {counted:?}"));
     }
     Ok(())
 }
@@ -283,8 +283,7 @@ fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Resu
     Ok(())
 }
 
-/// Records of recent rows, indexed, shards, fences, meta and system rows pass their seals;
-/// those that a group reads now and then decode.
+/// Checks the seals of the small tables, and decodes the records that are seldom read.
 pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
     let sealed: [(&str, Table); 6] = [
         ("recent", view.tables.recent),

@@ -1,10 +1,10 @@
-//! Record: what a transaction writes down of a row that it changed.
+//! Record: one buffered change of a row, as bytes.
 //!
-//! `band:2 | number:8` -> `key length:2 | key in rows | stored row`. Without a row, `rows` has
-//! what there is.
+//! `band:2 | number:8` -> `key length:2 | key in rows | stored row`. A record without a row cancels
+//! the earlier ones of its key: `rows` is up to date.
 //!
-//! A band is [`BAND_SHARDS`] neighbouring shards, named by the first one. Its rows move
-//! together, and then all of its records from before that can go.
+//! A band is [`BAND_SHARDS`] neighbouring shards, named by the first one. Its rows are merged
+//! together, and then its older records are deleted as one range.
 
 /// With fewer, records would go sooner, and each transaction would add to more pages.
 const BAND_SHARDS: u16 = 64;
@@ -18,7 +18,7 @@ pub(super) struct Band(u16);
 impl Band {
     /// The one with the shard of this row.
     pub(super) fn of(row_key: &[u8]) -> Self {
-        // A key without a shard is none: whoever looks at its row says so.
+        // A key that is too short is reported when its row is read.
         let shard = row_key.first_chunk().map_or(0, |shard| u16::from_be_bytes(*shard));
         Self(shard - shard % BAND_SHARDS)
     }
@@ -31,7 +31,7 @@ impl Band {
         key
     }
 
-    /// What the keys of its rows are not below.
+    /// A lower bound of the keys of its rows.
     pub(super) fn begin(self) -> [u8; 2] {
         self.0.to_be_bytes()
     }

@@ -25,14 +25,16 @@ use crate::system;
 pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     let shelf = &shared.shelf;
     let _one_at_a_time = shelf.building.lock();
-    let bench = shared.folder.workbench("build")?;
+    let workdir = shared.folder.workdir("build")?;
     let packed = {
         let _environment_stays = shelf.copying.lock();
         let environment = shared.gate.environment()?;
-        let packed = pack_copy(shared, &environment, &bench.join("packed"))?;
+        let packed = pack_copy(shared, &environment, &workdir.join("packed"))?;
         // An inspecting process that was killed must not hold pages for ever.
-        let _cleared =
-            environment.heed().clear_stale_readers().or_fault("clear readers", bench.as_path())?;
+        let _cleared = environment
+            .heed()
+            .clear_stale_readers()
+            .or_fault("clear readers", workdir.as_path())?;
         packed
     };
     shared.steps.reach(CrashPoint::SnapshotSynced)?;
@@ -44,7 +46,7 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     shared.steps.reach(CrashPoint::SnapshotNamed)?;
 
     shelf.prune()?;
-    shared.folder.clear(&bench)?;
+    shared.folder.clear(&workdir)?;
     shared.steps.reach(CrashPoint::SnapshotPruned)?;
     Ok(kept)
 }
@@ -55,7 +57,7 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
     thread::scope(|scope| {
         let (copy, end) = io::pipe().or_fault("make pipe", to)?;
         let mut copy = BufReader::with_capacity(1 << 18, copy);
-        // N2: until the copy has begun, what is read here is what it will be of.
+        // N2: no commit may fall between reading the position and the start of the copy.
         let nothing_is_committed = shared.shelf.committing.lock();
         let position = {
             let view = shared.gate.view()?;
@@ -81,7 +83,7 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
         });
         // LMDB writes to the end, whether or not it could be packed.
         let _left = io::copy(&mut copy, &mut io::sink()).or_fault("read copy", to)?;
-        // Why a copy ended early is what matters, not that it did.
+        // The copy's error comes first: it is the cause if packing failed too.
         copying.join().expect("nothing in a copy panics")?;
         packed
     })

@@ -14,7 +14,7 @@ use super::{BadSnapshot, Header};
 const PREFIX: &str = "state_";
 const SUFFIX: &str = ".gz";
 
-/// How much is shown of what is no name. A name is shorter.
+/// Characters of an invalid name that an error shows. A valid name is shorter.
 const NAME_CHARS_SHOWN: usize = 100;
 
 /// One snapshot file whose name and header were read.

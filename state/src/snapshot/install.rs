@@ -34,7 +34,7 @@ const RAW_BYTES_MIN: u64 = 2 << 12;
 /// it goes away.
 #[derive(Debug)]
 pub(crate) struct Prepared {
-    bench: Bench,
+    workdir: Workdir,
     /// Where it is applied to.
     pub position: Position,
     /// The snapshot it comes from.
@@ -43,15 +43,15 @@ pub(crate) struct Prepared {
 
 /// A directory that is removed with its owner, or at the next open.
 #[derive(Debug)]
-struct Bench(PathBuf);
+struct Workdir(PathBuf);
 
-impl Bench {
+impl Workdir {
     fn data(&self) -> PathBuf {
         self.0.join(DATA_FILE)
     }
 }
 
-impl Drop for Bench {
+impl Drop for Workdir {
     fn drop(&mut self) {
         let _gone_or_at_the_next_open = fs::remove_dir_all(&self.0);
     }
@@ -76,12 +76,12 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     if snapshot.header().raw_bytes < RAW_BYTES_MIN {
         return Err(differs("too short for a data file"));
     }
-    let bench = Bench(site.folder.workbench(&site.shelf.next_bench())?);
-    pack::unpack(snapshot, &bench.data())?;
+    let workdir = Workdir(site.folder.workdir(&site.shelf.next_workdir())?);
+    pack::unpack(snapshot, &workdir.data())?;
     if InjectedBug::SnapshotWithoutDedup.is_active() {
-        forget_requests(&bench.0, site.map_bytes)?;
+        forget_requests(&workdir.0, site.map_bytes)?;
     }
-    let content = read_content(&bench.0, site.map_bytes, snapshot.header().group);
+    let content = read_content(&workdir.0, site.map_bytes, snapshot.header().group);
     let content = content.map_err(damaged)?;
     let header = snapshot.header();
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
@@ -95,7 +95,7 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
         return Err(differs("another membership"));
     }
     site.steps.reach(CrashPoint::SnapshotUnpacked)?;
-    Ok(Prepared { bench, position, snapshot: snapshot.clone() })
+    Ok(Prepared { workdir, position, snapshot: snapshot.clone() })
 }
 
 /// Keeps the prepared snapshot among the group's own, durably. From here on a
@@ -109,15 +109,15 @@ pub(crate) fn keep(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
 
 /// Puts the prepared data file in the environment's place, which is closed.
 pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
-    site.folder.replace_environment(&prepared.bench.data())?;
+    site.folder.replace_environment(&prepared.workdir.data())?;
     site.steps.reach(CrashPoint::StateReplaced)?;
     site.folder.remove_lock()?;
     site.folder.sync()?;
     site.steps.reach(CrashPoint::StateUnlocked)
 }
 
-/// Opens the environment in `directory` for reading and asks it who it is;
-/// `None` if it has no system rows.
+/// Checks the whole environment in `directory`, and reads its owner and position; `None` if it has
+/// no system rows.
 fn read_content(
     directory: &Path,
     map_bytes: usize,
@@ -140,14 +140,14 @@ fn read_content(
     content
 }
 
-/// What a mutant does to the data file in `bench`.
-fn forget_requests(bench: &Path, map_bytes: usize) -> Result<(), Fault> {
+/// An injected bug: empties the dedup table of the data file in `workdir`.
+fn forget_requests(workdir: &Path, map_bytes: usize) -> Result<(), Fault> {
     let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::EveryCommit };
-    let environment = Environment::open(bench, &options)?;
-    let mut txn = environment.heed().write_txn().or_fault("begin write", bench)?;
+    let environment = Environment::open(workdir, &options)?;
+    let mut txn = environment.heed().write_txn().or_fault("begin write", workdir)?;
     let tables = Tables::create(&environment, &mut txn)?;
-    tables.dedup.clear(&mut txn).or_fault("forget requests", bench)?;
-    txn.commit().or_fault("forget requests", bench)?;
+    tables.dedup.clear(&mut txn).or_fault("forget requests", workdir)?;
+    txn.commit().or_fault("forget requests", workdir)?;
     let closed = environment.close(Duration::from_secs(1));
     assert!(closed, "nobody looks at an unpacked file");
     Ok(())

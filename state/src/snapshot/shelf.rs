@@ -30,7 +30,7 @@ pub(crate) struct Shelf {
     cluster: ClusterId,
     group: GroupId,
     stock: Mutex<Stock>,
-    benches: AtomicU64,
+    workdirs: AtomicU64,
     /// Held while a snapshot is built: one at a time.
     pub(crate) building: Mutex<()>,
     /// Held for each commit, and by a build until it knows what it copies.
@@ -69,7 +69,7 @@ impl Shelf {
             cluster,
             group,
             stock: Mutex::new(Stock { files, verified: BTreeSet::new() }),
-            benches: AtomicU64::new(0),
+            workdirs: AtomicU64::new(0),
             building: Mutex::new(()),
             committing: Mutex::new(()),
             copying: Mutex::new(()),
@@ -182,8 +182,8 @@ impl Shelf {
     }
 
     /// The name of a directory to unpack a snapshot in, another each time.
-    pub(crate) fn next_bench(&self) -> String {
-        format!("install-{}", self.benches.fetch_add(1, Ordering::Relaxed))
+    pub(crate) fn next_workdir(&self) -> String {
+        format!("install-{}", self.workdirs.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Checks whose a file from anywhere is.

@@ -1,4 +1,4 @@
-//! Open: a folder to an environment that can be trusted.
+//! Open: recovers and checks the environment in a group's folder.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::system::{self, FORMAT, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
 use crate::view::{View, begin_read};
 
-/// Views open at once. A slot costs 64 bytes; who takes views bounds them.
+/// Views open at once. A slot costs 64 bytes; callers limit how many they take.
 const READERS_MAX: u32 = 4096;
 
-/// How long closing an environment may take that nobody looks at.
+/// How long closing an environment without views may take.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An opened folder.

@@ -13,8 +13,8 @@ use crate::system::FORMAT;
 /// The environment's map by default: address space, not disk.
 pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
 
-/// Twice the largest `storage.map_size`: no state is larger. What a replica may hold itself
-/// does not matter, for another one may hold more, and this one has to take it.
+/// Twice the largest `storage.map_size`: no state is larger. This node's own setting does not
+/// count, because it must accept the snapshot of a peer with a larger one.
 const SNAPSHOT_RAW_BYTES_MAX: u64 = 2 << 40;
 
 /// How long an install waits for views to end, by default. Views are short.

@@ -26,7 +26,7 @@ use crate::view::begin_read;
 /// says that it waits.
 const LOG_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Takes what entries came to, one list of answers for each.
+/// Receives the answers, one list per entry.
 pub(crate) type HandOut = Box<dyn FnOnce(Vec<Answers>) + Send>;
 
 /// What the thread is asked to do.
@@ -60,7 +60,7 @@ pub(crate) struct Apply {
     pub done: Done,
 }
 
-/// Whoever waits for an order.
+/// Reports the result of an order, once.
 pub(crate) struct Done(Option<oneshot::Sender<Result<(), Fault>>>);
 
 impl Done {
@@ -80,7 +80,7 @@ impl Done {
 /// Where orders come from.
 pub(super) struct Inbox {
     orders: mpsc::Receiver<Order>,
-    /// Was taken before its time, and comes next.
+    /// An order that ended the open transaction, and runs next.
     put_back: Option<Order>,
 }
 
@@ -89,7 +89,7 @@ impl Inbox {
         Self { orders, put_back: None }
     }
 
-    /// Waits for the next order. `None` when nobody is left who could give one.
+    /// Waits for the next order; `None` when every handle of the store is dropped.
     fn take(&mut self) -> Option<Order> {
         self.put_back.take().or_else(|| self.orders.blocking_recv())
     }
@@ -148,15 +148,15 @@ impl StateWorker {
         if self.shared.health.has_failed() {
             return Err(self.shared.health.gone());
         }
-        // Here, so that it goes off before whoever waits is let go.
+        // Created here, so that a panic is recorded before the waiting caller wakes.
         let _alarm = Alarm(self.shared.clone());
         let result = work(self);
         result.inspect_err(|fault| self.shared.health.fail(fault))
     }
 
-    /// G1: applies entries in one transaction, which stays open for the orders that come
-    /// next until somebody is to see them: pages that several of them change are written
-    /// once. Leaves in `order` the last of them. `None` if the store was closed first.
+    /// G1: applies entries in one transaction. It stays open for the following orders until one
+    /// asks for a commit, so that pages are written once. Leaves the last of these in `order`.
+    /// `None` if the store was closed first.
     fn apply(
         &mut self,
         order: &mut Apply,
@@ -186,7 +186,7 @@ impl StateWorker {
                 answers.push(self.apply_entry(&mut txn, entry, &mut position)?);
             }
             self.shared.steps.reach(CrashPoint::StateApplied)?;
-            // What the meta group decides is looked up here by whoever asked for it.
+            // Answered after the commit: the caller looks the result up in the meta state.
             if self.shared.options.group == GroupId::META {
                 break answers;
             }
@@ -204,7 +204,7 @@ impl StateWorker {
             idle += waiting.elapsed();
             match came {
                 Some(Order::Apply(more)) => *order = more,
-                // Nobody is left who could see them, and the log has them.
+                // The store is dropped. The log still has these entries.
                 None => return Ok(None),
                 other => {
                     inbox.put_back = other;

@@ -1,9 +1,8 @@
-//! Behind: changed pages go to the disk a few at a time.
+//! Write-behind: sends changed pages to the disk a few at a time.
 //!
-//! A commit leaves its pages in the system's memory. Left alone, the system writes what many
-//! seconds have changed at once: tens of thousands of pages all over the file, for which every
-//! log on that disk waits. So a thread walks over the file of a large state, round after round,
-//! and has the system begin with what changed there.
+//! A commit leaves its pages in the page cache. Left alone, the kernel writes the changes of many
+//! seconds at once, and every sync of the log on that disk waits for them. So a thread walks over
+//! the file of a large state again and again, and starts the writeback of one part at a time.
 //!
 //! Nobody waits for these writes, and they make nothing durable: the log is what survives a
 //! crash of the machine, and the state is synced when it is closed.
@@ -25,7 +24,7 @@ use disk::{Fault, bulk};
 
 use crate::folder::Folder;
 
-/// How long one walk takes. Whoever syncs the file system finds the changes of as long a time.
+/// How long one walk takes, and so how long a page stays dirty.
 const ROUND: Duration = Duration::from_secs(4);
 
 /// Steps of a walk. With 1,000 puts a second, a step finds a handful of pages.
@@ -47,7 +46,7 @@ pub(super) fn begin(folder: &Folder, group: GroupId) -> Result<Handle, Fault> {
 
 struct Walk {
     path: PathBuf,
-    /// When the file had changed last as the last round began.
+    /// The file's modification time at the start of the last round.
     changed: Option<SystemTime>,
     end: Receiver<()>,
 }

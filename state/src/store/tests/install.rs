@@ -160,7 +160,7 @@ impl Scene {
     }
 
     /// What is unpacked now.
-    fn benches(&self) -> Vec<std::ffi::OsString> {
+    fn workdirs(&self) -> Vec<std::ffi::OsString> {
         let scratch = fs::read_dir(self.lab.path().join("scratch"));
         scratch.map_or(vec![], |found| found.map(|entry| entry.unwrap().file_name()).collect())
     }
@@ -239,9 +239,9 @@ fn bombs_are_refused() {
     let BadSnapshot::TooLarge { bytes, bytes_max } = bad else { panic!("{bad}") };
     assert_eq!(bytes_max, scene.good.header().raw_bytes);
     assert_eq!(bytes, bytes_max + 1, "unpacking stops at the limit");
-    assert_eq!(scene.benches().len(), 1, "what is left is the good one, accepted before");
+    assert_eq!(scene.workdirs().len(), 1, "what is left is the good one, accepted before");
     scene.lab.apply(&scene.store, &log_to(20)[4..]);
-    assert!(scene.benches().is_empty(), "and that is of no use any more");
+    assert!(scene.workdirs().is_empty(), "and that is of no use any more");
 }
 
 #[test]
