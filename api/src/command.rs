@@ -223,6 +223,37 @@ impl Operation {
         }
     }
 
+    /// The operation's name in `rdb inspect`.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Put { .. } => "put",
+            Self::PutValue { .. } => "put value",
+            Self::Delete { .. } => "delete",
+            Self::DeleteValue { .. } => "delete value",
+            Self::Append { .. } => "append",
+        }
+    }
+
+    /// The value that the client sent, if the operation takes one.
+    #[must_use]
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            Self::Put { value, .. }
+            | Self::PutValue { value, .. }
+            | Self::DeleteValue { value, .. }
+            | Self::Append { value, .. } => Some(value),
+            Self::Delete { .. } => None,
+        }
+    }
+
+    /// The limit on the new value, for an operation that computes it from the old one.
+    #[must_use]
+    pub fn result_bytes_max(&self) -> Option<usize> {
+        let Self::Append { bytes_max, .. } = self else { return None };
+        Some(*bytes_max as usize)
+    }
+
     /// What it asks, hashed together with the collection's *name*: a retry
     /// after the collection was dropped and made again is still the same request.
     /// Settings of the entry node are left out, so retries through other nodes agree.
@@ -259,16 +290,13 @@ impl Operation {
         }
     }
 
+    /// Bytes of keys and values, to size the buffer for encoding.
     fn size(&self) -> usize {
-        match self {
-            Self::Put { key, value, condition } => {
-                key.len() + value.len() + condition.value().map_or(0, Bytes::len)
-            }
-            Self::Delete { key, condition } => key.len() + condition.value().map_or(0, Bytes::len),
-            Self::PutValue { key, value }
-            | Self::DeleteValue { key, value }
-            | Self::Append { key, value, .. } => key.len() + value.len(),
-        }
+        let expected = match self {
+            Self::Put { condition: Condition::Value(expected), .. } => expected.len(),
+            _ => 0,
+        };
+        self.key().len() + self.value().map_or(0, Bytes::len) + expected
     }
 
     fn encode(&self, form: &mut BytesMut) {
@@ -315,13 +343,6 @@ fn takes_room(operation: u8) -> bool {
 }
 
 impl Condition {
-    fn value(&self) -> Option<&Bytes> {
-        match self {
-            Self::Value(value) => Some(value),
-            Self::Always | Self::Absent | Self::Version(_) => None,
-        }
-    }
-
     fn encoded(&self) -> BytesMut {
         let mut form = BytesMut::new();
         self.encode(&mut form);

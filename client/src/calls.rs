@@ -9,6 +9,7 @@ use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use reqwest::Url;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::answer::{Answer, Page, Row, Written};
@@ -18,7 +19,6 @@ use crate::error::Error;
 use crate::health::{self, Health, Probe};
 use crate::leaders::Leaders;
 use crate::locate::{Held, Located};
-use crate::request::{Payload, Request};
 use crate::retry::{Budget, Decision, Policy, Progress};
 use crate::snapshots::{self, Asked};
 use crate::status::{self, Seen};
@@ -74,6 +74,39 @@ pub struct Range<'r> {
     pub limit: Option<usize>,
     /// Where the last page ended.
     pub cursor: Option<&'r str>,
+}
+
+/// One request, as JSON.
+#[derive(Debug, Default, Serialize)]
+struct Request<'r> {
+    action: &'static str,
+    payload: Payload<'r>,
+}
+
+/// Its payload. What is absent is not sent.
+#[derive(Debug, Default, Serialize)]
+struct Payload<'r> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    collection: Option<&'r str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'r str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'r str>,
+    /// Outer `None`: not sent. Inner: null, which means that there is no row.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected: Option<Option<&'r str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    if_version: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end: Option<&'r str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Option<&'r str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<&'r str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    consistency: Option<&'static str>,
 }
 
 impl Client {

@@ -42,7 +42,6 @@ pub mod health;
 mod hostile;
 pub mod leaders;
 mod locate;
-mod request;
 pub mod retry;
 pub mod snapshots;
 pub mod status;

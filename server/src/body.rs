@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::admission::{BodyBytes, BodyHold};
 use crate::options::Options;
-use crate::refused::{Limit, Refused};
+use crate::refused::Refused;
 
 /// A whole body, and the room it takes.
 #[derive(Debug)]
@@ -93,11 +93,6 @@ async fn next_data(body: &mut (impl Body<Data = Bytes> + Unpin)) -> Result<Optio
 fn too_long(options: &Options) -> Refused {
     let most = options.body_bytes_max();
     let value = options.value_bytes_max;
-    Refused::too_large(
-        format!(
-            "request body too large: at most {most} bytes, \
-             enough for a value of {value} bytes (setting limits.value_bytes_max)"
-        ),
-        Limit { most, setting: Some("limits.value_bytes_max") },
-    )
+    let text = format!("at most {most} bytes, enough for a value of {value} bytes");
+    Refused::too_large(&format!("request body too large: {text}"), most)
 }

@@ -2,8 +2,8 @@
 //!
 //! A refusal names the field as its dialect calls it, the limit, and what to do.
 
+use api::Condition;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
-use axum::http::StatusCode;
 
 use crate::refused::{Limit, Refused};
 
@@ -26,9 +26,16 @@ pub(crate) fn value(length: usize, most: usize, field: &str) -> Result<(), Refus
     if length <= most {
         return Ok(());
     }
-    let setting = "limits.value_bytes_max";
-    let text = format!("{field} is too large: at most {most} bytes (setting {setting})");
-    Err(Refused::too_large(text, Limit { most, setting: Some(setting) }))
+    Err(Refused::too_large(&format!("{field} is too large: at most {most} bytes"), most))
+}
+
+/// The condition of a delete. Version 0 stands for "no row", which cannot be deleted.
+pub(crate) fn delete_condition(version: Option<u64>, field: &str) -> Result<Condition, Refused> {
+    if version == Some(0) {
+        let text = format!("{field} is 0, which means no row: give the row's version");
+        return Err(Refused::bad_request(text));
+    }
+    Ok(version.map_or(Condition::Always, Condition::Version))
 }
 
 /// How many rows a page may have.
@@ -48,6 +55,5 @@ fn at_most(length: usize, most: usize, field: &str) -> Result<(), Refused> {
 }
 
 fn limited(text: String, most: usize) -> Refused {
-    let limit = Some(Limit { most, setting: None });
-    Refused { limit, ..Refused::new(StatusCode::BAD_REQUEST, "bad_request", text) }
+    Refused { limit: Some(Limit { most, setting: None }), ..Refused::bad_request(text) }
 }

@@ -43,7 +43,7 @@ use parse::Fields;
 use reply::Reply;
 use request::{Request, Verb};
 
-pub(crate) use request::OPS;
+pub(crate) use request::VERBS;
 
 /// Where requests in this dialect are.
 pub(crate) const PATH: &str = "/command";
@@ -107,12 +107,12 @@ where
         })
     })?;
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
-    measured.is(verb.op());
+    measured.is(verb.op);
     let answered = match check(door, caller, head, verb, fields, &bytes) {
         Ok((call, request)) => carry_out(door, call, request, hold).await,
         Err(refused) => Err(refused),
     };
-    if verb.writes() { answered.map_err(ambiguous) } else { answered }
+    if verb.writes { answered.map_err(ambiguous) } else { answered }
 }
 
 /// Everything that a request may be refused for before it has done anything.
@@ -120,7 +120,7 @@ fn check<S: Service>(
     door: &Door<S>,
     caller: Caller,
     head: &Parts,
-    verb: Verb,
+    verb: &Verb,
     fields: Fields<'_>,
     body: &Bytes,
 ) -> Result<(Call, Request), Refused> {
@@ -153,14 +153,9 @@ async fn carry_out<S: Service>(
 fn consistency_asked(query: Option<&str>) -> Result<Option<Consistency>, Refused> {
     let mut asked = None;
     for pair in query.unwrap_or_default().split('&') {
-        let Some(("consistency", value)) = pair.split_once('=').or(Some((pair, ""))) else {
-            continue;
-        };
-        let consistency = request::consistency(value)?;
-        if asked.is_some_and(|asked| asked != consistency) {
-            return Err(request::two_consistencies());
+        if let ("consistency", name) = pair.split_once('=').unwrap_or((pair, "")) {
+            asked = Some(request::consistency(name, asked)?);
         }
-        asked = Some(consistency);
     }
     Ok(asked)
 }

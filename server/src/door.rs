@@ -71,8 +71,8 @@ impl<S: Service> Door<S> {
         Self {
             service,
             counters: Arc::default(),
-            requests: Arc::new(Requests::new(&command::OPS)),
-            grpc_requests: Arc::new(Requests::new(&grpc::OPS)),
+            requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
+            grpc_requests: Arc::new(Requests::new(grpc::OPS)),
             expiries: Arc::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
             start_seconds: since_epoch.as_secs_f64(),

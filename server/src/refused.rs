@@ -70,25 +70,19 @@ impl Refused {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
     }
 
-    /// Something in the request is longer than `limit`.
-    pub(crate) fn too_large(text: impl Into<Cow<'static, str>>, limit: Limit) -> Self {
+    /// Something is longer than `most` bytes, a bound that follows from the longest value.
+    pub(crate) fn too_large(text: &str, most: usize) -> Self {
+        let setting = "limits.value_bytes_max";
+        let text = format!("{text} (setting {setting})");
         let refused = Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text);
-        Self { limit: Some(limit), ..refused }
+        Self { limit: Some(Limit { most, setting: Some(setting) }), ..refused }
     }
 
-    /// What `operation` would leave is longer than the entry node allows.
+    /// The value that `operation` would produce is longer than this node allows.
     pub(crate) fn result_too_large(operation: &Operation) -> Self {
-        let most = match operation {
-            Operation::Append { bytes_max, .. } => *bytes_max as usize,
-            Operation::Put { value, .. }
-            | Operation::PutValue { value, .. }
-            | Operation::DeleteValue { value, .. } => value.len(),
-            Operation::Delete { .. } => 0,
-        };
-        let setting = "limits.value_bytes_max";
-        let text =
-            format!("the value would be too large: at most {most} bytes (setting {setting})");
-        Self::too_large(text, Limit { most, setting: Some(setting) })
+        let sent = operation.value().map_or(0, |value| value.len());
+        let most = operation.result_bytes_max().unwrap_or(sent);
+        Self::too_large(&format!("the value would be too large: at most {most} bytes"), most)
     }
 
     /// As many requests are inside as may be.

@@ -12,7 +12,6 @@ use api::Applied;
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::stream_answer::Result as Answered;
-use api::wire::kv::stream_request::Action;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -233,7 +232,7 @@ impl Driver {
                 open.sent_at_ms = now_ms;
             }
             let action = open.order.action.clone();
-            bytes += size(&action);
+            bytes += action.encoded_len();
             let sent_at_ms = open.sent_at_ms;
             requests.push(kv::StreamRequest { sequence, sent_at_ms, action: Some(action) });
         }
@@ -327,13 +326,4 @@ impl Line {
 
 fn failed(trouble: Trouble, code: &str, message: &str) -> Failed {
     Failed { trouble, status: 0, code: code.to_owned(), message: message.to_owned() }
-}
-
-/// About how many bytes of a message it takes.
-fn size(action: &Action) -> usize {
-    match action {
-        Action::Put(put) => put.key.len() + put.value.len(),
-        Action::Append(append) => append.key.len() + append.value.len(),
-        Action::Delete(_) | Action::Get(_) => 0,
-    }
 }

@@ -69,7 +69,8 @@ impl Reply {
     fn ok(body: &impl Serialize) -> Self {
         let mut headers = HeaderMap::with_capacity(headers::USUAL);
         headers.insert(CONTENT_TYPE, JSON);
-        Self { status: StatusCode::OK, headers, body: json(body), hold: BodyHold::default() }
+        let body = serde_json::to_vec(body).expect("a reply is texts in lists");
+        Self { status: StatusCode::OK, headers, body, hold: BodyHold::default() }
     }
 
     /// Takes room for the body until the client has taken it. Without room, an
@@ -128,15 +129,18 @@ pub(crate) fn written(
     written: &Written,
 ) -> Result<Reply, Refused> {
     let outcome = &written.outcome;
-    let value = match outcome.verdict {
-        Verdict::Done | Verdict::Already => Some(value_after(operation, &outcome.value)),
-        Verdict::NotFound => None,
-        Verdict::Mismatch => match (&outcome.value, outcome.version) {
-            (Value::None, 0) => None,
-            (value, _) => Some(carried(value)),
-        },
-        Verdict::Conflict => return Err(conflict()),
-        Verdict::TooLarge => return Err(Refused::result_too_large(operation)),
+    let value: Option<&[u8]> = match (outcome.verdict, &outcome.value) {
+        (Verdict::Conflict, _) => return Err(conflict()),
+        (Verdict::TooLarge, _) => return Err(Refused::result_too_large(operation)),
+        (Verdict::NotFound, _) => None,
+        (Verdict::Mismatch, Value::None) if outcome.version == 0 => None,
+        (_, Value::Bytes(bytes)) => Some(bytes),
+        // There is a row, but the outcome does not have its value.
+        (_, Value::Omitted) | (Verdict::Mismatch, Value::None) => Some(b""),
+        // An outcome does not repeat the value that the client sent.
+        (Verdict::Done | Verdict::Already, Value::None) => {
+            Some(operation.value().map_or(b"", |value| value))
+        }
     };
     let shown = value.map(str::from_utf8);
     let row = match shown {
@@ -156,24 +160,6 @@ pub(crate) fn written(
         reply.headers.insert(header::APPLIED, NOT_APPLIED);
     }
     Ok(reply)
-}
-
-/// The value that a write left, or took away.
-fn value_after<'a>(operation: &'a Operation, value: &'a Value) -> &'a [u8] {
-    match operation {
-        Operation::Put { value, .. }
-        | Operation::PutValue { value, .. }
-        | Operation::DeleteValue { value, .. } => value,
-        Operation::Delete { .. } | Operation::Append { .. } => carried(value),
-    }
-}
-
-fn carried(value: &Value) -> &[u8] {
-    match value {
-        Value::Bytes(bytes) => bytes,
-        // Omitted: there is a row, whose bytes a replay does not have.
-        Value::None | Value::Omitted => b"",
-    }
 }
 
 /// The answer to a read of one row.
@@ -231,10 +217,6 @@ fn triple<'a>(collection: &'a str, key: &'a [u8], value: &'a [u8]) -> Result<Tri
              read it by the interface that wrote it",
         )),
     }
-}
-
-fn json(body: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(body).expect("a reply is texts in lists")
 }
 
 #[cfg(test)]

@@ -47,106 +47,70 @@ pub(crate) enum Action {
     List,
 }
 
-/// The dialect's verbs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verb {
-    Put,
-    Get,
-    Delete,
-    Append,
-    Cas,
-    Range,
-    Find,
-    Create,
-    Drop,
-    List,
+/// One value of the field `action`.
+pub(crate) struct Verb {
+    name: &'static str,
+    /// The label `op` in metrics.
+    pub(crate) op: &'static str,
+    /// Whether it may change anything.
+    pub(crate) writes: bool,
+    /// The fields that it takes besides `collection`, `value` and `consistency`.
+    takes: &'static [&'static str],
+    build: Build,
 }
 
-const VERBS: &str = "put, get, delete, append, cas, range, find, \
-    \"create collection\", \"drop collection\", \"list collections\"";
+/// Validates the fields of one verb.
+type Build = fn(&Draft<'_>) -> Result<Action, Refused>;
 
-/// What metrics call the verbs.
-pub(crate) const OPS: [&str; 10] = [
-    "put",
-    "get",
-    "delete",
-    "append",
-    "cas",
-    "range",
-    "find",
-    "create_collection",
-    "drop_collection",
-    "list_collections",
+/// The only verb that names no collection.
+const LIST: &str = "list collections";
+
+/// Every action of `/command`. Parsing, error messages and metrics all follow this table.
+pub(crate) const VERBS: &[Verb] = &[
+    Verb::write("put", &["key", "if_version"], |draft| draft.put().map(Action::Write)),
+    Verb::read("get", &["key"], |draft| draft.get()),
+    Verb::write("delete", &["key", "if_version"], |draft| draft.delete().map(Action::Write)),
+    Verb::write("append", &["key"], |draft| draft.append().map(Action::Write)),
+    Verb::write("cas", &["key", "if_version", "expected"], |draft| draft.cas().map(Action::Write)),
+    Verb::read("range", &["key", "end", "prefix", "limit", "cursor"], |draft| draft.range()),
+    Verb::read("find", &["limit", "cursor"], |draft| draft.scan(Range::Value(draft.value()?))),
+    Verb {
+        op: "create_collection",
+        ..Verb::write("create collection", &[], |_| Ok(Action::Create))
+    },
+    Verb { op: "drop_collection", ..Verb::write("drop collection", &[], |_| Ok(Action::Drop)) },
+    Verb { op: "list_collections", ..Verb::read(LIST, &[], |_| Ok(Action::List)) },
 ];
 
 impl Verb {
-    /// What metrics call it: one of [`OPS`].
-    pub(crate) fn op(self) -> &'static str {
-        let [put, get, delete, append, cas, range, find, create, drop, list] = OPS;
-        match self {
-            Self::Put => put,
-            Self::Get => get,
-            Self::Delete => delete,
-            Self::Append => append,
-            Self::Cas => cas,
-            Self::Range => range,
-            Self::Find => find,
-            Self::Create => create,
-            Self::Drop => drop,
-            Self::List => list,
-        }
+    const fn read(name: &'static str, takes: &'static [&'static str], build: Build) -> Self {
+        Self { name, op: name, writes: false, takes, build }
     }
 
-    /// Whether it may change anything.
-    pub(crate) fn writes(self) -> bool {
-        match self {
-            Self::Put | Self::Delete | Self::Append | Self::Cas | Self::Create | Self::Drop => true,
-            Self::Get | Self::Range | Self::Find | Self::List => false,
-        }
+    const fn write(name: &'static str, takes: &'static [&'static str], build: Build) -> Self {
+        Self { writes: true, ..Self::read(name, takes, build) }
     }
 
-    /// What the field `action` says.
-    pub(crate) fn of(action: Option<&str>) -> Result<Self, Refused> {
-        Ok(match action {
-            Some("put") => Self::Put,
-            Some("get") => Self::Get,
-            Some("delete") => Self::Delete,
-            Some("append") => Self::Append,
-            Some("cas") => Self::Cas,
-            Some("range") => Self::Range,
-            Some("find") => Self::Find,
-            Some("create collection") => Self::Create,
-            Some("drop collection") => Self::Drop,
-            Some("list collections") => Self::List,
-            None | Some("") => {
-                return Err(Refused::bad_request(format!(
-                    "action is missing: give one of {VERBS}"
-                )));
-            }
-            Some(_) => {
-                let text = format!("action is unknown: give one of {VERBS}");
-                return Err(Refused { code: "unknown_action", ..Refused::bad_request(text) });
-            }
+    /// Looks up the field `action`.
+    pub(crate) fn of(action: Option<&str>) -> Result<&'static Self, Refused> {
+        VERBS.iter().find(|verb| Some(verb.name) == action).ok_or_else(|| {
+            let (code, problem) = match action {
+                None | Some("") => ("bad_request", "missing"),
+                Some(_) => ("unknown_action", "unknown"),
+            };
+            let shown =
+                |name: &str| if name.contains(' ') { format!("{name:?}") } else { name.into() };
+            let names: Vec<_> = VERBS.iter().map(|verb| shown(verb.name)).collect();
+            let text = format!("action is {problem}: give one of {}", names.join(", "));
+            Refused { code, ..Refused::bad_request(text) }
         })
-    }
-
-    /// Fields beyond rdbv2's two that mean something to it.
-    fn takes(self) -> &'static [&'static str] {
-        match self {
-            Self::Put | Self::Delete => &["key", "if_version"],
-            Self::Get | Self::Append => &["key"],
-            Self::Cas => &["key", "if_version", "expected"],
-            Self::Range => &["key", "end", "prefix", "limit", "cursor"],
-            Self::Find => &["limit", "cursor"],
-            Self::Create | Self::Drop | Self::List => &[],
-        }
     }
 }
 
 /// Judges the `fields` of a request for `verb`, which were read from `body`.
 /// `asked` is what the query says.
 pub(crate) fn check(
-    verb: Verb,
+    verb: &Verb,
     fields: Fields<'_>,
     body: &Bytes,
     value_bytes_max: usize,
@@ -157,21 +121,22 @@ pub(crate) fn check(
         return Err(Refused { code: "not_supported", ..Refused::bad_request(text) });
     }
     only_fields_of(verb, &fields)?;
-    let consistency = one_consistency(fields.consistency.as_deref(), asked)?;
-    let writes = verb.writes();
-    let draft = Draft { verb, fields, body, value_bytes_max };
-    if verb == Verb::List {
-        let collection = String::new();
-        return Ok(Request { collection, action: Action::List, consistency, writes });
+    let consistency = match fields.consistency.as_deref() {
+        Some(name) => consistency(name, asked)?,
+        None => asked.unwrap_or_default(),
+    };
+    let mut collection = "";
+    if verb.name != LIST {
+        collection = fields.collection.as_deref().unwrap_or_default();
+        bounds::collection(collection, "payload.collection")?;
     }
-    let collection = draft.collection()?;
-    let action = draft.action(&collection)?;
-    Ok(Request { collection, action, consistency, writes })
+    let action = (verb.build)(&Draft { collection, fields: &fields, body, value_bytes_max })?;
+    Ok(Request { collection: collection.to_owned(), action, consistency, writes: verb.writes })
 }
 
 /// A field that would be ignored may be the one that mattered: `drop
 /// collection` with a key was meant for a row.
-fn only_fields_of(verb: Verb, fields: &Fields<'_>) -> Result<(), Refused> {
+fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), Refused> {
     let given = [
         ("key", fields.key.is_some()),
         ("expected", fields.expected != Expected::Missing),
@@ -182,7 +147,7 @@ fn only_fields_of(verb: Verb, fields: &Fields<'_>) -> Result<(), Refused> {
         ("cursor", fields.cursor.is_some()),
     ];
     for (name, given) in given {
-        if given && !verb.takes().contains(&name) {
+        if given && !verb.takes.contains(&name) {
             let text = format!("{name} means nothing to this action: leave it out");
             return Err(Refused::bad_request(text));
         }
@@ -190,106 +155,57 @@ fn only_fields_of(verb: Verb, fields: &Fields<'_>) -> Result<(), Refused> {
     Ok(())
 }
 
-fn one_consistency(
-    field: Option<&str>,
-    asked: Option<Consistency>,
+/// Parses a consistency. It must agree with an `earlier` one of the same request.
+pub(crate) fn consistency(
+    name: &str,
+    earlier: Option<Consistency>,
 ) -> Result<Consistency, Refused> {
-    let field = field.map(consistency).transpose()?;
-    match (field, asked) {
-        (Some(field), Some(asked)) if field != asked => Err(two_consistencies()),
-        (field, asked) => Ok(field.or(asked).unwrap_or_default()),
+    let named = match name {
+        "linearizable" => Consistency::Linearizable,
+        "stale" => Consistency::Stale,
+        _ => {
+            return Err(Refused::bad_request("consistency is unknown: give linearizable or stale"));
+        }
+    };
+    if earlier.is_some_and(|earlier| earlier != named) {
+        return Err(Refused::bad_request("consistency is given twice and differs: give one"));
     }
+    Ok(named)
 }
 
-/// The consistency of that name.
-pub(crate) fn consistency(name: &str) -> Result<Consistency, Refused> {
-    match name {
-        "linearizable" => Ok(Consistency::Linearizable),
-        "stale" => Ok(Consistency::Stale),
-        _ => Err(Refused::bad_request("consistency is unknown: give linearizable or stale")),
-    }
-}
-
-/// The refusal of two consistencies at once.
-pub(crate) fn two_consistencies() -> Refused {
-    Refused::bad_request("consistency is given twice and differs: give one")
-}
-
-/// Fields on their way to becoming a request.
+/// The input for validating one request.
 struct Draft<'b> {
-    verb: Verb,
-    fields: Fields<'b>,
+    collection: &'b str,
+    fields: &'b Fields<'b>,
     body: &'b Bytes,
     value_bytes_max: usize,
 }
 
 impl Draft<'_> {
-    fn collection(&self) -> Result<String, Refused> {
-        let name = self.fields.collection.as_deref().unwrap_or_default();
-        bounds::collection(name, "payload.collection")?;
-        Ok(name.to_owned())
-    }
-
-    fn action(&self, collection: &str) -> Result<Action, Refused> {
-        match self.verb {
-            Verb::Put => self.put(collection).map(Action::Write),
-            Verb::Get => self.get(collection),
-            Verb::Delete => self.delete(collection).map(Action::Write),
-            Verb::Append => self.append().map(Action::Write),
-            Verb::Cas => self.cas().map(Action::Write),
-            Verb::Range => self.range(),
-            Verb::Find => self.scan(Range::Value(self.value()?)),
-            Verb::Create => Ok(Action::Create),
-            Verb::Drop => Ok(Action::Drop),
-            Verb::List => Ok(Action::List),
-        }
-    }
-
-    fn put(&self, collection: &str) -> Result<Operation, Refused> {
+    fn put(&self) -> Result<Operation, Refused> {
         let value = self.value()?;
         let Some(key) = self.key()? else {
-            self.no_version_by_value()?;
-            return Ok(Operation::PutValue {
-                key: api::shard::key_of_value(collection, &value),
-                value,
-            });
+            return Ok(Operation::PutValue { key: self.key_of(&value)?, value });
         };
-        let condition = match self.fields.if_version {
-            None => Condition::Always,
-            Some(version) => Condition::version(version),
-        };
+        let condition = self.fields.if_version.map_or(Condition::Always, Condition::version);
         Ok(Operation::Put { key, value, condition })
     }
 
-    fn get(&self, collection: &str) -> Result<Action, Refused> {
+    fn get(&self) -> Result<Action, Refused> {
         Ok(match self.key_or_value()? {
             Wanted::Key(key) => Action::Get { key },
-            Wanted::Value(value) => {
-                Action::GetValue { key: api::shard::key_of_value(collection, &value), value }
-            }
+            Wanted::Value(value) => Action::GetValue { key: self.key_of(&value)?, value },
         })
     }
 
-    fn delete(&self, collection: &str) -> Result<Operation, Refused> {
-        match self.key_or_value()? {
-            Wanted::Value(value) => {
-                self.no_version_by_value()?;
-                let key = api::shard::key_of_value(collection, &value);
-                Ok(Operation::DeleteValue { key, value })
-            }
-            Wanted::Key(key) => {
-                let condition = match self.fields.if_version {
-                    None => Condition::Always,
-                    Some(0) => {
-                        return Err(Refused::bad_request(
-                            "payload.if_version is 0, which means no row: give the row's version",
-                        ));
-                    }
-                    Some(version) => Condition::Version(version),
-                };
-                Ok(Operation::Delete { key, condition })
-            }
-        }
+    fn delete(&self) -> Result<Operation, Refused> {
+        Ok(match self.key_or_value()? {
+            Wanted::Value(value) => Operation::DeleteValue { key: self.key_of(&value)?, value },
+            Wanted::Key(key) => Operation::Delete {
+                key,
+                condition: bounds::delete_condition(self.fields.if_version, "payload.if_version")?,
+            },
+        })
     }
 
     fn append(&self) -> Result<Operation, Refused> {
@@ -324,7 +240,7 @@ impl Draft<'_> {
     }
 
     fn range(&self) -> Result<Action, Refused> {
-        let Fields { key, value, end, prefix, .. } = &self.fields;
+        let Fields { key, value, end, prefix, .. } = self.fields;
         let by_key = key.is_some();
         let start = match (key, value) {
             (Some(_), Some(value)) if !value.is_empty() => {
@@ -373,9 +289,10 @@ impl Draft<'_> {
         }
     }
 
-    fn no_version_by_value(&self) -> Result<(), Refused> {
+    /// The key of a row that is addressed by its value. Such a request takes no version.
+    fn key_of(&self, value: &[u8]) -> Result<Bytes, Refused> {
         match self.fields.if_version {
-            None => Ok(()),
+            None => Ok(api::shard::key_of_value(self.collection, value)),
             Some(_) => Err(Refused::bad_request(
                 "payload.if_version is given without payload.key: give the key as well",
             )),

@@ -45,13 +45,10 @@ pub(crate) struct Measured {
 impl Requests {
     /// Nothing so far. What may succeed is there from the start, so that its
     /// rate is right from the first request on.
-    pub(crate) fn new(ops: &[&'static str]) -> Self {
-        let by_op = ops.iter().copied().chain([NO_OP]).map(|op| (op, OfOp::default()));
-        let requests = Self { by_op: by_op.collect() };
-        for op in ops.iter().filter_map(|op| requests.by_op.get(op)) {
-            op.by_code.lock().insert(OK, 0);
-        }
-        requests
+    pub(crate) fn new(ops: impl IntoIterator<Item = &'static str>) -> Self {
+        let zero = || OfOp { by_code: Mutex::new([(OK, 0)].into()), ..OfOp::default() };
+        let by_op = ops.into_iter().map(|op| (op, zero())).chain([(NO_OP, OfOp::default())]);
+        Self { by_op: by_op.collect() }
     }
 
     /// A request's head has come.
@@ -113,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_request_is_counted_once_however_it_ends() {
-        let requests = Arc::new(Requests::new(&["get", "put"]));
+        let requests = Arc::new(Requests::new(["get", "put"]));
         for _ in 0..2 {
             let mut get = requests.begin();
             get.is("get");

@@ -5,7 +5,7 @@
 
 use api::codec::Malformed;
 use api::wire::peer;
-use api::{Command, Content, GroupId, MetaCommand, MetaOperation, Operation, Payload};
+use api::{Command, Content, GroupId, MetaCommand, MetaOperation, Payload};
 use bytes::Bytes;
 use prost::Message;
 
@@ -105,23 +105,16 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
             }
         });
     }
-    let command = Command::decode(form.clone())?;
-    let (verb, value) = match &command.operation {
-        Operation::Put { value, .. } => ("put", Some(value.len())),
-        Operation::PutValue { value, .. } => ("put value", Some(value.len())),
-        Operation::Delete { .. } => ("delete", None),
-        Operation::DeleteValue { value, .. } => ("delete value", Some(value.len())),
-        Operation::Append { value, .. } => ("append", Some(value.len())),
-    };
-    let value = value.map(|bytes| format!(" {bytes} bytes")).unwrap_or_default();
-    let (shard, collection) = (command.header.shard, command.header.collection);
-    let key = command.operation.key().escape_ascii();
+    let Command { header, operation } = Command::decode(form.clone())?;
+    let (verb, key) = (operation.name(), operation.key().escape_ascii());
+    let value = operation.value().map(|value| format!(" {} bytes", value.len()));
+    let (value, shard, collection) = (value.unwrap_or_default(), header.shard, header.collection);
     Ok(format!("{verb} {key}{value} (shard {shard}, collection {collection})"))
 }
 
 #[cfg(test)]
 mod tests {
-    use api::{CollectionId, Condition, Fingerprint, Header, RequestClass, RequestId, ShardId};
+    use api::{Operation, CollectionId, Condition, Fingerprint, Header, RequestClass, RequestId, ShardId};
 
     use super::*;
 
