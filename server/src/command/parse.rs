@@ -7,20 +7,21 @@
 //! Texts without escapes are borrowed from the body.
 
 use std::borrow::Cow;
-use std::cell::Cell;
 use std::fmt;
 use std::ops::Deref;
 
 use api::limits::JSON_DEPTH_MAX;
 use bytes::Bytes;
-use serde::de::{
-    self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
-};
+use serde::Deserialize;
+use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::refused::Refused;
 
 /// What editors of some systems begin a text with.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// rdbv2's message for a body that it cannot read.
+const NOT_JSON: &str = "unable to parse JSON object";
 
 /// Fields of one object, known or not. Real requests have ten.
 const FIELDS_MAX: usize = 64;
@@ -43,8 +44,9 @@ pub(crate) struct Fields<'b> {
 }
 
 /// A text, borrowed from the body where it stands there without escapes.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Text<'b>(Cow<'b, str>);
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Text<'b>(#[serde(borrow)] Cow<'b, str>);
 
 impl Text<'_> {
     /// The text's bytes: of `body`, which it was read from, where it is borrowed.
@@ -75,23 +77,16 @@ pub(crate) enum Expected<'b> {
 
 /// Reads `body`.
 pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, Refused> {
-    let (complaint, misfit) = (Cell::new(None), Cell::new(None));
-    let mut fields = Fields::default();
+    let (mut fields, mut complaint) = (Fields::default(), None);
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let mut json = serde_json::Deserializer::from_slice(body);
-    let object = Object {
-        level: Level::Request,
-        fields: &mut fields,
-        complaint: &complaint,
-        misfit: &misfit,
-    };
+    let object = Object { level: Level::Request, fields: &mut fields, complaint: &mut complaint };
     let Err(error) = object.deserialize(&mut json).and_then(|()| json.end()) else {
         return Ok(fields);
     };
-    // It is JSON as far as it was read.
-    let misfit = misfit.take().flatten().filter(|_| error.is_data()).map(Cow::Borrowed);
-    let text = complaint.take().or(misfit);
-    Err(Refused::bad_request(text.unwrap_or(Cow::Borrowed("unable to parse JSON object"))))
+    // A syntax error inside a field is not a matter of the field's type.
+    let complaint = complaint.filter(|_| error.is_data());
+    Err(Refused::bad_request(complaint.unwrap_or_else(|| NOT_JSON.to_owned())))
 }
 
 /// Which of the two objects of a request is being read.
@@ -101,87 +96,65 @@ enum Level {
     Payload,
 }
 
-impl Level {
-    /// How deep the values of its fields are: the request's own object is 1.
-    fn depth_of_fields(self) -> usize {
-        match self {
-            Self::Request => 2,
-            Self::Payload => 3,
-        }
-    }
-
-    /// What to say of a field whose value is of a wrong type; nothing of one that nobody knows.
-    fn misfit(self, name: &str) -> Option<&'static str> {
-        Some(match (self, name) {
-            (Self::Request, "action") => "action must be a string",
-            (Self::Request, "payload") => "payload must be an object",
-            (Self::Payload, "collection") => "payload.collection must be a string",
-            (Self::Payload, "value") => "payload.value must be a string",
-            (Self::Payload, "key") => "payload.key must be a string",
-            (Self::Payload, "expected") => "payload.expected must be a string or null",
-            (Self::Payload, "if_version") => {
-                "payload.if_version must be a whole number, without quotes"
-            }
-            (Self::Payload, "end") => "payload.end must be a string",
-            (Self::Payload, "prefix") => "payload.prefix must be a string",
-            (Self::Payload, "limit") => "payload.limit must be a whole number, without quotes",
-            (Self::Payload, "cursor") => "payload.cursor must be a string",
-            (Self::Payload, "consistency") => "payload.consistency must be a string",
-            _ => return None,
-        })
-    }
-}
-
 /// Reads one object into the fields.
 struct Object<'f, 'b> {
     level: Level,
     fields: &'f mut Fields<'b>,
-    /// What to say instead of "unable to parse", where we know better.
-    complaint: &'f Cell<Option<Cow<'static, str>>>,
-    /// The same for the innermost field that could not be read, if its type is why.
-    misfit: &'f Cell<Option<Option<&'static str>>>,
+    /// The message for the client. The innermost field that fails sets it.
+    complaint: &'f mut Option<String>,
 }
 
 impl<'b> Object<'_, 'b> {
+    /// Reads the value of one field. As in rdbv2, null counts as absent.
     fn field<M: MapAccess<'b>>(&mut self, name: &str, map: &mut M) -> Result<(), M::Error> {
-        let Fields {
-            action, collection, value, key, expected, if_version, end, prefix, limit, ..
-        } = &mut *self.fields;
+        let fields = &mut *self.fields;
         match (self.level, name) {
-            (Level::Request, "action") => *action = text(map)?,
+            (Level::Request, "action") => fields.action = map.next_value()?,
             (Level::Request, "payload") => {
-                let level = Level::Payload;
-                map.next_value_seed(Object { level, fields: &mut *self.fields, ..*self })?;
+                let complaint = &mut *self.complaint;
+                map.next_value_seed(Object { level: Level::Payload, fields, complaint })?;
             }
-            (Level::Payload, "collection") => *collection = text(map)?,
-            (Level::Payload, "value") => *value = text(map)?,
-            (Level::Payload, "key") => *key = text(map)?,
+            // The request's own object has depth 1.
+            (Level::Request, _) => map.next_value_seed(Skip { depth: 2 })?,
+            (Level::Payload, "collection") => fields.collection = map.next_value()?,
+            (Level::Payload, "value") => fields.value = map.next_value()?,
+            (Level::Payload, "key") => fields.key = map.next_value()?,
             (Level::Payload, "expected") => {
-                *expected = text(map)?.map_or(Expected::Null, Expected::Value);
+                let expected: Option<Text<'b>> = map.next_value()?;
+                fields.expected = expected.map_or(Expected::Null, Expected::Value);
             }
-            (Level::Payload, "if_version") => *if_version = map.next_value()?,
-            (Level::Payload, "end") => *end = text(map)?,
-            (Level::Payload, "prefix") => *prefix = text(map)?,
-            (Level::Payload, "limit") => *limit = map.next_value()?,
-            (Level::Payload, "cursor") => self.fields.cursor = text(map)?,
-            (Level::Payload, "consistency") => self.fields.consistency = text(map)?,
+            (Level::Payload, "if_version") => fields.if_version = map.next_value()?,
+            (Level::Payload, "end") => fields.end = map.next_value()?,
+            (Level::Payload, "prefix") => fields.prefix = map.next_value()?,
+            (Level::Payload, "limit") => fields.limit = map.next_value()?,
+            (Level::Payload, "cursor") => fields.cursor = map.next_value()?,
+            (Level::Payload, "consistency") => fields.consistency = map.next_value()?,
             (Level::Payload, "ttl_ms") => {
-                self.fields.ttl_ms = map.next_value::<Option<IgnoredNumber>>()?.is_some();
+                fields.ttl_ms = map.next_value::<Option<f64>>()?.is_some()
             }
-            (level, _) => map.next_value_seed(Skip { depth: level.depth_of_fields() })?,
+            (Level::Payload, _) => map.next_value_seed(Skip { depth: 3 })?,
         }
         Ok(())
     }
 
-    fn complain<E: de::Error>(&self, text: String) -> E {
-        self.complaint.set(Some(Cow::Owned(text)));
+    fn complain<E: de::Error>(&mut self, text: String) -> E {
+        *self.complaint = Some(text);
         E::custom("refused")
     }
 }
 
-/// A text, or none for null: rdbv2 takes null for an empty text.
-fn text<'b, M: MapAccess<'b>>(map: &mut M) -> Result<Option<Text<'b>>, M::Error> {
-    map.next_value()
+/// The message for a field whose value has the wrong type.
+fn wrong_type(level: Level, name: &str) -> String {
+    let wanted = match (level, name) {
+        (Level::Request, "action") => return "action must be a string".to_owned(),
+        (Level::Request, "payload") => return "payload must be an object".to_owned(),
+        (Level::Payload, "collection" | "value" | "key" | "consistency") => "a string",
+        (Level::Payload, "end" | "prefix" | "cursor") => "a string",
+        (Level::Payload, "expected") => "a string or null",
+        (Level::Payload, "if_version" | "limit") => "a whole number, without quotes",
+        _ => return NOT_JSON.to_owned(),
+    };
+    format!("payload.{name} must be {wanted}")
 }
 
 impl<'b> DeserializeSeed<'b> for Object<'_, 'b> {
@@ -222,49 +195,11 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
                 return Err(self.complain(text));
             }
             self.field(&name, &mut map).inspect_err(|_| {
-                let innermost = self.misfit.take().unwrap_or_else(|| self.level.misfit(&name));
-                self.misfit.set(Some(innermost));
+                self.complaint.get_or_insert_with(|| wrong_type(self.level, &name));
             })?;
             seen.push(name);
         }
         Ok(())
-    }
-}
-
-impl<'b> Deserialize<'b> for Text<'b> {
-    fn deserialize<D: Deserializer<'b>>(json: D) -> Result<Self, D::Error> {
-        json.deserialize_str(TextVisitor)
-    }
-}
-
-struct TextVisitor;
-
-impl<'b> Visitor<'b> for TextVisitor {
-    type Value = Text<'b>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a string")
-    }
-
-    fn visit_borrowed_str<E>(self, text: &'b str) -> Result<Text<'b>, E> {
-        Ok(Text(Cow::Borrowed(text)))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<Text<'b>, E> {
-        Ok(Text(Cow::Owned(text.to_owned())))
-    }
-
-    fn visit_string<E>(self, text: String) -> Result<Text<'b>, E> {
-        Ok(Text(Cow::Owned(text)))
-    }
-}
-
-/// A number whose value is of no interest.
-struct IgnoredNumber;
-
-impl<'b> Deserialize<'b> for IgnoredNumber {
-    fn deserialize<D: Deserializer<'b>>(json: D) -> Result<Self, D::Error> {
-        f64::deserialize(json).map(|_| Self)
     }
 }
 
