@@ -3,6 +3,7 @@
 //! * [`id`]: names of things, each its own type so that a swap does not compile.
 //! * [`figures`]: what a node measures of itself, as values without names.
 //! * [`limits`]: every bound of the system, in one place, with its reason.
+//! * [`budget`]: the memory that bodies of requests and answers may take.
 //! * [`command`]: what can be replicated in a data group, and its log form.
 //! * [`majority`]: when enough nodes agree.
 //! * [`meta`]: what can be replicated in the meta group, and its log form.
@@ -22,6 +23,7 @@
 //! * A1: a log form decodes to exactly what was encoded, or not at all. An
 //!   unknown version or tag is an error, never skipped.
 
+pub mod budget;
 pub mod codec;
 pub mod command;
 pub mod exit;

@@ -6,16 +6,18 @@
 
 use std::convert::Infallible;
 
+use api::budget::MemoryBudget;
 use api::wire::gateway::Answer as Piece;
 use api::wire::headers;
+use bytes::Bytes;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{HeaderName, HeaderValue, TRAILER};
 use hyper::{HeaderMap, Response, StatusCode};
 
 use crate::Body;
+use crate::buffer::Buffer;
 use crate::line::Came;
-use crate::room::{Growing, Room};
 
 /// What the proxy gets.
 pub(crate) type Answer = Response<Body>;
@@ -24,18 +26,18 @@ pub(crate) type Answer = Response<Body>;
 #[derive(Debug)]
 pub(crate) struct Coming {
     head: Response<()>,
-    /// `None`: there was not enough room.
-    body: Option<Growing>,
+    /// `None`: there was not enough budget.
+    body: Option<Buffer>,
     trailers: HeaderMap,
 }
 
 /// Reads what a node answers to a request that came alone.
-pub(crate) async fn take(answer: Response<Incoming>, room: &Room) -> hyper::Result<Came> {
+pub(crate) async fn take(answer: Response<Incoming>, budget: &MemoryBudget) -> hyper::Result<Came> {
     let (head, mut body) = answer.into_parts();
-    let mut coming = Coming::new(Response::from_parts(head, ()), room);
+    let mut coming = Coming::new(Response::from_parts(head, ()));
     while let Some(frame) = body.frame().await.transpose()? {
         match frame.into_data() {
-            Ok(piece) => coming.add_data(&piece, room),
+            Ok(piece) => coming.add_data(&piece, budget),
             Err(frame) => coming.trailers = frame.into_trailers().unwrap_or_default(),
         }
     }
@@ -43,29 +45,29 @@ pub(crate) async fn take(answer: Response<Incoming>, room: &Room) -> hyper::Resu
 }
 
 impl Coming {
-    fn new(head: Response<()>, room: &Room) -> Self {
-        Self { head, body: Growing::begin(room), trailers: HeaderMap::new() }
+    fn new(head: Response<()>) -> Self {
+        Self { head, body: Some(Buffer::default()), trailers: HeaderMap::new() }
     }
 
     /// Begins with the head, which is in the first piece. `None`: no node sends that.
-    pub(crate) fn begin(first: &Piece, room: &Room) -> Option<Self> {
+    pub(crate) fn begin(first: &Piece) -> Option<Self> {
         let mut head = Response::new(());
         *head.status_mut() = StatusCode::from_u16(first.status.try_into().ok()?).ok()?;
         *head.headers_mut() = headers::read(&first.headers)?;
-        Some(Self::new(head, room))
+        Some(Self::new(head))
     }
 
     /// Adds what is in a piece beside the head. `None`: no node sends that.
-    pub(crate) fn add(&mut self, piece: &Piece, room: &Room) -> Option<()> {
-        self.add_data(&piece.body, room);
+    pub(crate) fn add(&mut self, piece: &Piece, budget: &MemoryBudget) -> Option<()> {
+        self.add_data(&piece.body, budget);
         if !piece.trailers.is_empty() {
             self.trailers = headers::read(&piece.trailers)?;
         }
         Some(())
     }
 
-    fn add_data(&mut self, data: &[u8], room: &Room) {
-        if self.body.as_mut().is_some_and(|body| !body.add(data, room)) {
+    fn add_data(&mut self, data: &[u8], budget: &MemoryBudget) {
+        if self.body.as_mut().is_some_and(|body| !body.add(data, budget)) {
             self.body = None;
         }
     }
@@ -73,7 +75,7 @@ impl Coming {
     /// What came, after the last piece.
     pub(crate) fn whole(mut self) -> Came {
         let Some(body) = self.body else { return Came::TooLong };
-        let body = body.whole();
+        let body = Bytes::from_owner(body);
         if self.trailers.is_empty() {
             return Came::Answer(self.head.map(|()| Body::new(Full::new(body))));
         }

@@ -11,6 +11,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api::budget::{MemoryBudget, Reservation};
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
 use api::wire::{gateway, kv};
 use bytes::Bytes;
@@ -24,8 +25,8 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use crate::Body;
+use crate::buffer::Buffer;
 use crate::refusal::{self, Refusal};
-use crate::room::{Growing, Room, held};
 
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
@@ -57,11 +58,14 @@ enum Kept {
 }
 
 impl Asked {
-    /// Takes the request from the proxy, or refuses it. Without enough `room` for its body,
+    /// Takes the request from the proxy, or refuses it. Without enough `budget` for its body,
     /// that passes as it comes.
-    pub(crate) async fn receive(request: Request<Arriving>, room: &Room) -> Result<Self, Refusal> {
+    pub(crate) async fn receive(
+        request: Request<Arriving>,
+        budget: &MemoryBudget,
+    ) -> Result<Self, Refusal> {
         let (head, body) = request.into_parts();
-        let body = match timeout(BODY_MAX, Kept::read(body, room)).await {
+        let body = match timeout(BODY_MAX, Kept::read(body, budget)).await {
             Ok(Ok(body)) => body,
             Ok(Err(_)) => return Err(refusal::CUT_SHORT),
             Err(_) => return Err(refusal::TOO_SLOW),
@@ -150,27 +154,27 @@ impl Asked {
 
 impl Kept {
     /// Reads a body that is short, or has another one pass.
-    async fn read(mut body: Arriving, room: &Room) -> hyper::Result<Self> {
+    async fn read(mut body: Arriving, budget: &MemoryBudget) -> hyper::Result<Self> {
         let length = body.size_hint();
         if length.lower() > REPEATED_BYTES_MAX {
             return Ok(Self::Passing(Some(Body::new(body))));
         }
-        if let Some(room) = length.exact().and_then(|bytes| room.take(bytes)) {
-            return Ok(Self::Whole(held(body.collect().await?.to_bytes(), room)));
+        let mut reservation = Reservation::default();
+        if length.exact().is_some_and(|bytes| budget.grow(&mut reservation, bytes)) {
+            let bytes = body.collect().await?.to_bytes();
+            return Ok(Self::Whole(Bytes::from_owner(Buffer { bytes, reservation })));
         }
-        let Some(mut begun) = Growing::begin(room) else {
-            return Ok(Self::Passing(Some(Body::new(body))));
-        };
+        let mut begun: Buffer = Buffer::default();
         while let Some(frame) = body.frame().await.transpose()? {
             let Ok(data) = frame.into_data() else { continue };
-            let fits = (begun.len() + data.len()) as u64 <= REPEATED_BYTES_MAX;
-            if !fits || !begun.add(&data, room) {
-                let begun = [begun.whole(), data].map(|data| Ok(Frame::data(data)));
+            let fits = (begun.bytes.len() + data.len()) as u64 <= REPEATED_BYTES_MAX;
+            if !fits || !begun.add(&data, budget) {
+                let begun = [Bytes::from_owner(begun), data].map(|data| Ok(Frame::data(data)));
                 let all = tokio_stream::iter(begun).chain(BodyStream::new(body));
                 return Ok(Self::Passing(Some(Body::new(StreamBody::new(all)))));
             }
         }
-        Ok(Self::Whole(begun.whole()))
+        Ok(Self::Whole(Bytes::from_owner(begun)))
     }
 }
 

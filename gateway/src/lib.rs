@@ -11,7 +11,7 @@
 //! * `asked`: a request that may be sent more than once.
 //! * `relay`: from the first node that is asked to the last.
 //! * `answer`: read whole at once, however slowly its client takes it.
-//! * `room`: is there memory for a body that is to be read whole?
+//! * `budget`: is there memory for a body that is to be read whole?
 //! * `refusal`: what the gateway itself has to say.
 //!
 //! # Invariants
@@ -33,11 +33,11 @@
 
 mod answer;
 mod asked;
+mod buffer;
 mod line;
 mod nodes;
 mod refusal;
 mod relay;
-mod room;
 mod stream;
 
 use std::convert::Infallible;

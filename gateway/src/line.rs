@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use api::budget::MemoryBudget;
 use certificates::{Reloading, handshake};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
@@ -25,7 +26,6 @@ use tracing::{info, warn};
 use crate::Body;
 use crate::answer::{self, Answer};
 use crate::asked::Asked;
-use crate::room::Room;
 use crate::stream::Stream;
 
 /// How long a connection may take to come about.
@@ -62,7 +62,7 @@ pub(crate) struct Line {
     pub(crate) node: Node,
     tls: Arc<Reloading<ClientConfig>>,
     /// Memory for answers.
-    room: Room,
+    budget: MemoryBudget,
     /// The connection, while there is one. Held for a copy only.
     present: Mutex<Option<Arc<Present>>>,
     /// What the node said last.
@@ -93,8 +93,8 @@ pub(crate) enum Came {
 }
 
 impl Line {
-    pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, room: Room) -> Self {
-        Self { node, tls, room, present: Mutex::default(), is_ready: AtomicBool::new(false) }
+    pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
+        Self { node, tls, budget, present: Mutex::default(), is_ready: AtomicBool::new(false) }
     }
 
     /// Whether it may be asked, and has said that it should be.
@@ -120,7 +120,7 @@ impl Line {
         let answered = async {
             match (&present.stream, asked.sharing()) {
                 (Some(stream), Some(request)) if !knows_no_name => stream.ask(request).await,
-                // In a box: few come here, and all would have room for it.
+                // In a box: few come here, and all would have budget for it.
                 _ => Box::pin(self.ask_alone(present.connection.clone(), asked)).await,
             }
         };
@@ -135,10 +135,10 @@ impl Line {
     /// for an attack, and every client that hangs up would reset one.
     async fn ask_alone(&self, mut connection: SendRequest<Body>, asked: &mut Asked) -> Came {
         let Some(request) = asked.request() else { return Came::Unsent };
-        let room = self.room.clone();
+        let budget = self.budget.clone();
         let sent = tokio::spawn(async move {
             match connection.try_send_request(request).await {
-                Ok(answer) => answer::take(answer, &room).await.map_err(|_lost| None),
+                Ok(answer) => answer::take(answer, &budget).await.map_err(|_lost| None),
                 Err(mut error) => Err(error.take_message()),
             }
         });
@@ -196,7 +196,7 @@ impl Line {
         let handshake = http.handshake(TokioIo::new(stream)).await;
         let (connection, spoken) = handshake.map_err(io::Error::other)?;
         let ended = tokio::spawn(async { drop(spoken.await) });
-        let stream = Stream::open(connection.clone(), self.room.clone()).await.ok();
+        let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
         Ok((Present { connection, stream }, ended))
     }
 

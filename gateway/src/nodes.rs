@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use api::budget::MemoryBudget;
 use certificates::Reloading;
 use hyper::HeaderMap;
 use rustls::ClientConfig;
 
 use crate::line::{Line, Node};
-use crate::room::Room;
 
 /// Names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
@@ -29,9 +29,9 @@ impl Nodes {
     pub(crate) fn connect(
         nodes: Vec<Node>,
         tls: &Arc<Reloading<ClientConfig>>,
-        room: &Room,
+        budget: &MemoryBudget,
     ) -> Self {
-        let line = |node| Arc::new(Line::to(node, Arc::clone(tls), room.clone()));
+        let line = |node| Arc::new(Line::to(node, Arc::clone(tls), budget.clone()));
         let lines: Vec<_> = nodes.into_iter().map(line).collect();
         for line in &lines {
             // Lasts as long as the process.
@@ -62,7 +62,7 @@ impl Nodes {
     }
 
     /// The first from this place on that is ready, or else that may be asked at all: when no
-    /// node is ready, all disks may be nearly full, and reads and deletes make room.
+    /// node is ready, all disks may be nearly full, and reads and deletes make budget.
     pub(crate) fn from(&self, place: usize) -> Option<(usize, &Line)> {
         let count = self.count();
         let in_turn = (place..place + count).map(|place| place % count);

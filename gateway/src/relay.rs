@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::budget::MemoryBudget;
 use certificates::Reloading;
 use hyper::Request;
 use linger::Arriving;
@@ -14,7 +15,9 @@ use crate::asked::{self, Asked};
 use crate::line::{Came, Node};
 use crate::nodes::Nodes;
 use crate::refusal::{self, Refusal};
-use crate::room::Room;
+
+/// Bytes of requests and answers in memory at once.
+const BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// How long other nodes are asked after the first. Nodes know a name for longer.
 const REPEATED_FOR: Duration = Duration::from_secs(10);
@@ -38,19 +41,19 @@ const NOT_NOW: [&[u8]; 2] = [b"not_ready", b"stopping"];
 #[derive(Debug)]
 pub(crate) struct Relay {
     nodes: Nodes,
-    room: Room,
+    budget: MemoryBudget,
 }
 
 impl Relay {
     pub(crate) fn to(nodes: Vec<Node>, tls: &Arc<Reloading<ClientConfig>>) -> Self {
-        let room = Room::empty();
-        Self { nodes: Nodes::connect(nodes, tls, &room), room }
+        let budget = MemoryBudget::new(BYTES_IN_FLIGHT);
+        Self { nodes: Nodes::connect(nodes, tls, &budget), budget }
     }
 
     /// The answer to a request, by whomever.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
         let is_call = asked::is_call(request.uri());
-        let answered = match Asked::receive(request, &self.room).await {
+        let answered = match Asked::receive(request, &self.budget).await {
             Ok(mut asked) => self.ask(&mut asked).await,
             Err(refused) => Err(refused),
         };

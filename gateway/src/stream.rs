@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api::budget::MemoryBudget;
 use api::wire::gateway::node_client::NodeClient;
 use api::wire::gateway::{Answer as Piece, Request};
 use api::wire::headers::{MANY, PROXY_REQUEST, TAKES_CALLS};
@@ -20,7 +21,6 @@ use tonic::{Status, Streaming};
 use crate::Body;
 use crate::answer::Coming;
 use crate::line::Came;
-use crate::room::Room;
 
 /// Requests that may wait for the connection.
 const REQUESTS_WAITING: usize = 256;
@@ -48,7 +48,10 @@ struct State {
 
 impl Stream {
     /// Opens one over the connection.
-    pub(crate) async fn open(connection: SendRequest<Body>, room: Room) -> Result<Self, Status> {
+    pub(crate) async fn open(
+        connection: SendRequest<Body>,
+        budget: MemoryBudget,
+    ) -> Result<Self, Status> {
         let send = tower::service_fn(move |request| {
             let mut connection = connection.clone();
             async move { connection.send_request(request).await }
@@ -58,12 +61,12 @@ impl Stream {
         let headers = requests.metadata_mut().as_mut();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(MANY));
         let node = NodeClient::with_origin(send, Uri::from_static("https://node"));
-        // Nodes bound their answers, and there must be room for one.
+        // Nodes bound their answers, and there must be budget for one.
         let mut node = node.max_decoding_message_size(usize::MAX);
         let answers = node.relay(requests).await?;
         let takes_calls = answers.metadata().as_ref().contains_key(TAKES_CALLS);
         let open = Arc::new(Open::default());
-        tokio::spawn(read(answers.into_inner(), Arc::clone(&open), room));
+        tokio::spawn(read(answers.into_inner(), Arc::clone(&open), budget));
         Ok(Self { outbox, open, takes_calls })
     }
 
@@ -117,12 +120,12 @@ impl Open {
 }
 
 /// Hands out answers until there are no more.
-async fn read(mut answers: Streaming<Piece>, open: Arc<Open>, room: Room) {
+async fn read(mut answers: Streaming<Piece>, open: Arc<Open>, budget: MemoryBudget) {
     let mut begun: HashMap<u64, Coming> = HashMap::new();
     while let Ok(Some(piece)) = answers.message().await {
-        let coming = begun.remove(&piece.number).or_else(|| Coming::begin(&piece, &room));
+        let coming = begun.remove(&piece.number).or_else(|| Coming::begin(&piece));
         let Some(mut coming) = coming else { break };
-        if coming.add(&piece, &room).is_none() {
+        if coming.add(&piece, &budget).is_none() {
             break;
         }
         if piece.more {
@@ -152,7 +155,7 @@ mod tests {
     const PIECE_BYTES: usize = 32 << 10;
 
     /// A stream to a node that answers with as many pieces as the path says.
-    async fn stream(room: &Room) -> Stream {
+    async fn stream(budget: &MemoryBudget) -> Stream {
         let (here, there) = tokio::io::duplex(1 << 20);
         let relayed = relayed::service(|request: HttpRequest<Bytes>| async move {
             let count: u8 = request.uri().path().trim_start_matches('/').parse().unwrap();
@@ -166,7 +169,7 @@ mod tests {
         let http = http2::Builder::new(TokioExecutor::new());
         let (connection, spoken) = http.handshake(TokioIo::new(here)).await.unwrap();
         tokio::spawn(spoken);
-        Stream::open(connection, room.clone()).await.unwrap()
+        Stream::open(connection, budget.clone()).await.unwrap()
     }
 
     async fn ask(stream: &Stream, pieces: u8) -> (u16, Bytes) {
@@ -182,7 +185,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_short_answer_does_not_wait_for_the_end_of_a_long_one() {
-        let stream = stream(&Room::empty()).await;
+        let stream = stream(&MemoryBudget::new(256 << 20)).await;
         let long = async {
             let (status, body) = ask(&stream, 255).await;
             let expected = (0..255).flat_map(|n| vec![n; PIECE_BYTES]);
@@ -199,9 +202,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_without_room_is_refused_and_the_next_has_it_again() {
-        let room = Room::empty();
-        let stream = stream(&room).await;
-        let _taken = room.take((256 << 20) - 2 * PIECE_BYTES as u64).unwrap();
+        let budget = MemoryBudget::new(256 << 20);
+        let stream = stream(&budget).await;
+        let mut taken = api::budget::Reservation::default();
+        assert!(budget.grow(&mut taken, (256 << 20) - 2 * PIECE_BYTES));
         for _ in 0..3 {
             assert_eq!(ask(&stream, 3).await.0, 503);
             assert_eq!(ask(&stream, 2).await.1.len(), 2 * PIECE_BYTES);

@@ -8,7 +8,6 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The prefix of an IPv6 address that one household or host commonly has.
 const IPV6_PEER_MASK: u128 = !0 << 64;
@@ -87,37 +86,6 @@ fn peer_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Bytes of bodies that may be in memory at once: of requests, or of answers.
-#[derive(Clone, Debug)]
-pub(crate) struct BodyBytes(Arc<Semaphore>);
-
-/// The bytes that one body occupies.
-#[derive(Debug, Default)]
-pub(crate) struct BodyHold(Option<OwnedSemaphorePermit>);
-
-impl BodyHold {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_none()
-    }
-}
-
-impl BodyBytes {
-    pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
-    }
-
-    /// Adds `bytes` to what `hold` occupies, if there is room.
-    pub(crate) fn grow(&self, hold: &mut BodyHold, bytes: usize) -> bool {
-        let Ok(bytes) = u32::try_from(bytes) else { return false };
-        let Ok(more) = Arc::clone(&self.0).try_acquire_many_owned(bytes) else { return false };
-        match &mut hold.0 {
-            Some(held) => held.merge(more),
-            none => *none = Some(more),
-        }
-        true
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,16 +118,5 @@ mod tests {
         assert_eq!(peer_of(address("2001:db8::1")), peer_of(address("2001:db8::ffff:1")));
         assert_ne!(peer_of(address("2001:db8::1")), peer_of(address("2001:db8:0:1::1")));
         assert_eq!(peer_of(address("::ffff:10.0.0.1")), address("10.0.0.1"));
-    }
-
-    #[test]
-    fn body_bytes_come_back_when_dropped() {
-        let bytes = BodyBytes::new(10);
-        let mut hold = BodyHold::default();
-        assert!(bytes.grow(&mut hold, 4));
-        assert!(bytes.grow(&mut hold, 6));
-        assert!(!bytes.grow(&mut hold, 1));
-        drop(hold);
-        assert!(bytes.grow(&mut BodyHold::default(), 10));
     }
 }

@@ -7,12 +7,12 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 
+use api::budget::{MemoryBudget, Reservation};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use hyper::body::Body;
 use tokio::time::timeout;
 
-use crate::admission::{BodyBytes, BodyHold};
 use crate::options::Options;
 use crate::refused::Refused;
 
@@ -20,19 +20,19 @@ use crate::refused::Refused;
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) bytes: Bytes,
-    pub(crate) hold: BodyHold,
+    pub(crate) hold: Reservation,
 }
 
 /// Reads all of `body`.
 pub(crate) async fn receive(
     mut body: impl Body<Data = Bytes> + Unpin,
-    room: &BodyBytes,
+    budget: &MemoryBudget,
     options: &Options,
 ) -> Result<Received, Refused> {
     if body.size_hint().lower() > options.body_bytes_max() as u64 {
         return Err(too_long(options));
     }
-    let received = timeout(options.timeouts.body, collect(&mut body, room, options)).await;
+    let received = timeout(options.timeouts.body, collect(&mut body, budget, options)).await;
     received.unwrap_or_else(|_| {
         Err(Refused {
             retryable: true,
@@ -47,18 +47,18 @@ pub(crate) async fn receive(
 
 async fn collect(
     body: &mut (impl Body<Data = Bytes> + Unpin),
-    room: &BodyBytes,
+    budget: &MemoryBudget,
     options: &Options,
 ) -> Result<Received, Refused> {
     let bytes_max = options.body_bytes_max();
-    let mut hold = BodyHold::default();
+    let mut hold = Reservation::default();
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     while let Some(data) = next_data(body).await? {
         if first.len() + all.len() + data.len() > bytes_max {
             return Err(too_long(options));
         }
-        if !room.grow(&mut hold, data.len()) {
+        if !budget.grow(&mut hold, data.len()) {
             return Err(Refused::busy("busy: too many large requests at once; try again"));
         }
         if first.is_empty() && all.is_empty() {

@@ -24,6 +24,7 @@ mod request;
 
 use std::sync::Arc;
 
+use api::budget::Reservation;
 use api::service::{Call, Consistency, Service};
 use axum::http::header::ALLOW;
 use axum::http::request::Parts;
@@ -32,7 +33,6 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::body::Body;
 
-use crate::admission::BodyHold;
 use crate::body::{self, Received};
 use crate::door::Door;
 use crate::header;
@@ -136,7 +136,7 @@ async fn carry_out<S: Service>(
     door: &Door<S>,
     call: Call,
     request: Request,
-    hold: BodyHold,
+    hold: Reservation,
 ) -> Result<Reply, Refused> {
     let writes = request.writes;
     let service = Arc::clone(&door.service);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api::budget::MemoryBudget;
 use api::service::Service;
 use api::throttle::Throttle;
 use api::wire::kv;
@@ -21,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-use crate::admission::BodyBytes;
 use crate::command;
 use crate::counters::Counters;
 use crate::expiry::Expiries;
@@ -52,8 +52,8 @@ pub(crate) struct Door<S> {
     pub(crate) places: Arc<Semaphore>,
     /// Places for streams of requests.
     pub(crate) conversations: Arc<Semaphore>,
-    pub(crate) body_bytes: BodyBytes,
-    pub(crate) answer_bytes: BodyBytes,
+    pub(crate) body_bytes: MemoryBudget,
+    pub(crate) answer_bytes: MemoryBudget,
     /// Writes, and streams of requests. They outlive their connections, but not the node.
     pub(crate) calls: TaskTracker,
     /// Set as soon as the node is to stop.
@@ -79,8 +79,8 @@ impl<S: Service> Door<S> {
             failures_log: Throttle::default(),
             places: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             conversations: Arc::new(Semaphore::new(CONVERSATIONS_MAX)),
-            body_bytes: BodyBytes::new(BODY_BYTES_IN_FLIGHT),
-            answer_bytes: BodyBytes::new(ANSWER_BYTES_IN_FLIGHT),
+            body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
+            answer_bytes: MemoryBudget::new(ANSWER_BYTES_IN_FLIGHT),
             calls: TaskTracker::new(),
             draining: CancellationToken::new(),
             served_by,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RequestId;
+use api::budget::Reservation;
 use api::limits::{BODY_BYTES_FRAME, IDEMPOTENCY_KEY_BYTES_MAX};
 use api::service::{Call, OutsideId, Service};
 use api::wire::kv;
@@ -32,7 +33,6 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use tower::Service as _;
 
-use crate::admission::BodyHold;
 use crate::door::Door;
 use crate::header;
 use crate::options::CONVERSATIONS_MAX;
@@ -172,7 +172,7 @@ impl<S: Service> Calls<S> {
         caller: Caller,
         headers: &HeaderMap,
         message: M,
-        hold: BodyHold,
+        hold: Reservation,
     ) -> Result<Told<M::Answer>, Refused> {
         let answered = match self.call(caller, headers) {
             Ok(call) => self.ask(call, message, hold).await,
@@ -191,7 +191,7 @@ impl<S: Service> Calls<S> {
         &self,
         call: Call,
         message: M,
-        hold: BodyHold,
+        hold: Reservation,
     ) -> Result<Told<M::Answer>, Refused> {
         let service = Arc::clone(&self.0.service);
         let value_bytes_max = self.0.options.value_bytes_max;

@@ -8,10 +8,9 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use api::budget::Reservation;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-
-use crate::admission::BodyHold;
 
 /// Bytes in one piece. So many, times the streams of a connection, lie in its
 /// buffers at most.
@@ -22,11 +21,11 @@ const PIECE_BYTES: usize = 32 << 10;
 pub(crate) struct Pieces {
     rest: Bytes,
     /// Given back with the last piece.
-    _hold: BodyHold,
+    _hold: Reservation,
 }
 
 impl Pieces {
-    pub(crate) fn new(body: Bytes, hold: BodyHold) -> Self {
+    pub(crate) fn new(body: Bytes, hold: Reservation) -> Self {
         Self { rest: body, _hold: hold }
     }
 }
@@ -64,7 +63,7 @@ mod tests {
     #[tokio::test]
     async fn pieces_add_up_to_the_body() {
         let whole = Bytes::from((0..100_000_u32).flat_map(u32::to_be_bytes).collect::<Vec<_>>());
-        let mut pieces = Pieces::new(whole.clone(), BodyHold::default());
+        let mut pieces = Pieces::new(whole.clone(), Reservation::default());
         assert_eq!(pieces.size_hint().exact(), Some(400_000));
         let mut all = Vec::new();
         while let Some(frame) = pieces.frame().await {

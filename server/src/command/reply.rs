@@ -5,6 +5,7 @@
 //! wrote and that are no text are never shown cut or changed. A read of them is
 //! refused; a write has happened, so its answer leaves them out and says so.
 
+use api::budget::{MemoryBudget, Reservation};
 use api::outcome::Value;
 use api::service::{Found, Page, Ran, Route, Row, Written};
 use api::wire::headers;
@@ -15,7 +16,6 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-use crate::admission::{BodyBytes, BodyHold};
 use crate::command::pieces::Pieces;
 use crate::header;
 use crate::metrics::requests::{MISMATCH, OK};
@@ -34,7 +34,7 @@ pub(crate) struct Reply {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
     /// The room that the body takes until the client has taken it.
-    pub(crate) hold: BodyHold,
+    pub(crate) hold: Reservation,
 }
 
 /// The three fields that every answer has.
@@ -70,13 +70,13 @@ impl Reply {
         let mut headers = HeaderMap::with_capacity(headers::USUAL);
         headers.insert(CONTENT_TYPE, JSON);
         let body = serde_json::to_vec(body).expect("a reply is texts in lists");
-        Self { status: StatusCode::OK, headers, body, hold: BodyHold::default() }
+        Self { status: StatusCode::OK, headers, body, hold: Reservation::default() }
     }
 
     /// Takes room for the body until the client has taken it. Without room, an
     /// answer to a request that `writes` is lost: then its outcome is unknown.
-    pub(crate) fn held(mut self, room: &BodyBytes, writes: bool) -> Result<Self, Refused> {
-        if room.grow(&mut self.hold, self.body.len()) {
+    pub(crate) fn held(mut self, budget: &MemoryBudget, writes: bool) -> Result<Self, Refused> {
+        if budget.grow(&mut self.hold, self.body.len()) {
             return Ok(self);
         }
         if !writes {
@@ -228,11 +228,11 @@ mod tests {
     #[test]
     fn an_answer_without_room_is_lost_and_a_write_is_not_said_to_have_failed() {
         let reply = || Reply::ok(&absent("c"));
-        let room = BodyBytes::new(2 * reply().body.len());
-        let held: Vec<_> = (0..2).map(|_| reply().held(&room, false).unwrap()).collect();
-        let applied = |writes| reply().held(&room, writes).unwrap_err().applied;
+        let budget = MemoryBudget::new(2 * reply().body.len());
+        let held: Vec<_> = (0..2).map(|_| reply().held(&budget, false).unwrap()).collect();
+        let applied = |writes| reply().held(&budget, writes).unwrap_err().applied;
         assert_eq!((applied(false), applied(true)), (Applied::No, Applied::Unknown));
         drop(held);
-        assert!(reply().held(&room, true).is_ok());
+        assert!(reply().held(&budget, true).is_ok());
     }
 }

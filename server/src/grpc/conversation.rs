@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api::budget::Reservation;
 use api::service::{Call, Service};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as Answered;
@@ -23,7 +24,6 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
-use crate::admission::BodyHold;
 use crate::door::Door;
 use crate::grpc::ask::{Answer, Ask};
 use crate::grpc::intake::Intake;
@@ -98,11 +98,11 @@ impl<S: Service> Conversation<S> {
     }
 
     /// The requests of a message, and the room that they take. `None`: it was the last.
-    #[expect(clippy::type_complexity, reason = "requests and their room, if there are any")]
+    #[expect(clippy::type_complexity, reason = "requests and their budget, if there are any")]
     fn understood(
         &self,
         message: Result<Option<kv::StreamRequests>, Status>,
-    ) -> Result<Option<(Vec<kv::StreamRequest>, Arc<BodyHold>)>, Status> {
+    ) -> Result<Option<(Vec<kv::StreamRequest>, Arc<Reservation>)>, Status> {
         let Some(kv::StreamRequests { requests }) = message? else { return Ok(None) };
         let hold = Arc::new(self.intake.take());
         if requests.len() > REQUESTS_PER_MESSAGE_MAX {
@@ -112,7 +112,11 @@ impl<S: Service> Conversation<S> {
         Ok(Some((requests, hold)))
     }
 
-    async fn answer(&self, request: kv::StreamRequest, _hold: Arc<BodyHold>) -> kv::StreamAnswer {
+    async fn answer(
+        &self,
+        request: kv::StreamRequest,
+        _hold: Arc<Reservation>,
+    ) -> kv::StreamAnswer {
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, timeout: self.timeout };
         let answered = match request.action {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use api::budget::{MemoryBudget, Reservation};
 use axum::http::Request;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
@@ -15,15 +16,13 @@ use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
-use crate::admission::{BodyBytes, BodyHold};
-
 /// What has been read of one call's messages and not yet been taken.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Intake(Arc<Mutex<Read>>);
 
 #[derive(Debug, Default)]
 struct Read {
-    hold: BodyHold,
+    hold: Reservation,
     /// How often it was taken: a message that begins then has its own time.
     taken: u64,
 }
@@ -31,7 +30,7 @@ struct Read {
 /// A request's body whose bytes take room.
 pub(super) struct Counted<B> {
     body: B,
-    room: BodyBytes,
+    budget: MemoryBudget,
     intake: Intake,
     patience: Duration,
     /// Until when the message must have come for which `taken` was that.
@@ -41,13 +40,13 @@ pub(super) struct Counted<B> {
 /// The request, whose calls find their [`Intake`] in its extensions.
 pub(super) fn counted<B>(
     request: Request<B>,
-    room: &BodyBytes,
+    budget: &MemoryBudget,
     patience: Duration,
 ) -> Request<Counted<B>> {
     let intake = Intake::default();
     let mut request = request.map(|body| {
-        let (room, intake) = (room.clone(), intake.clone());
-        Counted { body, room, intake, patience, due: None }
+        let (budget, intake) = (budget.clone(), intake.clone());
+        Counted { body, budget, intake, patience, due: None }
     });
     request.extensions_mut().insert(intake);
     request
@@ -55,7 +54,7 @@ pub(super) fn counted<B>(
 
 impl Intake {
     /// The room of the message that is there now.
-    pub(super) fn take(&self) -> BodyHold {
+    pub(super) fn take(&self) -> Reservation {
         let mut read = self.0.lock();
         read.taken += 1;
         std::mem::take(&mut read.hold)
@@ -81,7 +80,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Counted<B> {
             let early = |_| Status::cancelled("the request ends early");
             let Some(frame) = frame.transpose().map_err(early)? else { return Poll::Ready(None) };
             let bytes = frame.data_ref().map_or(0, Bytes::len);
-            let fits = this.room.grow(&mut this.intake.0.lock().hold, bytes);
+            let fits = this.budget.grow(&mut this.intake.0.lock().hold, bytes);
             let busy = || Status::resource_exhausted("busy: too many large requests; try again");
             return Poll::Ready(Some(if fits { Ok(frame) } else { Err(busy()) }));
         }

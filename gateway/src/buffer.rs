@@ -1,0 +1,30 @@
+//! Buffer: a body in memory, charged to the memory budget until its last clone is dropped.
+
+use api::budget::{MemoryBudget, Reservation};
+use bytes::BytesMut;
+
+/// Bytes together with their share of the budget.
+#[derive(Debug, Default)]
+pub(crate) struct Buffer<B = BytesMut> {
+    pub(crate) bytes: B,
+    pub(crate) reservation: Reservation,
+}
+
+impl Buffer {
+    /// Appends a piece if the budget allows. The piece is copied, so that the larger network
+    /// buffer that it is part of can be freed.
+    pub(crate) fn add(&mut self, piece: &[u8], budget: &MemoryBudget) -> bool {
+        let fits = budget.grow(&mut self.reservation, piece.len());
+        if fits {
+            self.bytes.extend_from_slice(piece);
+        }
+        fits
+    }
+}
+
+/// For [`bytes::Bytes::from_owner`].
+impl<B: AsRef<[u8]>> AsRef<[u8]> for Buffer<B> {
+    fn as_ref(&self) -> &[u8] {
+        self.bytes.as_ref()
+    }
+}
