@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::Applied;
+use api::budget::Reservation;
 use api::service::Service;
 use axum::http::StatusCode;
 use futures::FutureExt;
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use tracing::{error, warn};
 
 use crate::door::Door;
+use crate::metrics::requests::Measured;
 use crate::options::ANSWER_GRACE;
 use crate::refused::Refused;
 
@@ -44,12 +46,13 @@ impl<S: Service> Door<S> {
         &self,
         time: Duration,
         writes: bool,
+        body: Reservation,
         call: impl Future<Output = Result<T, Refused>> + Send + 'static,
     ) -> impl Future<Output = Result<T, Refused>> {
         // Calls take kilobytes. Whoever waits has none of them inside, and neither has the
         // task twice, as an async block would that awaits what it captured.
         let begun = self.place().map(|place| {
-            let call = call.inspect(move |_answer| drop(place));
+            let call = call.inspect(move |_answer| drop((place, body)));
             match writes {
                 true => Begun::Apart(self.calls.spawn(call)),
                 false => Begun::Here(AssertUnwindSafe(call).catch_unwind().boxed()),
@@ -87,10 +90,12 @@ impl<S: Service> Door<S> {
         }
     }
 
-    /// Says why a request got nothing although there was nothing wrong with it.
-    /// Never what was in it.
-    pub(crate) fn log_refused(&self, op: &str, refused: &Refused) {
-        let Refused { status, code, text, .. } = refused;
+    /// Counts a finished request, and logs a refusal that is not the client's fault. Keys and
+    /// values are never logged.
+    pub(crate) fn record(&self, measured: Measured, result: Result<&'static str, &Refused>) {
+        let op = measured.op();
+        measured.ended(result.unwrap_or_else(|refused| refused.code));
+        let Err(Refused { status, code, text, .. }) = result else { return };
         // A panic was logged where it was caught.
         let logged_before = *status == StatusCode::INTERNAL_SERVER_ERROR;
         let ours = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;

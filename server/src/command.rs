@@ -24,24 +24,20 @@ mod request;
 
 use std::sync::Arc;
 
-use api::budget::Reservation;
 use api::service::{Call, Consistency, Service};
 use axum::http::header::ALLOW;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request as HttpRequest, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use hyper::body::Body;
 
-use crate::body::{self, Received};
+use crate::body::{self, RequestBody};
 use crate::door::Door;
 use crate::header;
 use crate::metrics::requests::Measured;
 use crate::proxy::Caller;
 use crate::refused::Refused;
-use parse::Fields;
 use reply::Reply;
-use request::{Request, Verb};
+use request::Verb;
 
 pub(crate) use request::VERBS;
 
@@ -49,34 +45,24 @@ pub(crate) use request::VERBS;
 pub(crate) const PATH: &str = "/command";
 
 /// Answers a request at [`PATH`].
-pub(crate) async fn answer<S: Service, B>(
-    door: &Arc<Door<S>>,
+pub(crate) async fn answer<S: Service>(
+    door: &Door<S>,
     caller: Caller,
-    request: HttpRequest<B>,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin + Send + 'static,
-{
+    request: HttpRequest<RequestBody>,
+) -> Response {
     let mut measured = door.requests.begin();
     let (head, body) = request.into_parts();
     let answered = if head.method == Method::POST {
         answer_post(door, caller, &head, body, &mut measured).await
     } else {
-        Err(Refused::new(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "method_not_allowed",
-            "http method not allowed",
-        ))
+        let text = "http method not allowed";
+        Err(Refused::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", text))
     };
+    door.record(measured, answered.as_ref().map(Reply::code));
     let refused = match answered {
-        Ok(reply) => {
-            measured.ended(reply.code());
-            return reply.into_response();
-        }
+        Ok(reply) => return reply.into_response(),
         Err(refused) => refused,
     };
-    door.log_refused(measured.op(), &refused);
-    measured.ended(refused.code);
     let mut response = refused.answer(&head.headers);
     if refused.status == StatusCode::METHOD_NOT_ALLOWED {
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
@@ -84,21 +70,18 @@ where
     response
 }
 
-async fn answer_post<S: Service, B>(
-    door: &Arc<Door<S>>,
+async fn answer_post<S: Service>(
+    door: &Door<S>,
     caller: Caller,
     head: &Parts,
-    body: B,
+    body: RequestBody,
     measured: &mut Measured,
-) -> Result<Reply, Refused>
-where
-    B: Body<Data = Bytes> + Unpin + Send + 'static,
-{
+) -> Result<Reply, Refused> {
     let repeated = caller.repeats(&head.headers);
     // Whatever this node refuses, the one that was asked before may have done.
     let ambiguous = |refused: Refused| if repeated { refused.unknown() } else { refused };
     let received = body::receive(body, &door.body_bytes, &door.options).await;
-    let Received { bytes, hold } = received.map_err(ambiguous)?;
+    let (bytes, hold) = received.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(|refused| {
         ambiguous(if header::is_encoded(&head.headers) {
             Refused::bad_request("the body is compressed: send it without Content-Encoding")
@@ -108,44 +91,18 @@ where
     })?;
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
     measured.is(verb.op);
-    let answered = match check(door, caller, head, verb, fields, &bytes) {
-        Ok((call, request)) => carry_out(door, call, request, hold).await,
-        Err(refused) => Err(refused),
+    let answered = async {
+        let request_id = caller.outside_id(&head.headers)?;
+        let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
+        let call = Call { request_id, timeout };
+        let asked = consistency_asked(head.uri.query())?;
+        let request = request::check(verb, fields, &bytes, door.options.value_bytes_max, asked)?;
+        let service = Arc::clone(&door.service);
+        let performed = async move { perform::perform(&*service, call, request).await };
+        door.carry_out(call.timeout, verb.writes, hold, performed).await
     };
+    let answered = answered.await.and_then(|reply| reply.held(&door.answer_bytes, verb.writes));
     if verb.writes { answered.map_err(ambiguous) } else { answered }
-}
-
-/// Everything that a request may be refused for before it has done anything.
-fn check<S: Service>(
-    door: &Door<S>,
-    caller: Caller,
-    head: &Parts,
-    verb: &Verb,
-    fields: Fields<'_>,
-    body: &Bytes,
-) -> Result<(Call, Request), Refused> {
-    let request_id = caller.outside_id(&head.headers)?;
-    let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
-    let asked = consistency_asked(head.uri.query())?;
-    let request = request::check(verb, fields, body, door.options.value_bytes_max, asked)?;
-    Ok((Call { request_id, timeout }, request))
-}
-
-/// Asks the service, and takes room for the answer until the client has taken it.
-async fn carry_out<S: Service>(
-    door: &Door<S>,
-    call: Call,
-    request: Request,
-    hold: Reservation,
-) -> Result<Reply, Refused> {
-    let writes = request.writes;
-    let service = Arc::clone(&door.service);
-    let asked = async move {
-        let reply = perform::perform(&*service, call, request).await;
-        drop(hold);
-        reply
-    };
-    door.carry_out(call.timeout, writes, asked).await?.held(&door.answer_bytes, writes)
 }
 
 /// `?consistency=` of the query, if it is there. Other parameters are as

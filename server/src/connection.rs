@@ -32,29 +32,29 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use crate::activity::{Activity, Busy, Overdue};
-use crate::counters::Counters;
+use crate::admission::Seat;
+use crate::body::RequestBody;
 use crate::door::Routes;
 use crate::expiry::Role;
 use crate::options::{
     CLOSE_GRACE, ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT,
-    RESET_STREAMS_MAX, STREAMS_MAX, Timeouts,
+    RESET_STREAMS_MAX, STREAMS_MAX,
 };
 use crate::plain;
 use crate::proxy::Caller;
-use crate::stream::Stream;
 use crate::tls::{TRUSTED, Tls};
 
 /// What all connections of one listener share.
 #[derive(Debug)]
 pub(crate) struct Line<S> {
     pub(crate) routes: Arc<Routes<S>>,
-    pub(crate) timeouts: Timeouts,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
     /// Set: finish the requests at hand and close.
     pub(crate) drain: CancellationToken,
@@ -62,45 +62,62 @@ pub(crate) struct Line<S> {
     pub(crate) cut: CancellationToken,
 }
 
-/// Why a connection needs a decision.
-enum Event {
-    Ended,
-    Overdue(Overdue),
-    Drain,
-    Cut,
+/// Whether a connection still takes requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Open,
+    /// It was idle or open for too long, and is cut at that time.
+    Closing(Instant),
+    /// The listener is stopping, and decides when to cut it.
+    Draining,
 }
 
 impl<S: Service> Line<S> {
     /// Serves one connection to its end.
-    pub(crate) async fn serve(&self, socket: TcpStream, remote: SocketAddr, tls: Option<&Tls>) {
+    pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _seat: Seat) {
+        // Answers are one write each; without this the last segment waits for an ACK.
+        // It fails only on a socket that is gone already.
+        let _gone = socket.set_nodelay(true);
         let activity = Activity::open(Instant::now());
-        let Some(tls) = tls else {
-            let stream = Stream::new(socket, Arc::clone(&activity));
-            return self.converse(stream, activity, Caller::default()).await;
+        let time = self.routes.door.options.timeouts.handshake;
+        let opened = tokio::select! {
+            () = self.drain.cancelled(), if self.tls.is_some() => return,
+            opened = timeout(time, self.handshake(socket, Arc::clone(&activity))) => opened,
         };
-        let handshake = shake_hands(socket, tls, Arc::clone(&activity));
-        let finished = tokio::select! {
-            () = self.drain.cancelled() => return,
-            finished = timeout(self.timeouts.handshake, handshake) => finished,
-        };
-        match finished.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(stream) => {
-                let session = stream.get_ref().1;
-                let caller = Caller::of(session);
-                if caller.is_proxy
-                    && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
-                    && let Ok(expiry) = Expiry::of(shown)
-                {
-                    self.routes.expiries().note(Role::Proxy, expiry);
-                }
-                Box::pin(self.converse(stream, activity, caller)).await;
-            }
+        match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok((stream, caller)) => Box::pin(self.converse(stream, activity, caller)).await,
             Err(error) => self.handshake_failed(remote, &error),
         }
     }
 
+    /// Sets up TLS if the listener has it. The stream has one type either way, so that hyper's
+    /// server is compiled once.
+    async fn handshake(
+        &self,
+        socket: TcpStream,
+        activity: Arc<Activity>,
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<S>, Caller)> {
+        let Some(tls) = &self.tls else {
+            return Ok((Either::Left(watched(socket, activity)), Caller::default()));
+        };
+        if plain::is_spoken(&socket).await? {
+            let _gone = plain::turn_away(socket).await;
+            return Err(io::Error::other(PLAIN_HTTP));
+        }
+        let stream = TlsAcceptor::from(tls.get()).accept(watched(socket, activity)).await?;
+        let session = stream.get_ref().1;
+        let caller = Caller::of(session);
+        if caller.is_proxy
+            && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
+            && let Ok(expiry) = Expiry::of(shown)
+        {
+            self.routes.door.expiries.note(Role::Proxy, expiry);
+        }
+        Ok((Either::Right(stream), caller))
+    }
+
     fn handshake_failed(&self, remote: SocketAddr, error: &io::Error) {
-        self.counters.handshakes_failed.add();
+        self.routes.door.counters.handshakes_failed.add();
         if let Some(left_out) = self.handshakes_log.pass(Instant::now().into_std()) {
             let reason = handshake::reason(error, TRUSTED);
             info!(%remote, reason, left_out, "refuse a TLS handshake");
@@ -115,7 +132,7 @@ impl<S: Service> Line<S> {
             let http2 = request.version() == Version::HTTP_2;
             let busy = activity.begin(Instant::now(), http2);
             let (request, arrival) = linger::watch(request, busy);
-            let answered = self.routes.answer(caller, request);
+            let answered = self.routes.answer(caller, request.map(RequestBody::Left));
             async move {
                 let mut response = answered.await;
                 arrival.sign(&mut response);
@@ -126,104 +143,68 @@ impl<S: Service> Line<S> {
         activity.ready(Instant::now());
         let http = http();
         let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-        let mut watch = Watch { line: self, activity: &activity, closing: None };
+        let timeouts = &self.routes.door.options.timeouts;
+        let mut stage = Stage::Open;
         loop {
-            match watch.event(connection.as_mut()).await {
-                Event::Ended | Event::Cut => return,
-                Event::Overdue(Overdue::Slow) => {
-                    self.counters.cut_slow.add();
+            let deadline = || match stage {
+                Stage::Open => activity.deadline(timeouts),
+                Stage::Closing(until) => (until, Overdue::Slow),
+                Stage::Draining => (Instant::now() + timeouts.stall, Overdue::Slow),
+            };
+            let mut timer = pin!(sleep_until(deadline().0));
+            stage = tokio::select! {
+                biased;
+                () = self.cut.cancelled() => return,
+                () = self.drain.cancelled(), if stage == Stage::Open => Stage::Draining,
+                // Polled before the timer, because its progress moves the deadline.
+                ended = connection.as_mut() => {
+                    if let Err(error) = ended {
+                        debug!(?error, "end a connection early");
+                    }
                     return;
                 }
-                Event::Overdue(Overdue::Old) => {
-                    connection.as_mut().graceful_shutdown();
-                    watch.closing = Some(Closing { until: Some(Instant::now() + CLOSE_GRACE) });
+                overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => {
+                    if overdue == Overdue::Slow {
+                        self.routes.door.counters.cut_slow.add();
+                        return;
+                    }
+                    Stage::Closing(Instant::now() + CLOSE_GRACE)
                 }
-                // How long is the listener's decision: it cuts.
-                Event::Drain => {
-                    connection.as_mut().graceful_shutdown();
-                    watch.closing = Some(Closing { until: None });
-                }
-            }
+            };
+            connection.as_mut().graceful_shutdown();
         }
     }
 }
 
-/// Who speaks plain HTTP instead gets an answer in it.
-async fn shake_hands(
-    socket: TcpStream,
-    tls: &Tls,
-    activity: Arc<Activity>,
-) -> io::Result<TlsStream<Stream>> {
-    if plain::is_spoken(&socket).await? {
-        let _gone = plain::turn_away(socket).await;
-        return Err(io::Error::other(PLAIN_HTTP));
-    }
-    TlsAcceptor::from(tls.get()).accept(Stream::new(socket, activity)).await
-}
-
-/// The one who decides how long a connection goes on.
-struct Watch<'a, S> {
-    line: &'a Line<S>,
-    activity: &'a Activity,
-    closing: Option<Closing>,
-}
-
-/// A connection that takes no further request.
-struct Closing {
-    /// Then it is cut, if the listener does not do it.
-    until: Option<Instant>,
-}
-
-impl<S: Service> Watch<'_, S> {
-    /// Drives the connection until something is to be decided.
-    async fn event<C, E>(&self, mut connection: Pin<&mut C>) -> Event
-    where
-        C: Future<Output = Result<(), E>>,
-        E: std::fmt::Debug,
-    {
-        let mut timer = pin!(sleep_until(self.deadline().0));
-        let driven = poll_fn(|cx| {
-            if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
-                if let Err(error) = ended {
-                    debug!(?error, "end a connection early");
-                }
-                return Poll::Ready(Event::Ended);
-            }
-            self.poll_overdue(timer.as_mut(), cx).map(Event::Overdue)
-        });
-        tokio::select! {
-            biased;
-            () = self.line.cut.cancelled() => Event::Cut,
-            () = self.line.drain.cancelled(), if self.closing.is_none() => Event::Drain,
-            event = driven => event,
+/// Reports the socket's traffic to `activity`. This sits below TLS, so that a record that
+/// trickles in counts as well.
+fn watched(socket: TcpStream, activity: Arc<Activity>) -> impl AsyncRead + AsyncWrite + Unpin {
+    let of_writes = Arc::clone(&activity);
+    let socket = InspectWriter::new(socket, move |_| of_writes.sent(Instant::now()));
+    InspectReader::new(socket, move |bytes| {
+        if !bytes.is_empty() {
+            activity.received(Instant::now());
         }
-    }
+    })
+}
 
-    /// Ready when the deadline has passed. It moves with every request, so the
-    /// timer is set again only when it must ring earlier, or rang too early.
-    fn poll_overdue(&self, mut timer: Pin<&mut Sleep>, cx: &mut Context<'_>) -> Poll<Overdue> {
-        loop {
-            let (deadline, overdue) = self.deadline();
-            if deadline < timer.deadline() {
-                timer.as_mut().reset(deadline);
-            }
-            ready!(timer.as_mut().poll(cx));
-            if deadline <= Instant::now() {
-                return Poll::Ready(overdue);
-            }
+/// Ready when the deadline has passed. The deadline moves with every request, so the timer is
+/// reset only if it must fire earlier, or has fired too early.
+fn poll_overdue(
+    mut timer: Pin<&mut Sleep>,
+    deadline: impl Fn() -> (Instant, Overdue),
+    cx: &mut Context<'_>,
+) -> Poll<Overdue> {
+    loop {
+        let (deadline, overdue) = deadline();
+        if deadline < timer.deadline() {
             timer.as_mut().reset(deadline);
         }
-    }
-
-    fn deadline(&self) -> (Instant, Overdue) {
-        match &self.closing {
-            None => self.activity.deadline(&self.line.timeouts),
-            Some(Closing { until: Some(until) }) => (*until, Overdue::Slow),
-            Some(Closing { until: None }) => {
-                // Even a draining listener does not wait for a peer that stands still.
-                (Instant::now() + self.line.timeouts.stall, Overdue::Slow)
-            }
+        ready!(timer.as_mut().poll(cx));
+        if deadline <= Instant::now() {
+            return Poll::Ready(overdue);
         }
+        timer.as_mut().reset(deadline);
     }
 }
 

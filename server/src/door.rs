@@ -7,13 +7,13 @@ use api::budget::MemoryBudget;
 use api::service::Service;
 use api::throttle::Throttle;
 use api::wire::kv;
-use axum::body::{Body, HttpBody};
+use axum::Router;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::ALLOW;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, any, get, post};
-use axum::{BoxError, Router};
+use axum::routing::{MethodRouter, get, post};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::Full;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
+use crate::body::RequestBody;
 use crate::command;
 use crate::counters::Counters;
 use crate::expiry::Expiries;
@@ -92,8 +93,8 @@ impl<S: Service> Door<S> {
 /// Every route of the client door.
 #[derive(Debug)]
 pub(crate) struct Routes<S> {
-    /// These and commands come by the thousand, and go past the router: each of its layers
-    /// packs up what passes through.
+    pub(crate) door: Arc<Door<S>>,
+    /// gRPC calls and commands bypass the router, each of whose layers allocates.
     calls: Arc<grpc::Calls<S>>,
     others: Router,
 }
@@ -112,72 +113,53 @@ impl<S: Service> Routes<S> {
         let others = grpc::standard::with_services(others, door)
             .fallback(unknown_path)
             .with_state(Arc::clone(door));
-        let alone = Arc::new(Self { calls: Arc::clone(&calls), others: others.clone() });
-        Self { calls, others: with_relayed(others, alone) }
+        Self { door: Arc::clone(door), calls, others }
     }
 
-    /// Until when the certificates in use are valid.
-    pub(crate) fn expiries(&self) -> &Expiries {
-        &self.calls.0.expiries
-    }
-
-    /// Answers a request. In a box, since most of them are a task each, and the runtime copies
-    /// what a task consists of when it begins and ends: kilobytes.
-    pub(crate) fn answer<B>(
+    /// Answers a request. The future is boxed because it takes kilobytes, and the runtime
+    /// copies a task's future when the task starts and ends.
+    pub(crate) fn answer(
         self: &Arc<Self>,
         caller: Caller,
-        request: Request<B>,
-    ) -> BoxFuture<'static, Response>
-    where
-        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static,
-    {
-        let routes = Arc::clone(self);
-        Box::pin(async move { routes.signed(caller, request).await })
+        request: Request<RequestBody>,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(Arc::clone(self).dispatch(caller, request))
     }
 
-    /// The answer, with the node's name and the request's own id.
-    async fn signed<B>(&self, caller: Caller, mut request: Request<B>) -> Response
-    where
-        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static,
-    {
+    /// Picks the route, and adds the node's name and the request's id to its answer.
+    async fn dispatch(self: Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
+        // A request on the gateway's stream cannot open another such stream.
+        let is_direct = matches!(request.body(), RequestBody::Left(_));
         let request_id = header::request_id(request.headers());
-        let allowed = &self.calls.0.options.allowed_origins;
+        let allowed = &self.door.options.allowed_origins;
         let path = request.uri().path();
         let mut response = if let Err(refused) = origin::check(caller, &request, allowed) {
             refused.answer(request.headers())
         } else if path == command::PATH {
-            command::answer(&self.calls.0, caller, request).await
+            command::answer(&self.door, caller, request).await
         } else if path.starts_with(kv::PATH) {
             grpc::answer(&self.calls, caller, request).await.map(Body::new)
+        } else if path == relayed::PATH && is_direct && caller.relays(request.headers()) {
+            self.relay(caller, request).await
         } else {
-            request.extensions_mut().insert(caller);
-            let answered = self.others.clone().oneshot(request).await;
-            answered.unwrap_or_else(|never| match never {})
+            self.others.clone().oneshot(request.map(Body::new)).await.into_response()
         };
         let headers = response.headers_mut();
-        headers.insert(header::SERVED_BY, self.calls.0.served_by.clone());
+        headers.insert(header::SERVED_BY, self.door.served_by.clone());
         if let Some(request_id) = request_id {
             headers.insert(header::REQUEST_ID, request_id);
         }
         response
     }
-}
 
-/// The routes, for requests on the gateway's stream as well. Behind it is no other stream.
-fn with_relayed<S: Service>(routes: Router, alone: Arc<Routes<S>>) -> Router {
-    let relayed = relayed::service(move |request: Request<Bytes>| {
-        alone.answer(Caller { is_proxy: true }, request.map(Full::new))
-    });
-    routes.route(
-        relayed::PATH,
-        any(async move |request: Request| {
-            let caller = request.extensions().get::<Caller>().copied().unwrap_or_default();
-            if !caller.relays(request.headers()) {
-                return unknown_path().await.into_response();
-            }
-            relayed.oneshot(request).await.into_response()
-        }),
-    )
+    /// Opens the gateway's stream. Each request on it is answered like one from a socket.
+    async fn relay(self: &Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
+        let routes = Arc::clone(self);
+        let relayed = relayed::service(move |request: Request<Bytes>| {
+            routes.answer(caller, request.map(|body| RequestBody::Right(Full::new(body))))
+        });
+        relayed.oneshot(request.map(Body::new)).await.into_response()
+    }
 }
 
 /// The route, which names its methods to who comes with another one.

@@ -19,26 +19,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RequestId;
-use api::budget::Reservation;
 use api::limits::{BODY_BYTES_FRAME, IDEMPOTENCY_KEY_BYTES_MAX};
 use api::service::{Call, OutsideId, Service};
 use api::wire::kv;
-use api::wire::kv::kv_server::{Kv, KvServer};
+use api::wire::kv::kv_server::KvServer;
 use axum::http::{HeaderMap, HeaderName, Request as HttpRequest, Response as HttpResponse};
-use bytes::Bytes;
-use hyper::body::Body;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 use tower::Service as _;
 
+use crate::body::RequestBody;
 use crate::door::Door;
 use crate::header;
 use crate::options::CONVERSATIONS_MAX;
 use crate::proxy::Caller;
 use crate::refused::Refused;
-use ask::{Answer, Ask, Told};
+use ask::{Ask, Checked};
 use conversation::Conversation;
 use intake::Intake;
 
@@ -55,14 +52,11 @@ const ANSWERS_WAITING: usize = 1;
 pub(crate) struct Calls<S>(pub(crate) Arc<Door<S>>);
 
 /// Answers a request below [`kv::PATH`].
-pub(crate) async fn answer<S: Service, B>(
+pub(crate) async fn answer<S: Service>(
     calls: &Arc<Calls<S>>,
     caller: Caller,
-    request: HttpRequest<B>,
-) -> HttpResponse<tonic::body::Body>
-where
-    B: Body<Data = Bytes, Error: Into<axum::BoxError>> + Unpin + Send + 'static,
-{
+    request: HttpRequest<RequestBody>,
+) -> HttpResponse<tonic::body::Body> {
     let door = &calls.0;
     // A conditional write has two values.
     let message_bytes_max = 2 * door.options.value_bytes_max + BODY_BYTES_FRAME;
@@ -78,129 +72,61 @@ where
     answer
 }
 
-#[tonic::async_trait]
-impl<S: Service> Kv for Calls<S> {
-    type StreamStream = ReceiverStream<Result<kv::StreamAnswers, Status>>;
+/// The result of a call.
+type Reply<T> = Result<Response<T>, Status>;
 
-    async fn put(
-        &self,
-        request: Request<kv::PutRequest>,
-    ) -> Result<Response<kv::WriteResponse>, Status> {
-        self.answer(request).await
-    }
+/// The answers of a stream.
+type Answers = ReceiverStream<Result<kv::StreamAnswers, Status>>;
 
-    async fn delete(
-        &self,
-        request: Request<kv::DeleteRequest>,
-    ) -> Result<Response<kv::WriteResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn append(
-        &self,
-        request: Request<kv::AppendRequest>,
-    ) -> Result<Response<kv::WriteResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn get(
-        &self,
-        request: Request<kv::GetRequest>,
-    ) -> Result<Response<kv::GetResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn range(
-        &self,
-        request: Request<kv::RangeRequest>,
-    ) -> Result<Response<kv::RangeResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn stream(
-        &self,
-        request: Request<Streaming<kv::StreamRequests>>,
-    ) -> Result<Response<Self::StreamStream>, Status> {
+impl<S: Service> Calls<S> {
+    /// Starts the task that answers a stream of requests.
+    fn open(&self, request: Request<Streaming<kv::StreamRequests>>) -> Result<Answers, Refused> {
         let door = &self.0;
         let Ok(place) = Arc::clone(&door.conversations).try_acquire_owned() else {
             let text = format!("busy: {CONVERSATIONS_MAX} streams are open; try another node");
-            return Err(status::of(&Refused::busy(text)));
+            return Err(Refused::busy(text));
         };
         let (metadata, extensions, inbox) = request.into_parts();
         let intake = extensions.get::<Intake>().cloned().unwrap_or_default();
         let headers = metadata.into_headers();
-        let client = client(&headers).map_err(|refused| status::of(&refused))?;
-        let timeout = self.timeout(&headers).map_err(|refused| status::of(&refused))?;
+        let client = client(&headers)?;
+        let timeout = self.timeout(&headers)?;
         let (outbox, answers) = mpsc::channel(ANSWERS_WAITING);
         let conversation = Conversation { door: Arc::clone(door), client, timeout, intake, outbox };
         door.calls.spawn(async move {
             conversation.run(inbox).await;
             drop(place);
         });
-        Ok(Response::new(ReceiverStream::new(answers)))
+        Ok(ReceiverStream::new(answers))
     }
-}
 
-impl<S: Service> Calls<S> {
-    /// Carries out one request.
-    async fn answer<M: Ask>(&self, request: Request<M>) -> Result<Response<M::Answer>, Status> {
+    /// Carries out one unary call.
+    async fn unary<A: Ask>(&self, request: Request<Checked<A>>) -> Reply<A::Answer> {
+        let (metadata, extensions, (op, checked)) = request.into_parts();
         let mut measured = self.0.grpc_requests.begin();
-        measured.is(M::OP);
-        let (metadata, extensions, message) = request.into_parts();
+        measured.is(op);
         let hold = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
         let caller = extensions.get::<Caller>().copied().unwrap_or_default();
-        match self.carry_out(caller, &metadata.into_headers(), message, hold).await {
-            Ok((answer, route)) => {
-                measured.ended(answer.code());
-                let mut headers = HeaderMap::new();
-                if let Some(route) = route {
-                    header::place(&mut headers, &route);
-                }
-                let metadata = MetadataMap::from_headers(headers);
-                Ok(Response::from_parts(metadata, answer, Extensions::default()))
-            }
-            Err(refused) => {
-                self.0.log_refused(M::OP, &refused);
-                measured.ended(refused.code);
-                Err(status::of(&refused))
-            }
-        }
-    }
-
-    async fn carry_out<M: Ask>(
-        &self,
-        caller: Caller,
-        headers: &HeaderMap,
-        message: M,
-        hold: Reservation,
-    ) -> Result<Told<M::Answer>, Refused> {
-        let answered = match self.call(caller, headers) {
-            Ok(call) => self.ask(call, message, hold).await,
-            Err(refused) => Err(refused),
+        let headers = metadata.as_ref();
+        let answered = async {
+            let request_id = caller.outside_id(headers)?;
+            let call = Call { request_id, timeout: self.timeout(headers)? };
+            let service = Arc::clone(&self.0.service);
+            let asked = async move { checked?.ask(&*service, call).await };
+            self.0.carry_out(call.timeout, A::WRITES, hold, asked).await
         };
+        let mut answered = answered.await;
         // Whatever this node refuses, the one that was asked before may have done.
-        let is_ambiguous = M::WRITES && caller.repeats(headers);
-        answered.map_err(|refused| if is_ambiguous { refused.unknown() } else { refused })
-    }
-
-    fn call(&self, caller: Caller, headers: &HeaderMap) -> Result<Call, Refused> {
-        Ok(Call { request_id: caller.outside_id(headers)?, timeout: self.timeout(headers)? })
-    }
-
-    async fn ask<M: Ask>(
-        &self,
-        call: Call,
-        message: M,
-        hold: Reservation,
-    ) -> Result<Told<M::Answer>, Refused> {
-        let service = Arc::clone(&self.0.service);
-        let value_bytes_max = self.0.options.value_bytes_max;
-        let asked = async move {
-            let answer = message.ask(&*service, call, value_bytes_max).await;
-            drop(hold);
-            answer
-        };
-        self.0.carry_out(call.timeout, M::WRITES, asked).await
+        if A::WRITES && caller.repeats(headers) {
+            answered = answered.map_err(Refused::unknown);
+        }
+        self.0.record(measured, answered.as_ref().map(|(answer, _)| A::code(answer)));
+        let (answer, route) = answered.map_err(|refused| status::of(&refused))?;
+        let mut response = Response::new(answer);
+        if let Some(route) = route {
+            header::place(response.metadata_mut().as_mut(), &route);
+        }
+        Ok(response)
     }
 
     fn timeout(&self, headers: &HeaderMap) -> Result<Duration, Refused> {

@@ -59,7 +59,6 @@ mod plain;
 mod proxy;
 mod refused;
 mod snapshots;
-mod stream;
 
 pub use options::{Options, Timeouts};
 pub use serve::{Drained, Server};

@@ -65,33 +65,27 @@ where
         requests: tonic::Request<Streaming<Request>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
         let (outbox, answers) = mpsc::channel(PIECES_WAITING);
-        tokio::spawn(answer_all(requests.into_inner(), self.0.clone(), outbox));
+        let (mut requests, answer) = (requests.into_inner(), self.0.clone());
+        let places = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
+        tokio::spawn(async move {
+            while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+                // It may have broken off; then nobody waits for answers either.
+                let Ok(Some(request)) = requests.message().await else { return };
+                let (number, outbox) = (request.number, outbox.clone());
+                let Some(request) = unpacked(request) else {
+                    let _gone = outbox.send(Ok(not_http(number))).await;
+                    continue;
+                };
+                let answer = answer.clone();
+                tokio::spawn(async move {
+                    send(number, answer(request).await, &outbox).await;
+                    drop(place);
+                });
+            }
+        });
         let mut response = Response::new(ReceiverStream::new(answers));
         response.metadata_mut().as_mut().insert(TAKES_CALLS, HeaderValue::from_static("true"));
         Ok(response)
-    }
-}
-
-async fn answer_all<F, A, B>(mut requests: Streaming<Request>, answer: F, outbox: Outbox)
-where
-    F: Fn(HttpRequest<Bytes>) -> A + Clone + Send + 'static,
-    A: Future<Output = HttpResponse<B>> + Send + 'static,
-    B: Body<Data = Bytes, Error: Debug> + Send + Unpin + 'static,
-{
-    let places = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
-        // It may have broken off; then nobody waits for answers either.
-        let Ok(Some(request)) = requests.message().await else { return };
-        let (number, outbox) = (request.number, outbox.clone());
-        let Some(request) = unpacked(request) else {
-            let _gone = outbox.send(Ok(not_http(number))).await;
-            continue;
-        };
-        let answer = answer.clone();
-        tokio::spawn(async move {
-            send(number, answer(request).await, &outbox).await;
-            drop(place);
-        });
     }
 }
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use api::service::Service;
 use api::throttle::Throttle;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -92,8 +92,7 @@ impl<S: Service> Server<S> {
     ) -> Drained {
         let line = Arc::new(Line {
             routes: Arc::clone(&self.routes),
-            timeouts: self.door.options.timeouts,
-            counters: self.counters(),
+            tls,
             handshakes_log: Throttle::default(),
             drain: CancellationToken::new(),
             cut: CancellationToken::new(),
@@ -107,28 +106,21 @@ impl<S: Service> Server<S> {
         };
         tokio::select! {
             () = stop => {}
-            () = self.accept(&listener, tls, &line, &connections) => {}
+            () = self.accept(&listener, &line, &connections) => {}
         }
         drop(listener);
         self.drain(&line, &connections).await
     }
 
     /// Accepts until dropped.
-    async fn accept(
-        &self,
-        listener: &TcpListener,
-        tls: Option<Arc<Tls>>,
-        line: &Arc<Line<S>>,
-        connections: &TaskTracker,
-    ) {
+    async fn accept(&self, listener: &TcpListener, line: &Arc<Line<S>>, connections: &TaskTracker) {
         let mut backoff = BACKOFF_MIN;
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     backoff = BACKOFF_MIN;
                     if let Some(seat) = self.seat(peer) {
-                        let (line, tls) = (Arc::clone(line), tls.clone());
-                        connections.spawn(attend(line, socket, peer, tls, seat));
+                        connections.spawn(Arc::clone(line).serve(socket, peer, seat));
                     }
                 }
                 Err(error) if concerns_one_peer(&error) => {
@@ -181,28 +173,13 @@ impl<S: Service> Server<S> {
             return Drained { cut: 0, abandoned: 0 };
         }
         let drained = Drained { cut: connections.len(), abandoned: calls.len() };
-        (0..drained.cut).for_each(|_| {
-            self.door.counters.cut_drain.add();
-        });
+        self.door.counters.cut_drain.add_many(drained.cut as u64);
         info!(cut = drained.cut, abandoned = drained.abandoned, "cut what did not drain in time");
         line.cut.cancel();
         // Connections end at their next poll; one that does not is the process's to end.
         let _late = timeout(CUT_TIME, connections.wait()).await;
         drained
     }
-}
-
-async fn attend<S: Service>(
-    line: Arc<Line<S>>,
-    socket: TcpStream,
-    peer: SocketAddr,
-    tls: Option<Arc<Tls>>,
-    _seat: Seat,
-) {
-    // Answers are one write each; without this the last segment waits for an ACK.
-    // It fails only on a socket that is gone already.
-    let _gone = socket.set_nodelay(true);
-    line.serve(socket, peer, tls.as_deref()).await;
 }
 
 /// Errors of one connection that never was, as opposed to a lack of resources.

@@ -7,182 +7,174 @@ use api::service::{
     Bounds, Call, Consistency, Get, Range, Route, Row, Scan, Service, Write, Written,
 };
 use api::wire::kv;
+use api::wire::kv::kv_server::Kv;
 use api::wire::kv::put_request::Condition as Given;
+use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{Condition, Operation, Verdict};
 use bytes::Bytes;
+use futures::future::Either;
+use tonic::{Request, Response, Streaming};
 
 use crate::bounds;
+use crate::grpc::{Answers, Calls, Reply, status};
 use crate::metrics::requests::{MISMATCH, OK};
+use crate::options::Options;
 use crate::refused::Refused;
 
 /// What metrics call the messages.
 pub(crate) const OPS: [&str; 5] = ["put", "delete", "append", "get", "range"];
 
-/// An answer, and where the row lives that it is about.
-pub(super) type Told<A> = (A, Option<Route>);
+/// A message's name in [`OPS`], and its request to the service if it is valid.
+pub(super) type Checked<A> = (&'static str, Result<A, Refused>);
 
-/// An answer, as metrics count it.
-pub(super) trait Answer: Send + 'static {
-    /// Its result.
-    fn code(&self) -> &'static str {
+/// An answer, and the place of the row that it is about.
+type Routed<A> = Result<(A, Option<Route>), Refused>;
+
+#[tonic::async_trait]
+impl<S: Service> Kv for Calls<S> {
+    type StreamStream = Answers;
+
+    async fn put(&self, request: Request<kv::PutRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("put", put(message, &self.0.options)))).await
+    }
+
+    async fn delete(&self, request: Request<kv::DeleteRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("delete", delete(message)))).await
+    }
+
+    async fn append(&self, request: Request<kv::AppendRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("append", append(message, &self.0.options)))).await
+    }
+
+    async fn get(&self, request: Request<kv::GetRequest>) -> Reply<kv::GetResponse> {
+        self.unary(request.map(|message| ("get", get(message)))).await
+    }
+
+    async fn range(&self, request: Request<kv::RangeRequest>) -> Reply<kv::RangeResponse> {
+        self.unary(request.map(|message| ("range", range(message)))).await
+    }
+
+    async fn stream(&self, request: Request<Streaming<kv::StreamRequests>>) -> Reply<Answers> {
+        self.open(request).map(Response::new).map_err(|refused| status::of(&refused))
+    }
+}
+
+/// Validates one request of a stream.
+pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Write>, Checked<Get>> {
+    match action {
+        Action::Put(message) => Either::Left(("put", put(message, options))),
+        Action::Delete(message) => Either::Left(("delete", delete(message))),
+        Action::Append(message) => Either::Left(("append", append(message, options))),
+        Action::Get(message) => Either::Right(("get", get(message))),
+    }
+}
+
+fn put(message: kv::PutRequest, options: &Options) -> Result<Write, Refused> {
+    let (key, value) = (key(message.key)?, value(message.value, options.value_bytes_max)?);
+    let condition = match message.condition {
+        None => Condition::Always,
+        Some(Given::IfVersion(version)) => Condition::version(version),
+        Some(Given::IfValue(expected)) => {
+            bounds::value(expected.len(), options.value_bytes_max, "if_value")?;
+            Condition::Value(expected)
+        }
+    };
+    write(message.collection, Operation::Put { key, value, condition })
+}
+
+fn delete(message: kv::DeleteRequest) -> Result<Write, Refused> {
+    let condition = bounds::delete_condition(message.if_version, "if_version")?;
+    write(message.collection, Operation::Delete { key: key(message.key)?, condition })
+}
+
+fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, Refused> {
+    let (key, value) = (key(message.key)?, value(message.value, options.value_bytes_max)?);
+    let bytes_max = u32::try_from(options.value_bytes_max).unwrap_or(u32::MAX);
+    write(message.collection, Operation::Append { key, value, bytes_max })
+}
+
+fn write(collection: String, operation: Operation) -> Result<Write, Refused> {
+    bounds::collection(&collection, "collection")?;
+    Ok(Write { collection, operation })
+}
+
+fn get(message: kv::GetRequest) -> Result<Get, Refused> {
+    bounds::collection(&message.collection, "collection")?;
+    let (key, consistency) = (key(message.key)?, consistency(message.stale));
+    Ok(Get { collection: message.collection, key, consistency })
+}
+
+fn range(message: kv::RangeRequest) -> Result<Scan, Refused> {
+    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale } = message;
+    bounds::collection(&collection, "collection")?;
+    for (bound, field) in [(&start, "start"), (&end, "end"), (&prefix, "prefix")] {
+        bounds::key(bound.len(), field)?;
+    }
+    let range = Range::Keys(Bounds { start, end: (!end.is_empty()).then_some(end), prefix });
+    let limit = bounds::rows((limit != 0).then_some(limit.into()), "limit")?;
+    let cursor = (!cursor.is_empty()).then_some(cursor);
+    Ok(Scan { collection, range, limit, cursor, consistency: consistency(stale) })
+}
+
+/// A validated request to the service.
+pub(super) trait Ask: Send + 'static {
+    /// The message that answers it.
+    type Answer: Send + 'static;
+    /// Whether it may change anything.
+    const WRITES: bool = false;
+
+    /// Calls `service`.
+    fn ask(
+        self,
+        service: &impl Service,
+        call: Call,
+    ) -> impl Future<Output = Routed<Self::Answer>> + Send;
+
+    /// The answer's label `code` in metrics.
+    fn code(_answer: &Self::Answer) -> &'static str {
         OK
     }
 }
 
-impl Answer for kv::GetResponse {}
-impl Answer for kv::RangeResponse {}
-impl Answer for kv::WriteResponse {
-    fn code(&self) -> &'static str {
-        if self.result() == Done::Mismatch { MISMATCH } else { OK }
-    }
-}
-
-/// A message that asks for something.
-pub(super) trait Ask: Send + 'static {
-    /// What it is answered with.
-    type Answer: Answer;
-    /// One of [`OPS`].
-    const OP: &'static str;
-    /// Whether it may change anything.
-    const WRITES: bool;
-
-    /// Asks `service`, if the message is within all limits.
-    fn ask<S: Service>(
-        self,
-        service: &S,
-        call: Call,
-        value_bytes_max: usize,
-    ) -> impl Future<Output = Result<Told<Self::Answer>, Refused>> + Send;
-}
-
-/// A message that may change a row.
-trait Change: Send + 'static {
-    /// One of [`OPS`].
-    const OP: &'static str;
-
-    /// The collection and what to do there, if the message is within all limits but the
-    /// collection's.
-    fn operation(self, value_bytes_max: usize) -> Result<(String, Operation), Refused>;
-}
-
-impl Change for kv::PutRequest {
-    const OP: &'static str = "put";
-
-    fn operation(self, value_bytes_max: usize) -> Result<(String, Operation), Refused> {
-        let (key, value) = (key(self.key)?, value(self.value, value_bytes_max)?);
-        let condition = match self.condition {
-            None => Condition::Always,
-            Some(Given::IfVersion(version)) => Condition::version(version),
-            Some(Given::IfValue(expected)) => {
-                bounds::value(expected.len(), value_bytes_max, "if_value")?;
-                Condition::Value(expected)
-            }
-        };
-        Ok((self.collection, Operation::Put { key, value, condition }))
-    }
-}
-
-impl Change for kv::DeleteRequest {
-    const OP: &'static str = "delete";
-
-    fn operation(self, _value_bytes_max: usize) -> Result<(String, Operation), Refused> {
-        let condition = match self.if_version {
-            None => Condition::Always,
-            Some(0) => {
-                let text = "if_version is 0, which means no row: give the row's version";
-                return Err(Refused::bad_request(text));
-            }
-            Some(version) => Condition::Version(version),
-        };
-        Ok((self.collection, Operation::Delete { key: key(self.key)?, condition }))
-    }
-}
-
-impl Change for kv::AppendRequest {
-    const OP: &'static str = "append";
-
-    fn operation(self, value_bytes_max: usize) -> Result<(String, Operation), Refused> {
-        let (key, value) = (key(self.key)?, value(self.value, value_bytes_max)?);
-        let bytes_max = u32::try_from(value_bytes_max).unwrap_or(u32::MAX);
-        Ok((self.collection, Operation::Append { key, value, bytes_max }))
-    }
-}
-
-impl<C: Change> Ask for C {
+impl Ask for Write {
     type Answer = kv::WriteResponse;
-    const OP: &'static str = C::OP;
     const WRITES: bool = true;
 
-    async fn ask<S: Service>(
-        self,
-        service: &S,
-        call: Call,
-        value_bytes_max: usize,
-    ) -> Result<Told<Self::Answer>, Refused> {
-        let (collection, operation) = self.operation(value_bytes_max)?;
-        bounds::collection(&collection, "collection")?;
+    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
         // Clones share the bytes.
-        let write = Write { collection, operation: operation.clone() };
-        let written = service.write(call, write).await;
-        let written = written.map_err(|failure| Refused::by_service(&failure, true))?;
-        answer(&operation, written)
+        let operation = self.operation.clone();
+        let written = service.write(call, self).await;
+        answer(&operation, written.map_err(|failure| Refused::by_service(&failure, true))?)
+    }
+
+    fn code(answer: &Self::Answer) -> &'static str {
+        if answer.result() == Done::Mismatch { MISMATCH } else { OK }
     }
 }
 
-impl Ask for kv::GetRequest {
+impl Ask for Get {
     type Answer = kv::GetResponse;
-    const OP: &'static str = "get";
-    const WRITES: bool = false;
 
-    async fn ask<S: Service>(
-        self,
-        service: &S,
-        call: Call,
-        _value_bytes_max: usize,
-    ) -> Result<Told<Self::Answer>, Refused> {
-        bounds::collection(&self.collection, "collection")?;
-        let (key, consistency) = (key(self.key)?, consistency(self.stale));
-        let get = Get { collection: self.collection, key, consistency };
-        let found = service.get(call, get).await;
+    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
+        let found = service.get(call, self).await;
         let found = found.map_err(|failure| Refused::by_service(&failure, false))?;
         Ok((kv::GetResponse { row: found.row.map(row) }, found.route))
     }
 }
 
-impl Ask for kv::RangeRequest {
+impl Ask for Scan {
     type Answer = kv::RangeResponse;
-    const OP: &'static str = "range";
-    const WRITES: bool = false;
 
-    async fn ask<S: Service>(
-        self,
-        service: &S,
-        call: Call,
-        _value_bytes_max: usize,
-    ) -> Result<Told<Self::Answer>, Refused> {
-        bounds::collection(&self.collection, "collection")?;
-        for (bound, field) in [(&self.start, "start"), (&self.end, "end"), (&self.prefix, "prefix")]
-        {
-            bounds::key(bound.len(), field)?;
-        }
-        let end = (!self.end.is_empty()).then_some(self.end);
-        let asked = (self.limit != 0).then_some(self.limit.into());
-        let scan = Scan {
-            collection: self.collection,
-            range: Range::Keys(Bounds { start: self.start, end, prefix: self.prefix }),
-            limit: bounds::rows(asked, "limit")?,
-            cursor: (!self.cursor.is_empty()).then_some(self.cursor),
-            consistency: consistency(self.stale),
-        };
-        let page = service.scan(call, scan).await;
+    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
+        let page = service.scan(call, self).await;
         let page = page.map_err(|failure| Refused::by_service(&failure, false))?;
         let rows = page.rows.into_iter().map(row).collect();
         Ok((kv::RangeResponse { rows, cursor: page.cursor.unwrap_or_default() }, None))
     }
 }
 
-fn answer(operation: &Operation, written: Written) -> Result<Told<kv::WriteResponse>, Refused> {
+fn answer(operation: &Operation, written: Written) -> Routed<kv::WriteResponse> {
     let Written { outcome, replay, route } = written;
     let result = match outcome.verdict {
         Verdict::Done | Verdict::Already => Done::Done,

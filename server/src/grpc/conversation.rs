@@ -16,8 +16,8 @@ use api::budget::Reservation;
 use api::service::{Call, Service};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as Answered;
-use api::wire::kv::stream_request::Action;
 use futures::FutureExt;
+use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use crate::door::Door;
-use crate::grpc::ask::{Answer, Ask};
+use crate::grpc::ask::{Ask, Checked, streamed};
 use crate::grpc::intake::Intake;
 use crate::grpc::{status, stream_id};
 use crate::refused::Refused;
@@ -76,8 +76,9 @@ impl<S: Service> Conversation<S> {
                     heard_at = Instant::now();
                 }
                 message = inbox.message(), if reads && open.len() < REQUESTS_OPEN_MAX => {
-                    match self.understood(message) {
-                        Ok(Some((requests, hold))) => {
+                    let hold = Arc::new(self.intake.take());
+                    match message.and_then(|message| message.map(bounded).transpose()) {
+                        Ok(Some(requests)) => {
                             let all = requests.into_iter();
                             open.extend(all.map(|request| self.answer(request, Arc::clone(&hold))));
                         }
@@ -97,21 +98,6 @@ impl<S: Service> Conversation<S> {
         }
     }
 
-    /// The requests of a message, and the room that they take. `None`: it was the last.
-    #[expect(clippy::type_complexity, reason = "requests and their budget, if there are any")]
-    fn understood(
-        &self,
-        message: Result<Option<kv::StreamRequests>, Status>,
-    ) -> Result<Option<(Vec<kv::StreamRequest>, Arc<Reservation>)>, Status> {
-        let Some(kv::StreamRequests { requests }) = message? else { return Ok(None) };
-        let hold = Arc::new(self.intake.take());
-        if requests.len() > REQUESTS_PER_MESSAGE_MAX {
-            let text = format!("at most {REQUESTS_PER_MESSAGE_MAX} requests fit into a message");
-            return Err(status::of(&Refused::bad_request(text)));
-        }
-        Ok(Some((requests, hold)))
-    }
-
     async fn answer(
         &self,
         request: kv::StreamRequest,
@@ -119,33 +105,36 @@ impl<S: Service> Conversation<S> {
     ) -> kv::StreamAnswer {
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, timeout: self.timeout };
-        let answered = match request.action {
-            Some(Action::Put(ask)) => self.ask(call, ask).await.map(Answered::Written),
-            Some(Action::Delete(ask)) => self.ask(call, ask).await.map(Answered::Written),
-            Some(Action::Append(ask)) => self.ask(call, ask).await.map(Answered::Written),
-            Some(Action::Get(ask)) => self.ask(call, ask).await.map(Answered::Found),
+        let answered = match request.action.map(|action| streamed(action, &self.door.options)) {
+            Some(Either::Left(write)) => self.ask(call, write).await.map(Answered::Written),
+            Some(Either::Right(get)) => self.ask(call, get).await.map(Answered::Found),
             None => Err(Refused::bad_request("a request without an action: give one")),
         };
         let result = answered.unwrap_or_else(|refused| Answered::Refused(status::message(refused)));
         kv::StreamAnswer { sequence: request.sequence, result: Some(result) }
     }
 
-    async fn ask<M: Ask>(&self, call: Call, message: M) -> Result<M::Answer, Refused> {
+    async fn ask<A: Ask>(&self, call: Call, (op, asked): Checked<A>) -> Result<A::Answer, Refused> {
         let door = &*self.door;
         let mut measured = door.grpc_requests.begin();
-        measured.is(M::OP);
+        measured.is(op);
         let answered = async {
             let _place = door.place()?;
-            let asked = message.ask(&*door.service, call, door.options.value_bytes_max);
-            asked.await.map(|(answer, _)| answer)
+            asked?.ask(&*door.service, call).await.map(|(answer, _)| answer)
         };
         let answered = answered.await;
-        if let Err(refused) = &answered {
-            door.log_refused(M::OP, refused);
-        }
-        measured.ended(answered.as_ref().map_or_else(|refused| refused.code, Answer::code));
+        door.record(measured, answered.as_ref().map(A::code));
         answered
     }
+}
+
+/// The requests of a message, unless there are too many.
+fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
+    if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
+        let text = format!("at most {REQUESTS_PER_MESSAGE_MAX} requests fit into a message");
+        return Err(status::of(&Refused::bad_request(text)));
+    }
+    Ok(message.requests)
 }
 
 /// The answer that is there, and what else is done by now, as far as it fits.

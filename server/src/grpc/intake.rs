@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
+use crate::body::RequestBody;
+
 /// What has been read of one call's messages and not yet been taken.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Intake(Arc<Mutex<Read>>);
@@ -28,8 +30,8 @@ struct Read {
 }
 
 /// A request's body whose bytes take room.
-pub(super) struct Counted<B> {
-    body: B,
+pub(super) struct Counted {
+    body: RequestBody,
     budget: MemoryBudget,
     intake: Intake,
     patience: Duration,
@@ -38,11 +40,11 @@ pub(super) struct Counted<B> {
 }
 
 /// The request, whose calls find their [`Intake`] in its extensions.
-pub(super) fn counted<B>(
-    request: Request<B>,
+pub(super) fn counted(
+    request: Request<RequestBody>,
     budget: &MemoryBudget,
     patience: Duration,
-) -> Request<Counted<B>> {
+) -> Request<Counted> {
     let intake = Intake::default();
     let mut request = request.map(|body| {
         let (budget, intake) = (budget.clone(), intake.clone());
@@ -67,7 +69,7 @@ impl Intake {
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Counted<B> {
+impl Body for Counted {
     type Data = Bytes;
     type Error = Status;
 
