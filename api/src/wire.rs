@@ -90,47 +90,31 @@ impl TryFrom<peer::Member> for (NodeId, Member) {
 impl From<&Refusal> for peer::Refused {
     fn from(refusal: &Refusal) -> Self {
         use peer::refused::Reason;
-        let mut refused = Self::default();
-        let mut of_group = |reason, group: GroupId| {
-            refused.group = group.0;
-            reason
-        };
-        let reason = match refusal {
-            Refusal::NoLeader { group } => of_group(Reason::NoLeader, *group),
+        let of = |reason: Reason| Self { reason: reason.into(), ..Self::default() };
+        match *refusal {
+            Refusal::NoLeader { group } => Self { group: group.0, ..of(Reason::NoLeader) },
             Refusal::NotLeader { group, leader } => {
-                let reason = of_group(Reason::NotLeader, *group);
-                refused.leader = leader.map_or(0, |node| node.0);
-                reason
+                let leader = leader.map_or(0, |node| node.0);
+                Self { group: group.0, leader, ..of(Reason::NotLeader) }
             }
-            Refusal::Busy { group } => of_group(Reason::Busy, *group),
+            Refusal::Busy { group } => Self { group: group.0, ..of(Reason::Busy) },
             Refusal::Expired { group, waited } => {
-                let reason = of_group(Reason::Expired, *group);
-                refused.waited_ms = millis(*waited);
-                reason
+                Self { group: group.0, waited_ms: millis(waited), ..of(Reason::Expired) }
             }
             Refusal::Unknown { group, waited } => {
-                let reason = of_group(Reason::Unknown, *group);
-                refused.waited_ms = millis(*waited);
-                reason
+                Self { group: group.0, waited_ms: millis(waited), ..of(Reason::Unknown) }
             }
             Refusal::DiskFull { free_bytes, reserve_bytes } => {
-                refused.free_bytes = *free_bytes;
-                refused.reserve_bytes = *reserve_bytes;
-                Reason::DiskFull
+                Self { free_bytes, reserve_bytes, ..of(Reason::DiskFull) }
             }
             Refusal::MapFull { used_bytes, map_bytes } => {
-                refused.used_bytes = *used_bytes;
-                refused.map_bytes = *map_bytes;
-                Reason::MapFull
+                Self { used_bytes, map_bytes, ..of(Reason::MapFull) }
             }
-            Refusal::NotReady { reason } => {
-                refused.detail.clone_from(reason);
-                Reason::NotReady
+            Refusal::NotReady { ref reason } => {
+                Self { detail: reason.clone(), ..of(Reason::NotReady) }
             }
-            Refusal::Stopping => Reason::Stopping,
-        };
-        refused.set_reason(reason);
-        refused
+            Refusal::Stopping => of(Reason::Stopping),
+        }
     }
 }
 

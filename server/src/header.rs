@@ -155,15 +155,15 @@ pub(crate) fn is_encoded(headers: &HeaderMap) -> bool {
     headers.get_all(CONTENT_ENCODING).iter().any(|coding| coding != "identity")
 }
 
-/// Whether failures are wanted as problem bodies.
-pub(crate) fn accepts_problem(headers: &HeaderMap) -> bool {
+/// Whether `Accept` names the media type.
+pub(crate) fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     headers
         .get_all(ACCEPT)
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .filter_map(|range| range.split(';').next())
-        .any(|media_type| media_type.trim().eq_ignore_ascii_case(PROBLEM_JSON))
+        .any(|media_type| media_type.trim().eq_ignore_ascii_case(wanted))
 }
 
 /// The client's own id of the request, if it is fit to be echoed.
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn problems_are_sent_to_who_accepts_them() {
-        let accepts = |value: &str| accepts_problem(&headers(&[(&ACCEPT, value)]));
+        let accepts = |value: &str| accepts(&headers(&[(&ACCEPT, value)]), PROBLEM_JSON);
         assert!(accepts("application/json, Application/Problem+JSON;q=0.9"));
         assert!(!accepts("*/*"));
         assert!(!accepts("application/json"));
@@ -248,7 +248,7 @@ mod tests {
             let Some(headers) = lines(input.bytes) else { return Taken::refused("no headers") };
             let most = Duration::from_secs(5);
             let read = input.decode(|_| {
-                let _problem = accepts_problem(&headers);
+                let _problem = accepts(&headers, PROBLEM_JSON);
                 let id = request_id(&headers);
                 assert!(id.is_none_or(|id| id.as_bytes().iter().all(u8::is_ascii_graphic)));
                 let id = idempotency_key(&headers)?;

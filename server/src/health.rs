@@ -4,7 +4,6 @@
 //! orchestrator kill a node. `/readyz` is for proxies: it never asks whether
 //! there is a leader, or one election would empty the proxy.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use api::service::{Check, Service};
@@ -48,11 +47,10 @@ fn report(checks: &[Check], verbose: bool) -> (StatusCode, String) {
     }
     let mut text = String::new();
     for Check { name, failure } in checks {
-        let written = match failure {
-            None => writeln!(text, "[+]{name} ok"),
-            Some(reason) => writeln!(text, "[-]{name} failed: {reason}"),
+        text += &match failure {
+            None => format!("[+]{name} ok\n"),
+            Some(reason) => format!("[-]{name} failed: {reason}\n"),
         };
-        written.expect("writing to a string cannot fail");
     }
     text.push_str(if ready { "ready" } else { "not ready" });
     (status, text)

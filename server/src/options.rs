@@ -163,19 +163,17 @@ impl Options {
     /// Checks every setting against its bounds.
     pub fn validate(&self) -> Result<(), BadOption> {
         let visible = !self.node.is_empty() && self.node.bytes().all(|b| b.is_ascii_graphic());
-        check(visible, "node", || "must be a name of visible ASCII characters".to_owned())?;
+        check(visible, "node", "must be a name of visible ASCII characters")?;
         let fits = (1..=VALUE_BYTES_HARD_MAX).contains(&self.value_bytes_max);
-        check(fits, "value_bytes_max", || format!("must be in 1..={VALUE_BYTES_HARD_MAX}"))?;
+        check(fits, "value_bytes_max", &format!("must be in 1..={VALUE_BYTES_HARD_MAX}"))?;
         let short = self.request_timeout <= REQUEST_TIMEOUT_MAX;
-        let problem = || format!("must be at most {REQUEST_TIMEOUT_MAX:?}");
-        check(short, "request_timeout", problem)?;
+        check(short, "request_timeout", &format!("must be at most {REQUEST_TIMEOUT_MAX:?}"))?;
         for (name, count) in [
             ("requests_max", self.requests_max),
             ("connections_max", self.connections_max),
             ("connections_per_peer_max", self.connections_per_peer_max),
         ] {
-            let problem = || "must be at least 1; no value means \"no limit\"".to_owned();
-            check(count > 0, name, problem)?;
+            check(count > 0, name, "must be at least 1; no value means \"no limit\"")?;
         }
         for (name, duration) in [
             ("request_timeout", self.request_timeout),
@@ -187,18 +185,14 @@ impl Options {
             ("stall timeout", self.timeouts.stall),
             ("connection age", self.timeouts.age),
         ] {
-            check(!duration.is_zero(), name, || "must be longer than zero".to_owned())?;
+            check(!duration.is_zero(), name, "must be longer than zero")?;
         }
         Ok(())
     }
 }
 
-fn check(
-    holds: bool,
-    name: &'static str,
-    problem: impl FnOnce() -> String,
-) -> Result<(), BadOption> {
-    if holds { Ok(()) } else { Err(BadOption { name, problem: problem() }) }
+fn check(holds: bool, name: &'static str, problem: &str) -> Result<(), BadOption> {
+    if holds { Ok(()) } else { Err(BadOption { name, problem: problem.to_owned() }) }
 }
 
 const fn body_bytes_max(value_bytes_max: usize) -> usize {

@@ -122,7 +122,7 @@ impl Refused {
 
     /// The answer, in the form that the client of `request` accepts.
     pub(crate) fn answer(&self, request: &HeaderMap) -> Response {
-        let mut response = if header::accepts_problem(request) {
+        let mut response = if header::accepts(request, header::PROBLEM_JSON) {
             ([(CONTENT_TYPE, header::PROBLEM_JSON)], self.problem()).into_response()
         } else {
             self.text.clone().into_response()

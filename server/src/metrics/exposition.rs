@@ -8,9 +8,9 @@ use std::fmt::{Display, Write};
 
 use api::meter::Distribution;
 use axum::http::HeaderMap;
-use axum::http::header::ACCEPT;
 
 use super::catalogue::{Kind, Metric};
+use crate::header;
 
 /// Which format is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +22,7 @@ pub(crate) enum Dialect {
 impl Dialect {
     /// What a client that sends these headers is to get.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
-        let ranges = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-        let mut types = ranges.flat_map(|value| value.split(',')).map(|range| {
-            let (media_type, _parameters) = range.split_once(';').unwrap_or((range, ""));
-            media_type.trim()
-        });
-        if types.any(|it| it.eq_ignore_ascii_case("application/openmetrics-text")) {
+        if header::accepts(headers, "application/openmetrics-text") {
             Self::OpenMetrics
         } else {
             Self::Text
@@ -75,6 +70,14 @@ impl Exposition {
             put(text, format_args!("# UNIT {name} {unit}\n"));
         }
         Family { metric, text }
+    }
+
+    /// A metric without labels. It has no sample while its value is unknown.
+    pub(crate) fn optional(&mut self, metric: &'static Metric, value: Option<impl Display>) {
+        let mut family = self.family(metric);
+        if let Some(value) = value {
+            family.sample(&[], value);
+        }
     }
 
     /// The whole page.
@@ -135,6 +138,7 @@ fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use axum::http::HeaderValue;
+    use axum::http::header::ACCEPT;
 
     use super::*;
 

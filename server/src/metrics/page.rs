@@ -1,7 +1,7 @@
 //! Page: which figure is shown under which name?
 
 use api::figures::{Figures, GroupFigures};
-use api::meter::{Counter, Distribution};
+use api::meter::Distribution;
 use api::service::Service;
 
 use super::catalogue::{self as metric, Metric};
@@ -57,23 +57,15 @@ fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figu
 }
 
 fn of_connections(page: &mut Exposition, counters: &Counters) {
-    let mut count = |metric, labeled: &[(&[&str], &Counter)]| {
-        let mut family = page.family(metric);
-        for (labels, counter) in labeled {
-            family.sample(labels, counter.get());
-        }
-    };
-    count(&metric::CONNECTIONS_ACCEPTED, &[(&[], &counters.accepted)]);
-    count(
-        &metric::CONNECTIONS_REFUSED,
-        &[(&["full"], &counters.refused_full), (&["peer"], &counters.refused_peer)],
-    );
-    count(
-        &metric::CONNECTIONS_CUT,
-        &[(&["slow"], &counters.cut_slow), (&["drain"], &counters.cut_drain)],
-    );
-    count(&metric::ACCEPT_ERRORS, &[(&[], &counters.accept_errors)]);
-    count(&metric::HANDSHAKES_FAILED, &[(&[], &counters.handshakes_failed)]);
+    page.family(&metric::CONNECTIONS_ACCEPTED).sample(&[], counters.accepted.get());
+    page.family(&metric::CONNECTIONS_REFUSED)
+        .sample(&["full"], counters.refused_full.get())
+        .sample(&["peer"], counters.refused_peer.get());
+    page.family(&metric::CONNECTIONS_CUT)
+        .sample(&["slow"], counters.cut_slow.get())
+        .sample(&["drain"], counters.cut_drain.get());
+    page.family(&metric::ACCEPT_ERRORS).sample(&[], counters.accept_errors.get());
+    page.family(&metric::HANDSHAKES_FAILED).sample(&[], counters.handshakes_failed.get());
 }
 
 fn of_certificates<S: Service>(page: &mut Exposition, door: &Door<S>) {
@@ -148,45 +140,21 @@ fn of_disk(page: &mut Exposition, figures: &Figures) {
         used.sample(&["state"], bytes);
         used.sample(&["snapshots"], states().filter_map(|s| s.snapshot_bytes).sum::<u64>());
     }
-    let mut free = page.family(&metric::STORAGE_FREE);
-    if let Some(space) = figures.space {
-        free.sample(&[], space.free_bytes);
-    }
-    let mut reserve = page.family(&metric::STORAGE_RESERVE);
-    if let Some(space) = figures.space {
-        reserve.sample(&[], space.reserve_bytes);
-    }
-    of_scrub(page, figures);
-}
-
-fn of_scrub(page: &mut Exposition, figures: &Figures) {
-    let mut rows = page.family(&metric::SCRUB_ROWS);
-    if let Some(scrub) = figures.scrub {
-        rows.sample(&[], scrub.rows);
-    }
-    let mut passes = page.family(&metric::SCRUB_PASSES);
-    if let Some(scrub) = figures.scrub {
-        passes.sample(&[], scrub.passes);
-    }
-    let mut last = page.family(&metric::SCRUB_LAST);
-    if let Some(last_pass_ms) = figures.scrub.and_then(|scrub| scrub.last_pass_ms) {
-        last.sample(&[], last_pass_ms / 1_000);
-    }
+    let Figures { space, scrub, .. } = figures;
+    page.optional(&metric::STORAGE_FREE, space.map(|it| it.free_bytes));
+    page.optional(&metric::STORAGE_RESERVE, space.map(|it| it.reserve_bytes));
+    page.optional(&metric::SCRUB_ROWS, scrub.map(|it| it.rows));
+    page.optional(&metric::SCRUB_PASSES, scrub.map(|it| it.passes));
+    page.optional(&metric::SCRUB_LAST, scrub.and_then(|it| it.last_pass_ms).map(|ms| ms / 1_000));
 }
 
 fn of_process(page: &mut Exposition, process: Option<Process>) {
-    let mut show = |metric, value: Option<f64>| {
-        let mut family = page.family(metric);
-        if let Some(value) = value {
-            family.sample(&[], value);
-        }
-    };
-    show(&metric::CPU, process.map(|it| it.cpu_seconds));
-    show(&metric::MEMORY, process.map(|it| it.resident_bytes as f64));
-    show(&metric::DESCRIPTORS, process.map(|it| it.descriptors as f64));
-    show(&metric::DESCRIPTORS_MAX, process.and_then(|it| it.descriptors_max).map(|max| max as f64));
-    show(&metric::THREADS, process.map(|it| it.threads as f64));
-    show(&metric::PROCESS_START, process.map(|it| it.start_seconds));
+    page.optional(&metric::CPU, process.map(|it| it.cpu_seconds));
+    page.optional(&metric::MEMORY, process.map(|it| it.resident_bytes));
+    page.optional(&metric::DESCRIPTORS, process.map(|it| it.descriptors));
+    page.optional(&metric::DESCRIPTORS_MAX, process.and_then(|it| it.descriptors_max));
+    page.optional(&metric::THREADS, process.map(|it| it.threads));
+    page.optional(&metric::PROCESS_START, process.map(|it| it.start_seconds));
 }
 
 /// One whole number per group.
@@ -194,7 +162,7 @@ fn each_group(
     page: &mut Exposition,
     metric: &'static Metric,
     figures: &Figures,
-    read: impl Fn(&GroupFigures) -> u64,
+    read: fn(&GroupFigures) -> u64,
 ) {
     let mut family = page.family(metric);
     for group in &figures.groups {
@@ -207,7 +175,7 @@ fn each_distribution(
     page: &mut Exposition,
     metric: &'static Metric,
     figures: &Figures,
-    read: impl Fn(&GroupFigures) -> &Distribution,
+    read: fn(&GroupFigures) -> &Distribution,
 ) {
     let mut family = page.family(metric);
     for group in &figures.groups {
