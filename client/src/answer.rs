@@ -2,6 +2,7 @@
 
 use reqwest::header::HeaderMap;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
@@ -74,13 +75,16 @@ pub(crate) struct Entry {
     value: String,
 }
 
+/// Parses the body of an answer.
+pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(body).map_err(|error| Error::Garbled { message: error.to_string() })
+}
+
 impl Answer {
     pub(crate) fn read(headers: &HeaderMap, body: &[u8]) -> Result<Self, Error> {
-        let body = serde_json::from_slice(body)
-            .map_err(|error| Error::Garbled { message: error.to_string() })?;
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         Ok(Self {
-            body,
+            body: json(body)?,
             version: text("rdb-version").and_then(|version| version.parse().ok()),
             replay: text("rdb-replay") == Some("true"),
             shard: text("rdb-shard").and_then(|shard| shard.parse().ok()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::Applied;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
-use reqwest::{Response, StatusCode, Url};
+use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 
 use crate::answer::Answer;
@@ -48,77 +48,46 @@ struct Problem {
     retryable: bool,
 }
 
-/// Sends `body` to `url` and waits at most `patience`.
-pub(crate) async fn attempt(
-    http: &reqwest::Client,
-    url: Url,
-    body: Vec<u8>,
+/// A complete HTTP answer.
+pub(crate) struct Received {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Vec<u8>,
+}
+
+/// Makes `post` a request to `/command` that the node is to answer within `patience`.
+pub(crate) fn command(
+    post: RequestBuilder,
+    body: &[u8],
     key: &str,
     patience: Duration,
-) -> Attempt {
-    // Less than our own patience, so that a node's word about the outcome arrives.
+) -> RequestBuilder {
+    // Shorter than our own timeout, so that the node's report of the outcome still arrives.
     let asked = patience.mul_f64(0.9).as_millis().max(1);
-    let sent = http
-        .post(url)
-        .timeout(patience)
-        .header(CONTENT_TYPE, "application/json")
-        .header(ACCEPT, ACCEPTED)
+    post.header(CONTENT_TYPE, "application/json")
         .header("idempotency-key", key)
         .header("rdb-timeout-ms", asked.to_string())
-        .body(body)
-        .send()
-        .await;
-    let mut response = match sent {
-        Ok(response) => response,
-        Err(error) => return Attempt::Failed(not_answered(&error)),
-    };
-    match read(&mut response).await {
-        Ok(body) => judge(response.status(), response.headers(), &body),
-        Err(failed) => Attempt::Failed(failed),
+        .body(body.to_vec())
+}
+
+/// Sends a request and reads its answer, within `patience`.
+pub(crate) async fn send(request: RequestBuilder, patience: Duration) -> Result<Received, Failed> {
+    let sent = request.timeout(patience).header(ACCEPT, ACCEPTED).send().await;
+    let mut response = sent.map_err(|error| not_answered(&error))?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(|error| not_answered(&error))? {
+        if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+            return Err(lost(0, "the answer is too long"));
+        }
+        body.extend_from_slice(&chunk);
     }
-}
-
-/// Gets what stands at `url` and waits at most `patience`. Changes nothing there.
-pub(crate) async fn get(
-    http: &reqwest::Client,
-    url: Url,
-    patience: Duration,
-) -> Result<(StatusCode, Vec<u8>), Failed> {
-    let sent = http.get(url).timeout(patience).header(ACCEPT, ACCEPTED).send().await;
-    let mut response = sent.map_err(|error| not_answered(&error))?;
-    let body = read(&mut response).await?;
-    Ok((response.status(), body))
-}
-
-/// Posts nothing to `url` and waits at most `patience`. For what may be asked twice.
-pub(crate) async fn post(
-    http: &reqwest::Client,
-    url: Url,
-    patience: Duration,
-) -> Result<(StatusCode, HeaderMap, Vec<u8>), Failed> {
-    let sent = http.post(url).timeout(patience).header(ACCEPT, ACCEPTED).send().await;
-    let mut response = sent.map_err(|error| not_answered(&error))?;
-    let body = read(&mut response).await?;
-    Ok((response.status(), std::mem::take(response.headers_mut()), body))
+    let headers = std::mem::take(response.headers_mut());
+    Ok(Received { status: response.status(), headers, body })
 }
 
 /// An answer whose status no node gives there.
 pub(crate) fn wrong_status(status: StatusCode) -> Failed {
     lost(status.as_u16(), &format!("HTTP {status}"))
-}
-
-async fn read(response: &mut Response) -> Result<Vec<u8>, Failed> {
-    let mut body = Vec::new();
-    loop {
-        match response.chunk().await {
-            Ok(None) => return Ok(body),
-            Ok(Some(chunk)) if body.len() + chunk.len() <= ANSWER_BYTES_MAX => {
-                body.extend_from_slice(&chunk);
-            }
-            Ok(Some(_)) => return Err(lost(0, "the answer is too long")),
-            Err(error) => return Err(not_answered(&error)),
-        }
-    }
 }
 
 /// What an answer says became of the attempt.
@@ -135,12 +104,7 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Att
 fn answered(headers: &HeaderMap, body: &[u8], as_what: fn(Answer) -> Attempt) -> Attempt {
     match Answer::read(headers, body) {
         Ok(answer) => as_what(answer),
-        Err(error) => Attempt::Failed(Failed {
-            trouble: Trouble::Final(Applied::Unknown),
-            status: 0,
-            code: "garbled".to_owned(),
-            message: error.to_string(),
-        }),
+        Err(error) => Attempt::Failed(Failed::garbled(&error.to_string())),
     }
 }
 
@@ -164,15 +128,13 @@ pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> F
 
 fn not_answered(error: &reqwest::Error) -> Failed {
     if error.is_connect() {
-        let (code, message) = ("unreachable".to_owned(), cause(error));
-        return Failed { trouble: Trouble::Unreachable, status: 0, code, message };
+        return Failed::new(Trouble::Unreachable, "unreachable", &cause(error));
     }
     lost(0, &cause(error))
 }
 
 fn lost(status: u16, message: &str) -> Failed {
-    let (code, message) = ("no_answer".to_owned(), message.to_owned());
-    Failed { trouble: Trouble::Lost, status, code, message }
+    Failed { status, ..Failed::new(Trouble::Lost, "no_answer", message) }
 }
 
 /// The error with its causes: the outermost alone says little.
@@ -188,6 +150,16 @@ fn cause(error: &reqwest::Error) -> String {
 }
 
 impl Failed {
+    /// A failure without an HTTP status.
+    pub(crate) fn new(trouble: Trouble, code: &str, message: &str) -> Self {
+        Self { trouble, status: 0, code: code.to_owned(), message: message.to_owned() }
+    }
+
+    /// An answer that cannot be read.
+    pub(crate) fn garbled(message: &str) -> Self {
+        Self::new(Trouble::Final(Applied::Unknown), "garbled", message)
+    }
+
     /// What a trace says of it.
     pub(crate) fn step<'s>(&'s self, endpoint: &'s str, again: Option<Duration>) -> Step<'s> {
         Step::Failed { endpoint, code: &self.code, message: &self.message, again }

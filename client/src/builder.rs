@@ -32,16 +32,22 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 
 /// Makes a [`Client`], or a [`Stream`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Builder {
     endpoints: Vec<String>,
     ca_pem: Option<Vec<u8>>,
     identity: Option<Pem>,
-    verify: bool,
-    timeout: Duration,
-    attempt_timeout: Duration,
-    policy: Policy,
-    trace: Trace,
+    skip_verify: bool,
+    settings: Settings,
+}
+
+/// How calls are timed, retried and traced.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) timeout: Duration,
+    pub(crate) attempt_timeout: Duration,
+    pub(crate) policy: Policy,
+    pub(crate) trace: Trace,
 }
 
 /// Certificate and key in one PEM. Its debug form shows no key.
@@ -104,13 +110,9 @@ pub enum BuildError {
     },
 }
 
-impl Default for Builder {
+impl Default for Settings {
     fn default() -> Self {
         Self {
-            endpoints: Vec::new(),
-            ca_pem: None,
-            identity: None,
-            verify: true,
             timeout: TIMEOUT_DEFAULT,
             attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
             policy: Policy::default(),
@@ -146,35 +148,35 @@ impl Builder {
     /// Trusts whoever answers. Anybody on the way can read and change everything.
     #[must_use]
     pub fn insecure_skip_verify(mut self) -> Self {
-        self.verify = false;
+        self.skip_verify = true;
         self
     }
 
     /// How long a call may take, all its attempts together.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        self.settings.timeout = timeout;
         self
     }
 
     /// How long one attempt may take before another node is asked.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
-        self.attempt_timeout = timeout;
+        self.settings.attempt_timeout = timeout;
         self
     }
 
     /// How patient the client is.
     #[must_use]
     pub fn retries(mut self, policy: Policy) -> Self {
-        self.policy = policy;
+        self.settings.policy = policy;
         self
     }
 
     /// Tells `tell` every step of every call. It must not block.
     #[must_use]
     pub fn trace(mut self, tell: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
-        self.trace = Trace::new(tell);
+        self.settings.trace = Trace::new(tell);
         self
     }
 
@@ -182,7 +184,7 @@ impl Builder {
     pub fn build(self) -> Result<Client, BuildError> {
         let urls = self.urls()?;
         let http = self.http()?;
-        Ok(Client::new(http, urls, self.timeout, self.attempt_timeout, self.policy, self.trace))
+        Ok(Client::new(http, urls, self.settings))
     }
 
     /// A connection that carries many calls at once, to one of the endpoints after the
@@ -194,16 +196,17 @@ impl Builder {
     /// Outside a tokio runtime, which runs the task that owns the connection.
     pub fn stream(self) -> Result<Stream, BuildError> {
         let urls = self.urls()?;
-        if !self.verify {
+        if self.skip_verify {
             return Err(BuildError::Unverified);
         }
         let lines = urls.iter().map(|url| self.line(url)).collect::<Result<_, _>>()?;
-        Ok(Stream::open(lines, self.timeout, self.policy, self.trace))
+        Ok(Stream::open(lines, self.settings))
     }
 
     /// Where the endpoints answer, if all that was set makes sense.
     fn urls(&self) -> Result<Vec<Url>, BuildError> {
-        for (name, time) in [("timeout", self.timeout), ("attempt_timeout", self.attempt_timeout)] {
+        let Settings { timeout, attempt_timeout, .. } = self.settings;
+        for (name, time) in [("timeout", timeout), ("attempt_timeout", attempt_timeout)] {
             if time.is_zero() {
                 return Err(BuildError::ZeroTimeout { name });
             }
@@ -264,7 +267,7 @@ impl Builder {
                 Identity::from_pem(pem).map_err(|source| BuildError::BadIdentity { source })?;
             http = http.identity(identity);
         }
-        if !self.verify {
+        if self.skip_verify {
             http = http.tls_danger_accept_invalid_certs(true);
         }
         http.build().map_err(|source| BuildError::Http { source })

@@ -8,21 +8,21 @@ use api::{Applied, ShardId};
 use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use reqwest::Url;
+use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::answer::{Answer, Page, Row, Written};
-use crate::attempt::{Attempt, attempt};
-use crate::builder::Builder;
+use crate::answer::{Answer, Page, Row, Written, json};
+use crate::attempt::{Attempt, Failed, Received, command, judge, refused, send, wrong_status};
+use crate::builder::{Builder, Settings};
 use crate::error::Error;
-use crate::health::{self, Health, Probe};
+use crate::health::{Health, Probe, checkup};
 use crate::leaders::Leaders;
 use crate::locate::{Held, Located};
-use crate::retry::{Budget, Decision, Policy, Progress};
-use crate::snapshots::{self, Asked};
-use crate::status::{self, Seen};
-use crate::trace::{Step, Trace};
+use crate::retry::{Budget, Decision, Progress};
+use crate::snapshots::Asked;
+use crate::status::Seen;
+use crate::trace::Step;
 
 /// The consistency of reads that take what the asked node has.
 const STALE: &str = "stale";
@@ -39,10 +39,7 @@ pub struct Client {
 struct Shared {
     http: reqwest::Client,
     urls: Vec<Url>,
-    timeout: Duration,
-    attempt_timeout: Duration,
-    policy: Policy,
-    trace: Trace,
+    settings: Settings,
     /// The node that answered last: asked for what has no known leader.
     preferred: AtomicUsize,
     leaders: Leaders,
@@ -116,29 +113,12 @@ impl Client {
         Builder::default()
     }
 
-    pub(crate) fn new(
-        http: reqwest::Client,
-        urls: Vec<Url>,
-        timeout: Duration,
-        attempt_timeout: Duration,
-        policy: Policy,
-        trace: Trace,
-    ) -> Self {
+    pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
         // Clients that start together should not all ask the first node.
         let preferred = AtomicUsize::new(rand::random_range(0..urls.len()));
         let budget = Mutex::default();
         let leaders = Leaders::among(urls.len());
-        let shared = Shared {
-            http,
-            urls,
-            timeout,
-            attempt_timeout,
-            policy,
-            trace,
-            preferred,
-            leaders,
-            budget,
-        };
+        let shared = Shared { http, urls, settings, preferred, leaders, budget };
         Self { shared: Arc::new(shared), stale: false, key: None }
     }
 
@@ -237,13 +217,14 @@ impl Client {
             consistency: Some(STALE),
             ..Payload::default()
         };
-        let request = &Request { action: "get", payload };
-        let asked = self.shared.urls.iter().map(async |url| {
-            let endpoint = url.origin().ascii_serialization();
-            let located = self.shared.ask_once(url.clone(), request).await.map(Located::of);
-            Held { endpoint, located }
+        let (shared, body) = (&*self.shared, Request { action: "get", payload }.json());
+        let post = |url| command(shared.http.post(url), &body, &random_key(), shared.patience());
+        let all = shared.ask_all("get", post, |it| match judge(it.status, &it.headers, &it.body) {
+            Attempt::Answered(answer) => Ok(Ok(Located::of(answer))),
+            Attempt::Mismatch(_) => Err(Failed::garbled("a conflict, though nothing was expected")),
+            Attempt::Failed(failed) => Err(failed),
         });
-        join_all(asked).await
+        all.await.map(|(endpoint, located)| Held { endpoint, located }).collect()
     }
 
     /// The row of a value that was put without a key.
@@ -295,22 +276,33 @@ impl Client {
     /// What each endpoint knows of the cluster, in the order they were given. All
     /// are asked at once and none twice: who does not answer is part of the answer.
     pub async fn statuses(&self) -> Vec<Seen> {
-        let shared = &*self.shared;
-        status::ask(&shared.http, &shared.urls, shared.patience(), &shared.trace).await
+        let all = self.shared.ask_path(Method::GET, "/v1/status", |it| match it.status {
+            StatusCode::OK => Ok(json(&it.body)),
+            status => Ok(Err(wrong_status(status).into_error(false))),
+        });
+        all.await.map(|(endpoint, status)| Seen { endpoint, status }).collect()
     }
 
     /// Each endpoint's word on its health, in the order they were given. All are
     /// asked at once and none twice.
     pub async fn healths(&self, probe: Probe) -> Vec<Health> {
-        let shared = &*self.shared;
-        health::ask(&shared.http, &shared.urls, probe, shared.patience(), &shared.trace).await
+        let path = match probe {
+            Probe::Live => "/livez",
+            Probe::Ready => "/readyz?verbose",
+        };
+        let read = |it: Received| Ok(checkup(it.status, &String::from_utf8_lossy(&it.body)));
+        let all = self.shared.ask_path(Method::GET, path, read);
+        all.await.map(|(endpoint, checkup)| Health { endpoint, checkup }).collect()
     }
 
     /// Asks each endpoint's node to take snapshots, in the order they were given.
     /// All are asked at once and none twice.
     pub async fn ask_snapshots(&self) -> Vec<Asked> {
-        let shared = &*self.shared;
-        snapshots::ask(&shared.http, &shared.urls, shared.patience(), &shared.trace).await
+        let all = self.shared.ask_path(Method::POST, "/v1/snapshots", |it| match it.status {
+            StatusCode::ACCEPTED => Ok(json(&it.body)),
+            status => Err(refused(status, &it.headers, &it.body)),
+        });
+        all.await.map(|(endpoint, noted)| Asked { endpoint, noted }).collect()
     }
 
     async fn write<'r>(
@@ -337,23 +329,25 @@ impl Client {
     /// Makes attempts until one is answered, or none can help any more.
     async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Answer, Error> {
         let shared = &*self.shared;
-        let body = serde_json::to_vec(request).expect("a request is texts and numbers");
+        let body = request.json();
         // Made once: every attempt is the same request to whoever gets it (E1).
         let mut key: Arc<str> = match &self.key {
             Some(key) if !reads => Arc::clone(key),
-            _ => format!("{:032x}", rand::random::<u128>()).into(),
+            _ => random_key().into(),
         };
-        let deadline = Instant::now() + shared.timeout;
+        let deadline = Instant::now() + shared.settings.timeout;
         let mut endpoint = shared.endpoint(&request.payload);
         let mut attempts = 0;
         let mut unknown = false;
         shared.budget.lock().earn();
         loop {
-            let patience = remaining(deadline).min(shared.attempt_timeout);
+            let patience = remaining(deadline).min(shared.settings.attempt_timeout);
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
-            shared.trace.step(Step::Asked { endpoint: &address, what: request.action });
-            let failed = match attempt(&shared.http, url, body.clone(), &key, patience).await {
+            shared.settings.trace.step(Step::Asked { endpoint: &address, what: request.action });
+            let sent = send(command(shared.http.post(url), &body, &key, patience), patience).await;
+            let judged = sent.map(|it| judge(it.status, &it.headers, &it.body));
+            let failed = match judged.unwrap_or_else(Attempt::Failed) {
                 Attempt::Answered(answer) => {
                     shared.answered(endpoint, &answer);
                     return Ok(answer);
@@ -369,21 +363,27 @@ impl Client {
             // Remembered for good: a later, certain refusal says nothing of this one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
             let decision =
-                shared.policy.decide(failed.trouble, shared.progress(attempts, deadline));
+                shared.settings.policy.decide(failed.trouble, shared.progress(attempts, deadline));
             let again = match decision {
                 Decision::Again(pause) => shared.budget.lock().spend().then_some(pause),
                 Decision::GiveUp => None,
             };
-            shared.trace.step(failed.step(&address, again));
+            shared.settings.trace.step(failed.step(&address, again));
             let Some(pause) = again else { return Err(failed.into_error(unknown)) };
             if InjectedBug::RetryWithoutKey.is_active() {
                 key = format!("{key}+").into();
             }
             sleep(pause).await;
-            endpoint = shared.after(endpoint);
+            endpoint = (endpoint + 1) % shared.urls.len();
         }
     }
 }
+
+/// Interprets one endpoint's answer. The outer error is also reported to the trace.
+type Read<T> = fn(Received) -> Result<Result<T, Error>, Failed>;
+
+/// Each endpoint's address and result, in the order of the endpoints.
+type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
 
 impl Shared {
     /// Whom to ask first.
@@ -407,37 +407,41 @@ impl Shared {
         }
     }
 
-    /// Whom to ask when this one did not answer.
-    fn after(&self, endpoint: usize) -> usize {
-        let next = endpoint + 1;
-        if next < self.urls.len() { next } else { 0 }
-    }
-
     fn url(&self, endpoint: usize) -> Url {
         self.urls.get(endpoint).expect("endpoints go by their place in the list").clone()
     }
 
     /// How long one attempt may take.
     fn patience(&self) -> Duration {
-        self.attempt_timeout.min(self.timeout)
+        self.settings.attempt_timeout.min(self.settings.timeout)
     }
 
-    /// One attempt of a read, at that endpoint and no other.
-    async fn ask_once(&self, url: Url, request: &Request<'_>) -> Result<Answer, Error> {
-        let body = serde_json::to_vec(request).expect("a request is texts and numbers");
-        let key = format!("{:032x}", rand::random::<u128>());
-        let endpoint = url.origin().ascii_serialization();
-        self.trace.step(Step::Asked { endpoint: &endpoint, what: request.action });
-        match attempt(&self.http, url, body, &key, self.patience()).await {
-            Attempt::Answered(answer) => Ok(answer),
-            Attempt::Mismatch(_) => Err(Error::Garbled {
-                message: "a conflict, though nothing was expected".to_owned(),
-            }),
-            Attempt::Failed(failed) => {
-                self.trace.step(failed.step(&endpoint, None));
+    /// Sends a request without a body to `path` at every endpoint.
+    async fn ask_path<T>(&self, method: Method, path: &str, read: Read<T>) -> ByEndpoint<T> {
+        let at_path = |url: Url| url.join(path).expect("a constant path is valid");
+        self.ask_all(path, |url| self.http.request(method.clone(), at_path(url)), read).await
+    }
+
+    /// Asks all endpoints at once, without retries. Only for requests that may be repeated
+    /// freely, so a failure is never reported as an unknown outcome.
+    async fn ask_all<T>(
+        &self,
+        what: &str,
+        request: impl Fn(Url) -> RequestBuilder,
+        read: Read<T>,
+    ) -> ByEndpoint<T> {
+        let request = &request;
+        let asked = self.urls.iter().map(|url| async move {
+            let endpoint = url.origin().ascii_serialization();
+            self.settings.trace.step(Step::Asked { endpoint: &endpoint, what });
+            let received = send(request(url.clone()), self.patience()).await;
+            let result = received.and_then(read).unwrap_or_else(|failed| {
+                self.settings.trace.step(failed.step(&endpoint, None));
                 Err(failed.into_error(false))
-            }
-        }
+            });
+            (endpoint, result)
+        });
+        join_all(asked).await.into_iter()
     }
 
     fn progress(&self, attempts: u32, deadline: Instant) -> Progress {
@@ -448,6 +452,16 @@ impl Shared {
             jitter: rand::random(),
         }
     }
+}
+
+impl Request<'_> {
+    fn json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a request is texts and numbers")
+    }
+}
+
+fn random_key() -> String {
+    format!("{:032x}", rand::random::<u128>())
 }
 
 fn remaining(deadline: Instant) -> Duration {

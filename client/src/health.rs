@@ -3,14 +3,10 @@
 //! Every endpoint is asked once and speaks for itself. Whoever answers in other
 //! words than a node's is no node: a proxy's error page is not "not ready".
 
-use std::time::Duration;
+use reqwest::StatusCode;
 
-use futures::future::join_all;
-use reqwest::{StatusCode, Url};
-
-use crate::attempt::{get, wrong_status};
+use crate::attempt::wrong_status;
 use crate::error::Error;
-use crate::trace::{Step, Trace};
 
 /// What an endpoint is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,50 +42,6 @@ pub struct Check {
     pub name: String,
     /// What is wrong with it, if something is.
     pub failure: Option<String>,
-}
-
-impl Probe {
-    fn path_and_query(self) -> &'static str {
-        match self {
-            Self::Live => "/livez",
-            Self::Ready => "/readyz?verbose",
-        }
-    }
-}
-
-/// Asks all endpoints at once, each for at most `patience`.
-pub(crate) async fn ask(
-    http: &reqwest::Client,
-    urls: &[Url],
-    probe: Probe,
-    patience: Duration,
-    trace: &Trace,
-) -> Vec<Health> {
-    join_all(urls.iter().map(|url| ask_one(http, url, probe, patience, trace))).await
-}
-
-async fn ask_one(
-    http: &reqwest::Client,
-    url: &Url,
-    probe: Probe,
-    patience: Duration,
-    trace: &Trace,
-) -> Health {
-    let what = probe.path_and_query();
-    let (path, query) = what.split_once('?').map_or((what, None), |(p, q)| (p, Some(q)));
-    let mut url = url.clone();
-    url.set_path(path);
-    url.set_query(query);
-    let endpoint = url.origin().ascii_serialization();
-    trace.step(Step::Asked { endpoint: &endpoint, what });
-    let checkup = match get(http, url, patience).await {
-        Ok((status, body)) => checkup(status, &String::from_utf8_lossy(&body)),
-        Err(failed) => {
-            trace.step(failed.step(&endpoint, None));
-            Err(failed.into_error(false))
-        }
-    };
-    Health { endpoint, checkup }
 }
 
 /// What an answer says of a node's health.

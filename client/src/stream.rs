@@ -37,9 +37,8 @@ use tokio::time::{Instant, timeout_at};
 use tonic::transport::Endpoint;
 
 use crate::answer;
+use crate::builder::Settings;
 use crate::error::Error;
-use crate::retry::Policy;
-use crate::trace::Trace;
 use driver::Driver;
 use order::{Order, Troubles};
 
@@ -87,12 +86,8 @@ pub enum Condition {
 }
 
 impl Stream {
-    pub(crate) fn open(
-        lines: Vec<Endpoint>,
-        timeout: Duration,
-        policy: Policy,
-        trace: Trace,
-    ) -> Self {
+    pub(crate) fn open(lines: Vec<Endpoint>, settings: Settings) -> Self {
+        let Settings { timeout, policy, trace, .. } = settings;
         let (orders, waiting) = mpsc::channel(ORDERS_MAX);
         let troubles = Arc::default();
         let driver = Driver::new(lines, waiting, policy, trace, Arc::clone(&troubles));

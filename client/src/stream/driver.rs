@@ -250,10 +250,7 @@ impl Driver {
                     fit &= self.refused(sequence, open, refused);
                 }
                 Some(result) => open.order.answer(Ok(result)),
-                None => {
-                    let failed = failed(Trouble::Final(Applied::Unknown), "garbled", "no result");
-                    open.order.answer(Err(failed.into_error(true)));
-                }
+                None => open.order.answer(Err(Failed::garbled("no result").into_error(true))),
             }
         }
         fit
@@ -286,7 +283,7 @@ impl Driver {
 
     /// Notes why the connection is gone, or did not come about.
     fn lost(&self, code: &'static str, status: &Status) {
-        let failed = failed(Trouble::Lost, code, status.message());
+        let failed = Failed::new(Trouble::Lost, code, status.message());
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), Some(Duration::ZERO)));
         self.troubles.note(code, failed.message);
     }
@@ -322,8 +319,4 @@ impl Line {
         let (then_ms, at) = self.greeted;
         then_ms + u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
-}
-
-fn failed(trouble: Trouble, code: &str, message: &str) -> Failed {
-    Failed { trouble, status: 0, code: code.to_owned(), message: message.to_owned() }
 }
