@@ -199,8 +199,8 @@ impl Builder {
         if self.skip_verify {
             return Err(BuildError::Unverified);
         }
-        let lines = urls.iter().map(|url| self.line(url)).collect::<Result<_, _>>()?;
-        Ok(Stream::open(lines, self.settings))
+        let endpoints = urls.iter().map(|url| self.endpoint(url)).collect::<Result<_, _>>()?;
+        Ok(Stream::open(endpoints, self.settings))
     }
 
     /// Where the endpoints answer, if all that was set makes sense.
@@ -218,10 +218,10 @@ impl Builder {
     }
 
     /// How a stream gets to an endpoint.
-    fn line(&self, url: &Url) -> Result<Endpoint, BuildError> {
+    fn endpoint(&self, url: &Url) -> Result<Endpoint, BuildError> {
         let bad = |source| BuildError::Grpc { source };
-        let line = Endpoint::from_shared(url.origin().ascii_serialization()).map_err(bad)?;
-        let line = line
+        let endpoint = Endpoint::from_shared(url.origin().ascii_serialization()).map_err(bad)?;
+        let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(STREAM_WINDOW_BYTES)
@@ -229,7 +229,7 @@ impl Builder {
             .keep_alive_timeout(PING_INTERVAL)
             .keep_alive_while_idle(true);
         if url.scheme() != "https" {
-            return Ok(line);
+            return Ok(endpoint);
         }
         let _set_already = rustls::crypto::ring::default_provider().install_default();
         let mut tls = match &self.ca_pem {
@@ -239,7 +239,7 @@ impl Builder {
         if let Some(Pem(pem)) = &self.identity {
             tls = tls.identity(tls::Identity::from_pem(pem, pem));
         }
-        line.tls_config(tls).map_err(bad)
+        endpoint.tls_config(tls).map_err(bad)
     }
 
     fn http(&self) -> Result<reqwest::Client, BuildError> {

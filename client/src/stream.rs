@@ -86,11 +86,11 @@ pub enum Condition {
 }
 
 impl Stream {
-    pub(crate) fn open(lines: Vec<Endpoint>, settings: Settings) -> Self {
+    pub(crate) fn open(endpoints: Vec<Endpoint>, settings: Settings) -> Self {
         let Settings { timeout, policy, trace, .. } = settings;
         let (orders, waiting) = mpsc::channel(ORDERS_MAX);
         let troubles = Arc::default();
-        let driver = Driver::new(lines, waiting, policy, trace, Arc::clone(&troubles));
+        let driver = Driver::new(endpoints, waiting, policy, trace, Arc::clone(&troubles));
         // Ends when the last clone is gone and all calls are answered.
         tokio::spawn(driver.run());
         Self { orders, timeout, troubles }

@@ -17,14 +17,14 @@ use hyper::{HeaderMap, Response, StatusCode};
 
 use crate::Body;
 use crate::buffer::Buffer;
-use crate::line::Came;
+use crate::link::Attempt;
 
 /// What the proxy gets.
 pub(crate) type Answer = Response<Body>;
 
 /// An answer that comes in pieces.
 #[derive(Debug)]
-pub(crate) struct Coming {
+pub(crate) struct PartialAnswer {
     head: Response<()>,
     /// `None`: there was not enough budget.
     body: Option<Buffer>,
@@ -32,19 +32,22 @@ pub(crate) struct Coming {
 }
 
 /// Reads what a node answers to a request that came alone.
-pub(crate) async fn take(answer: Response<Incoming>, budget: &MemoryBudget) -> hyper::Result<Came> {
+pub(crate) async fn take(
+    answer: Response<Incoming>,
+    budget: &MemoryBudget,
+) -> hyper::Result<Attempt> {
     let (head, mut body) = answer.into_parts();
-    let mut coming = Coming::new(Response::from_parts(head, ()));
+    let mut partial = PartialAnswer::new(Response::from_parts(head, ()));
     while let Some(frame) = body.frame().await.transpose()? {
         match frame.into_data() {
-            Ok(piece) => coming.add_data(&piece, budget),
-            Err(frame) => coming.trailers = frame.into_trailers().unwrap_or_default(),
+            Ok(piece) => partial.add_data(&piece, budget),
+            Err(frame) => partial.trailers = frame.into_trailers().unwrap_or_default(),
         }
     }
-    Ok(coming.whole())
+    Ok(partial.whole())
 }
 
-impl Coming {
+impl PartialAnswer {
     fn new(head: Response<()>) -> Self {
         Self { head, body: Some(Buffer::default()), trailers: HeaderMap::new() }
     }
@@ -73,11 +76,11 @@ impl Coming {
     }
 
     /// What came, after the last piece.
-    pub(crate) fn whole(mut self) -> Came {
-        let Some(body) = self.body else { return Came::TooLong };
+    pub(crate) fn whole(mut self) -> Attempt {
+        let Some(body) = self.body else { return Attempt::TooLong };
         let body = Bytes::from_owner(body);
         if self.trailers.is_empty() {
-            return Came::Answer(self.head.map(|()| Body::new(Full::new(body))));
+            return Attempt::Answer(self.head.map(|()| Body::new(Full::new(body))));
         }
         // To the proxy, only those may follow a body that its head names.
         let names: Vec<_> = self.trailers.keys().map(HeaderName::as_str).collect();
@@ -85,6 +88,6 @@ impl Coming {
         self.head.headers_mut().insert(TRAILER, names);
         let frames = [Frame::data(body), Frame::trailers(self.trailers)];
         let frames = tokio_stream::iter(frames.map(Ok::<_, Infallible>));
-        Came::Answer(self.head.map(|()| Body::new(StreamBody::new(frames))))
+        Attempt::Answer(self.head.map(|()| Body::new(StreamBody::new(frames))))
     }
 }

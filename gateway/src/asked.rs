@@ -42,22 +42,22 @@ const ANSWER_MAX: Duration = Duration::from_secs(12);
 
 /// A request of a client.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct PendingRequest {
     method: Method,
     uri: Uri,
     headers: HeaderMap,
-    body: Kept,
+    body: PendingBody,
 }
 
 #[derive(Debug)]
-enum Kept {
+enum PendingBody {
     /// Clones share it.
     Whole(Bytes),
     /// `None`: some node has it.
-    Passing(Option<Body>),
+    Streamed(Option<Body>),
 }
 
-impl Asked {
+impl PendingRequest {
     /// Takes the request from the proxy, or refuses it. Without enough `budget` for its body,
     /// that passes as it comes.
     pub(crate) async fn receive(
@@ -65,7 +65,7 @@ impl Asked {
         budget: &MemoryBudget,
     ) -> Result<Self, Refusal> {
         let (head, body) = request.into_parts();
-        let body = match timeout(BODY_MAX, Kept::read(body, budget)).await {
+        let body = match timeout(BODY_MAX, PendingBody::read(body, budget)).await {
             Ok(Ok(body)) => body,
             Ok(Err(_)) => return Err(refusal::CUT_SHORT),
             Err(_) => return Err(refusal::TOO_SLOW),
@@ -87,8 +87,8 @@ impl Asked {
     }
 
     /// Whether it is a call over gRPC.
-    pub(crate) fn is_call(&self) -> bool {
-        is_call(&self.uri)
+    pub(crate) fn is_grpc(&self) -> bool {
+        is_grpc(&self.uri)
     }
 
     /// Notes that some node may carry it out, or has.
@@ -103,14 +103,14 @@ impl Asked {
 
     /// Gives it to no other node: who has it does not know its name.
     pub(crate) fn give_up(&mut self) {
-        self.body = Kept::Passing(None);
+        self.body = PendingBody::Streamed(None);
     }
 
     /// What goes to a node. `None`: one has begun to read it, and there is no other copy.
     pub(crate) fn request(&mut self) -> Option<Request<Body>> {
         let body = match &mut self.body {
-            Kept::Whole(body) => Body::new(Full::new(body.clone())),
-            Kept::Passing(body) => body.take()?,
+            PendingBody::Whole(body) => Body::new(Full::new(body.clone())),
+            PendingBody::Streamed(body) => body.take()?,
         };
         let mut request = Request::new(body);
         request.method_mut().clone_from(&self.method);
@@ -121,7 +121,7 @@ impl Asked {
 
     /// The same for a stream that carries many. `None`: it is too long for that.
     pub(crate) fn sharing(&self) -> Option<gateway::Request> {
-        let Kept::Whole(body) = &self.body else { return None };
+        let PendingBody::Whole(body) = &self.body else { return None };
         (body.len() <= SHARING_BYTES_MAX).then(|| gateway::Request {
             number: 0,
             method: self.method.to_string(),
@@ -134,30 +134,30 @@ impl Asked {
     /// How long a node may take to answer. It waits as long for a body that passes.
     pub(crate) fn patience(&self) -> Duration {
         match self.body {
-            Kept::Whole(_) => ANSWER_MAX,
-            Kept::Passing(_) => BODY_MAX + ANSWER_MAX,
+            PendingBody::Whole(_) => ANSWER_MAX,
+            PendingBody::Streamed(_) => BODY_MAX + ANSWER_MAX,
         }
     }
 
     /// Whether [`Self::request`] has something to give.
-    pub(crate) fn is_left(&self) -> bool {
-        !matches!(self.body, Kept::Passing(None))
+    pub(crate) fn can_be_sent(&self) -> bool {
+        !matches!(self.body, PendingBody::Streamed(None))
     }
 
     /// Nothing of it was sent.
     pub(crate) fn take_back(&mut self, request: Request<Body>) {
-        if let Kept::Passing(body) = &mut self.body {
+        if let PendingBody::Streamed(body) = &mut self.body {
             *body = Some(request.into_body());
         }
     }
 }
 
-impl Kept {
+impl PendingBody {
     /// Reads a body that is short, or has another one pass.
     async fn read(mut body: Arriving, budget: &MemoryBudget) -> hyper::Result<Self> {
         let length = body.size_hint();
         if length.lower() > REPEATED_BYTES_MAX {
-            return Ok(Self::Passing(Some(Body::new(body))));
+            return Ok(Self::Streamed(Some(Body::new(body))));
         }
         let mut reservation = Reservation::default();
         if length.exact().is_some_and(|bytes| budget.grow(&mut reservation, bytes)) {
@@ -171,7 +171,7 @@ impl Kept {
             if !fits || !begun.add(&data, budget) {
                 let begun = [Bytes::from_owner(begun), data].map(|data| Ok(Frame::data(data)));
                 let all = tokio_stream::iter(begun).chain(BodyStream::new(body));
-                return Ok(Self::Passing(Some(Body::new(StreamBody::new(all)))));
+                return Ok(Self::Streamed(Some(Body::new(StreamBody::new(all)))));
             }
         }
         Ok(Self::Whole(Bytes::from_owner(begun)))
@@ -179,7 +179,7 @@ impl Kept {
 }
 
 /// Whether a request to this address is a call over gRPC, whatever else it says.
-pub(crate) fn is_call(uri: &Uri) -> bool {
+pub(crate) fn is_grpc(uri: &Uri) -> bool {
     uri.path().starts_with(kv::PATH)
 }
 

@@ -34,7 +34,7 @@
 mod answer;
 mod asked;
 mod buffer;
-mod line;
+mod link;
 mod nodes;
 mod refusal;
 mod relay;
@@ -54,7 +54,7 @@ use tokio::time::sleep;
 use tonic::body::Body;
 use tracing::error;
 
-pub use line::Node;
+pub use link::Node;
 use relay::Relay;
 
 /// Longer heads than the proxy takes.

@@ -11,7 +11,7 @@ use certificates::Reloading;
 use hyper::HeaderMap;
 use rustls::ClientConfig;
 
-use crate::line::{Line, Node};
+use crate::link::{Node, NodeLink};
 
 /// Names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
@@ -19,7 +19,7 @@ const LEADER: &str = "rdb-leader";
 /// The nodes. Each has its place in the operator's list.
 #[derive(Debug)]
 pub(crate) struct Nodes {
-    lines: Vec<Arc<Line>>,
+    links: Vec<Arc<NodeLink>>,
     /// Who led last.
     leader: AtomicUsize,
 }
@@ -31,17 +31,17 @@ impl Nodes {
         tls: &Arc<Reloading<ClientConfig>>,
         budget: &MemoryBudget,
     ) -> Self {
-        let line = |node| Arc::new(Line::to(node, Arc::clone(tls), budget.clone()));
-        let lines: Vec<_> = nodes.into_iter().map(line).collect();
-        for line in &lines {
+        let link = |node| Arc::new(NodeLink::to(node, Arc::clone(tls), budget.clone()));
+        let links: Vec<_> = nodes.into_iter().map(link).collect();
+        for link in &links {
             // Lasts as long as the process.
-            tokio::spawn(Arc::clone(line).keep());
+            tokio::spawn(Arc::clone(link).maintain());
         }
-        Self { lines, leader: AtomicUsize::new(0) }
+        Self { links, leader: AtomicUsize::new(0) }
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.lines.len()
+        self.links.len()
     }
 
     /// Who leads, as far as is known.
@@ -52,24 +52,24 @@ impl Nodes {
     /// Takes note of whom an answer calls the leader.
     pub(crate) fn note_leader(&self, answer: &HeaderMap) {
         let Some(named) = answer.get(LEADER) else { return };
-        let is_named = |line: &Arc<Line>| line.node.name.as_bytes() == named.as_bytes();
-        if self.lines.get(self.leader()).is_some_and(is_named) {
+        let is_named = |link: &Arc<NodeLink>| link.node.name.as_bytes() == named.as_bytes();
+        if self.links.get(self.leader()).is_some_and(is_named) {
             return;
         }
-        if let Some(place) = self.lines.iter().position(is_named) {
-            self.leader.store(place, Ordering::Relaxed);
+        if let Some(index) = self.links.iter().position(is_named) {
+            self.leader.store(index, Ordering::Relaxed);
         }
     }
 
     /// The first from this place on that is ready, or else that may be asked at all: when no
     /// node is ready, all disks may be nearly full, and reads and deletes make budget.
-    pub(crate) fn from(&self, place: usize) -> Option<(usize, &Line)> {
+    pub(crate) fn from(&self, index: usize) -> Option<(usize, &NodeLink)> {
         let count = self.count();
-        let in_turn = (place..place + count).map(|place| place % count);
-        let mut in_turn = in_turn.filter_map(|place| Some((place, &**self.lines.get(place)?)));
+        let in_turn = (index..index + count).map(|index| index % count);
+        let mut in_turn = in_turn.filter_map(|index| Some((index, &**self.links.get(index)?)));
         in_turn
             .clone()
-            .find(|(_, line)| line.is_ready())
-            .or_else(|| in_turn.find(|(_, line)| line.is_open()))
+            .find(|(_, link)| link.is_ready())
+            .or_else(|| in_turn.find(|(_, link)| link.is_open()))
     }
 }

@@ -76,10 +76,10 @@ pub(crate) const TOO_LONG: Refusal = Refusal {
 
 impl Refusal {
     /// The answer to a request, or to a call over gRPC.
-    pub(crate) fn answer(self, is_call: bool) -> Answer {
+    pub(crate) fn answer(self, is_grpc: bool) -> Answer {
         let Self { status, code, applied, text } = self;
         let applied = HeaderValue::from_static(applied);
-        if is_call {
+        if is_grpc {
             let trailers = MetadataMap::from_headers(HeaderMap::from_iter([(APPLIED, applied)]));
             return Status::with_metadata(code, text, trailers).into_http();
         }

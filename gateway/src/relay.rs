@@ -11,8 +11,8 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::answer::Answer;
-use crate::asked::{self, Asked};
-use crate::line::{Came, Node};
+use crate::asked::{self, PendingRequest};
+use crate::link::{Attempt, Node};
 use crate::nodes::Nodes;
 use crate::refusal::{self, Refusal};
 
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// What refuses everything for now, and what it calls that: to a request, and to a call over
 /// gRPC.
 const ERRORS: [&str; 2] = ["rdb-error", "rdb-code"];
-const NOT_NOW: [&[u8]; 2] = [b"not_ready", b"stopping"];
+const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
 /// Passes requests on.
 #[derive(Debug)]
@@ -52,43 +52,43 @@ impl Relay {
 
     /// The answer to a request, by whomever.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
-        let is_call = asked::is_call(request.uri());
-        let answered = match Asked::receive(request, &self.budget).await {
+        let is_grpc = asked::is_grpc(request.uri());
+        let answered = match PendingRequest::receive(request, &self.budget).await {
             Ok(mut asked) => self.ask(&mut asked).await,
             Err(refused) => Err(refused),
         };
-        answered.unwrap_or_else(|refused| refused.answer(is_call))
+        answered.unwrap_or_else(|refused| refused.answer(is_grpc))
     }
 
-    async fn ask(&self, asked: &mut Asked) -> Result<Answer, Refusal> {
+    async fn ask(&self, asked: &mut PendingRequest) -> Result<Answer, Refusal> {
         let start = Instant::now();
-        let mut place = self.nodes.leader();
+        let mut index = self.nodes.leader();
         let mut attempts = 0;
         // What is to be said if no other node does better.
         let mut last = Err(refusal::UNREACHABLE);
         let mut losses = 0;
-        while asked.is_left() {
-            let came = match self.nodes.from(place) {
-                Some((found, line)) => {
-                    place = found + 1;
-                    line.ask(asked).await
+        while asked.can_be_sent() {
+            let attempt = match self.nodes.from(index) {
+                Some((found, link)) => {
+                    index = found + 1;
+                    link.ask(asked).await
                 }
-                None => Came::Unsent,
+                None => Attempt::Unsent,
             };
-            match came {
-                Came::Answer(answer) if !is_not_now(&answer) => {
+            match attempt {
+                Attempt::Answer(answer) if !is_unavailable(&answer) => {
                     self.nodes.note_leader(answer.headers());
                     return Ok(answer);
                 }
-                Came::Answer(refused) => last = Ok(refused),
-                Came::TooLong => return Err(refusal::TOO_LONG),
-                Came::Unsent => {}
-                Came::Lost => {
+                Attempt::Answer(refused) => last = Ok(refused),
+                Attempt::TooLong => return Err(refusal::TOO_LONG),
+                Attempt::Unsent => {}
+                Attempt::Lost => {
                     asked.may_have_run();
                     losses += 1;
                     last = Err(refusal::LOST);
                 }
-                Came::Late => return Err(refusal::LATE),
+                Attempt::Late => return Err(refusal::LATE),
             }
             let patience = if losses > 0 { REPEATED_FOR } else { UNREACHABLE_MAX };
             if losses == LOSSES_MAX || start.elapsed() > patience {
@@ -104,7 +104,7 @@ impl Relay {
 }
 
 /// Whether another node may serve what this one does not: it has just come up, or stops.
-fn is_not_now(answer: &Answer) -> bool {
+fn is_unavailable(answer: &Answer) -> bool {
     let mut errors = ERRORS.into_iter().filter_map(|error| answer.headers().get(error));
-    errors.any(|error| NOT_NOW.contains(&error.as_bytes()))
+    errors.any(|error| UNAVAILABLE.contains(&error.as_bytes()))
 }

@@ -19,8 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::Body;
-use crate::answer::Coming;
-use crate::line::Came;
+use crate::answer::PartialAnswer;
+use crate::link::Attempt;
 
 /// Requests that may wait for the connection.
 const REQUESTS_WAITING: usize = 256;
@@ -29,13 +29,13 @@ const REQUESTS_WAITING: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Stream {
     outbox: mpsc::Sender<Request>,
-    open: Arc<Open>,
+    open: Arc<InFlight>,
     takes_calls: bool,
 }
 
 /// Requests without an answer.
 #[derive(Debug, Default)]
-struct Open(Mutex<State>);
+struct InFlight(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -43,7 +43,7 @@ struct State {
     has_ended: bool,
     /// The last number that was given to a request.
     number: u64,
-    waiting: HashMap<u64, oneshot::Sender<Came>>,
+    waiting: HashMap<u64, oneshot::Sender<Attempt>>,
 }
 
 impl Stream {
@@ -65,7 +65,7 @@ impl Stream {
         let mut node = node.max_decoding_message_size(usize::MAX);
         let answers = node.relay(requests).await?;
         let takes_calls = answers.metadata().as_ref().contains_key(TAKES_CALLS);
-        let open = Arc::new(Open::default());
+        let open = Arc::new(InFlight::default());
         tokio::spawn(read(answers.into_inner(), Arc::clone(&open), budget));
         Ok(Self { outbox, open, takes_calls })
     }
@@ -81,18 +81,18 @@ impl Stream {
     }
 
     /// Asks the node.
-    pub(crate) async fn ask(&self, mut request: Request) -> Came {
-        let Ok(place) = self.outbox.reserve().await else { return Came::Unsent };
-        let Some((number, answer)) = self.open.admit() else { return Came::Unsent };
+    pub(crate) async fn ask(&self, mut request: Request) -> Attempt {
+        let Ok(permit) = self.outbox.reserve().await else { return Attempt::Unsent };
+        let Some((number, answer)) = self.open.admit() else { return Attempt::Unsent };
         request.number = number;
-        place.send(request);
-        answer.await.unwrap_or(Came::Lost)
+        permit.send(request);
+        answer.await.unwrap_or(Attempt::Lost)
     }
 }
 
-impl Open {
+impl InFlight {
     /// A number for a request, and where its answer will be. `None`: there will be none.
-    fn admit(&self) -> Option<(u64, oneshot::Receiver<Came>)> {
+    fn admit(&self) -> Option<(u64, oneshot::Receiver<Attempt>)> {
         let mut state = self.0.lock();
         if state.has_ended {
             return None;
@@ -104,11 +104,11 @@ impl Open {
         Some((number, answer))
     }
 
-    fn answer(&self, number: u64, came: Came) {
+    fn answer(&self, number: u64, attempt: Attempt) {
         // `None`: the node has answered twice.
         let Some(waiting) = self.0.lock().waiting.remove(&number) else { return };
         // The client may have given up.
-        let _gone = waiting.send(came);
+        let _gone = waiting.send(attempt);
     }
 
     /// Tells all who wait that they have lost their node.
@@ -120,18 +120,18 @@ impl Open {
 }
 
 /// Hands out answers until there are no more.
-async fn read(mut answers: Streaming<Piece>, open: Arc<Open>, budget: MemoryBudget) {
-    let mut begun: HashMap<u64, Coming> = HashMap::new();
+async fn read(mut answers: Streaming<Piece>, open: Arc<InFlight>, budget: MemoryBudget) {
+    let mut begun: HashMap<u64, PartialAnswer> = HashMap::new();
     while let Ok(Some(piece)) = answers.message().await {
-        let coming = begun.remove(&piece.number).or_else(|| Coming::begin(&piece));
-        let Some(mut coming) = coming else { break };
-        if coming.add(&piece, &budget).is_none() {
+        let partial = begun.remove(&piece.number).or_else(|| PartialAnswer::begin(&piece));
+        let Some(mut partial) = partial else { break };
+        if partial.add(&piece, &budget).is_none() {
             break;
         }
         if piece.more {
-            begun.insert(piece.number, coming);
+            begun.insert(piece.number, partial);
         } else {
-            open.answer(piece.number, coming.whole());
+            open.answer(piece.number, partial.whole());
         }
     }
     open.end();
@@ -174,10 +174,10 @@ mod tests {
 
     async fn ask(stream: &Stream, pieces: u8) -> (u16, Bytes) {
         let (method, path) = ("GET".to_owned(), format!("/{pieces}"));
-        let came = stream.ask(Request { method, path, ..Request::default() }).await;
-        let answer = match came {
-            Came::Answer(answer) => answer,
-            Came::TooLong => return (503, Bytes::new()),
+        let attempt = stream.ask(Request { method, path, ..Request::default() }).await;
+        let answer = match attempt {
+            Attempt::Answer(answer) => answer,
+            Attempt::TooLong => return (503, Bytes::new()),
             _ => panic!("no answer"),
         };
         (answer.status().as_u16(), answer.into_body().collect().await.unwrap().to_bytes())

@@ -14,7 +14,7 @@ const IPV6_PEER_MASK: u128 = !0 << 64;
 
 /// Places for connections: so many in all, so many per peer.
 #[derive(Debug)]
-pub(crate) struct Seats {
+pub(crate) struct ConnectionSlots {
     most: usize,
     most_per_peer: usize,
     /// Held for a look-up only, never across an await.
@@ -29,45 +29,45 @@ struct Taken {
 
 /// One connection's place.
 #[derive(Debug)]
-pub(crate) struct Seat {
-    seats: Arc<Seats>,
+pub(crate) struct Slot {
+    slots: Arc<ConnectionSlots>,
     peer: IpAddr,
 }
 
 /// Why there is no place for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoSeat {
+pub(crate) enum NoSlot {
     /// All places are taken.
     Full,
     /// This peer has as many as it may have.
     PeerFull,
 }
 
-impl Seats {
+impl ConnectionSlots {
     pub(crate) fn new(most: usize, most_per_peer: usize) -> Arc<Self> {
         Arc::new(Self { most, most_per_peer, taken: Mutex::default() })
     }
 
     /// Takes a place for a connection from `address`.
-    pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Seat, NoSeat> {
+    pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Slot, NoSlot> {
         let peer = peer_of(address);
         let mut taken = self.taken.lock();
         if taken.all >= self.most {
-            return Err(NoSeat::Full);
+            return Err(NoSlot::Full);
         }
         let of_peer = taken.by_peer.entry(peer).or_insert(0);
         if *of_peer >= self.most_per_peer {
-            return Err(NoSeat::PeerFull);
+            return Err(NoSlot::PeerFull);
         }
         *of_peer += 1;
         taken.all += 1;
-        Ok(Seat { seats: Arc::clone(self), peer })
+        Ok(Slot { slots: Arc::clone(self), peer })
     }
 }
 
-impl Drop for Seat {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = self.seats.taken.lock();
+        let mut taken = self.slots.taken.lock();
         taken.all -= 1;
         if let Some(of_peer) = taken.by_peer.get_mut(&self.peer) {
             *of_peer -= 1;
@@ -96,21 +96,21 @@ mod tests {
 
     #[test]
     fn seats_come_back_when_dropped() {
-        let seats = Seats::new(3, 2);
-        let first = seats.take(address("10.0.0.1")).unwrap();
-        let _second = seats.take(address("10.0.0.1")).unwrap();
-        assert_eq!(seats.take(address("10.0.0.1")).unwrap_err(), NoSeat::PeerFull);
-        let _third = seats.take(address("10.0.0.2")).unwrap();
-        assert_eq!(seats.take(address("10.0.0.3")).unwrap_err(), NoSeat::Full);
+        let slots = ConnectionSlots::new(3, 2);
+        let first = slots.take(address("10.0.0.1")).unwrap();
+        let _second = slots.take(address("10.0.0.1")).unwrap();
+        assert_eq!(slots.take(address("10.0.0.1")).unwrap_err(), NoSlot::PeerFull);
+        let _third = slots.take(address("10.0.0.2")).unwrap();
+        assert_eq!(slots.take(address("10.0.0.3")).unwrap_err(), NoSlot::Full);
         drop(first);
-        let _again = seats.take(address("10.0.0.1")).unwrap();
+        let _again = slots.take(address("10.0.0.1")).unwrap();
     }
 
     #[test]
     fn a_peer_is_forgotten_with_its_last_seat() {
-        let seats = Seats::new(3, 2);
-        drop(seats.take(address("10.0.0.1")).unwrap());
-        assert!(seats.taken.lock().by_peer.is_empty());
+        let slots = ConnectionSlots::new(3, 2);
+        drop(slots.take(address("10.0.0.1")).unwrap());
+        assert!(slots.taken.lock().by_peer.is_empty());
     }
 
     #[test]

@@ -24,20 +24,20 @@ use crate::refused::Refused;
 /// A call on its way.
 enum Begun<T> {
     /// In a task of its own.
-    Apart(JoinHandle<Result<T, Refused>>),
+    Spawned(JoinHandle<Result<T, Refused>>),
     /// With whoever waits: it ends when nobody does. `Err`: it panicked.
-    Here(BoxFuture<'static, Result<Result<T, Refused>, Box<dyn Any + Send>>>),
+    Inline(BoxFuture<'static, Result<Result<T, Refused>, Box<dyn Any + Send>>>),
 }
 
 impl<S: Service> Door<S> {
     /// A place inside the service. Beyond [`requests_max`](crate::Options): busy.
-    pub(crate) fn place(&self) -> Result<OwnedSemaphorePermit, Refused> {
-        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Refused> {
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.counters.requests_busy.add();
             return Err(Refused::busy("busy: as many requests are at work as may be; try again"));
         };
         self.counters.requests.add();
-        Ok(place)
+        Ok(permit)
     }
 
     /// Begins `call` and waits for it, but not for ever. It ends by itself after `time`,
@@ -51,11 +51,11 @@ impl<S: Service> Door<S> {
     ) -> impl Future<Output = Result<T, Refused>> {
         // Calls take kilobytes. Whoever waits has none of them inside, and neither has the
         // task twice, as an async block would that awaits what it captured.
-        let begun = self.place().map(|place| {
-            let call = call.inspect(move |_answer| drop((place, body)));
+        let begun = self.permit().map(|permit| {
+            let call = call.inspect(move |_answer| drop((permit, body)));
             match writes {
-                true => Begun::Apart(self.calls.spawn(call)),
-                false => Begun::Here(AssertUnwindSafe(call).catch_unwind().boxed()),
+                true => Begun::Spawned(self.calls.spawn(call)),
+                false => Begun::Inline(AssertUnwindSafe(call).catch_unwind().boxed()),
             }
         });
         self.answer(begun, time, writes)
@@ -69,8 +69,8 @@ impl<S: Service> Door<S> {
     ) -> Result<T, Refused> {
         let applied = if writes { Applied::Unknown } else { Applied::No };
         let ended = match begun? {
-            Begun::Apart(task) => timeout(time + ANSWER_GRACE, task).await.map(Result::ok),
-            Begun::Here(call) => timeout(time + ANSWER_GRACE, call).await.map(Result::ok),
+            Begun::Spawned(task) => timeout(time + ANSWER_GRACE, task).await.map(Result::ok),
+            Begun::Inline(call) => timeout(time + ANSWER_GRACE, call).await.map(Result::ok),
         };
         match ended {
             Ok(Some(answer)) => answer,

@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use crate::activity::{Activity, Busy, Overdue};
-use crate::admission::Seat;
+use crate::admission::Slot;
 use crate::body::RequestBody;
 use crate::door::Routes;
 use crate::expiry::Role;
@@ -52,7 +52,7 @@ use crate::tls::{TRUSTED, Tls};
 
 /// What all connections of one listener share.
 #[derive(Debug)]
-pub(crate) struct Line<S> {
+pub(crate) struct ListenerContext<S> {
     pub(crate) routes: Arc<Routes<S>>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
@@ -72,9 +72,9 @@ enum Stage {
     Draining,
 }
 
-impl<S: Service> Line<S> {
+impl<S: Service> ListenerContext<S> {
     /// Serves one connection to its end.
-    pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _seat: Seat) {
+    pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _slot: Slot) {
         // Answers are one write each; without this the last segment waits for an ACK.
         // It fails only on a socket that is gone already.
         let _gone = socket.set_nodelay(true);
@@ -137,7 +137,7 @@ impl<S: Service> Line<S> {
                 let mut response = answered.await;
                 arrival.sign(&mut response);
                 arrival.kept.progressed(Instant::now());
-                Ok::<_, Infallible>(response.map(|body| Held { body, arrival }))
+                Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
             }
         });
         activity.ready(Instant::now());
@@ -228,12 +228,12 @@ fn http() -> auto::Builder<TokioExecutor> {
 }
 
 /// An answer's body, which keeps its connection busy until it is handed over.
-struct Held {
+struct TrackedBody {
     body: AnswerBody,
     arrival: Arc<Arrival<Busy>>,
 }
 
-impl Body for Held {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -259,7 +259,7 @@ impl Body for Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for TrackedBody {
     /// The rest of the request may still be on its way.
     fn drop(&mut self) {
         self.arrival.kept.caught_up();

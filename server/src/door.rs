@@ -50,7 +50,7 @@ pub(crate) struct Door<S> {
     pub(crate) start_seconds: f64,
     pub(crate) failures_log: Throttle,
     /// Places inside the service.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
     /// Places for streams of requests.
     pub(crate) conversations: Arc<Semaphore>,
     pub(crate) body_bytes: MemoryBudget,
@@ -78,7 +78,7 @@ impl<S: Service> Door<S> {
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
             start_seconds: since_epoch.as_secs_f64(),
             failures_log: Throttle::default(),
-            places: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
+            permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             conversations: Arc::new(Semaphore::new(CONVERSATIONS_MAX)),
             body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
             answer_bytes: MemoryBudget::new(ANSWER_BYTES_IN_FLIGHT),

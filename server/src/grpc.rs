@@ -82,7 +82,7 @@ impl<S: Service> Calls<S> {
     /// Starts the task that answers a stream of requests.
     fn open(&self, request: Request<Streaming<kv::StreamRequests>>) -> Result<Answers, Refused> {
         let door = &self.0;
-        let Ok(place) = Arc::clone(&door.conversations).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&door.conversations).try_acquire_owned() else {
             let text = format!("busy: {CONVERSATIONS_MAX} streams are open; try another node");
             return Err(Refused::busy(text));
         };
@@ -95,7 +95,7 @@ impl<S: Service> Calls<S> {
         let conversation = Conversation { door: Arc::clone(door), client, timeout, intake, outbox };
         door.calls.spawn(async move {
             conversation.run(inbox).await;
-            drop(place);
+            drop(permit);
         });
         Ok(ReceiverStream::new(answers))
     }
@@ -124,7 +124,7 @@ impl<S: Service> Calls<S> {
         let (answer, route) = answered.map_err(|refused| status::of(&refused))?;
         let mut response = Response::new(answer);
         if let Some(route) = route {
-            header::place(response.metadata_mut().as_mut(), &route);
+            header::insert_route(response.metadata_mut().as_mut(), &route);
         }
         Ok(response)
     }

@@ -48,15 +48,15 @@ pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
 /// A value that the next answer will hardly have. HTTP/2 remembers headers to send them as
 /// one byte the next time, and would search and clear its memory for each of these.
-pub(crate) fn changing(value: impl Into<HeaderValue>) -> HeaderValue {
+pub(crate) fn unindexed(value: impl Into<HeaderValue>) -> HeaderValue {
     let mut value = value.into();
     value.set_sensitive(true);
     value
 }
 
 /// Says where a request was served.
-pub(crate) fn place(headers: &mut HeaderMap, route: &Route) {
-    headers.insert(SHARD, changing(route.shard.0));
+pub(crate) fn insert_route(headers: &mut HeaderMap, route: &Route) {
+    headers.insert(SHARD, unindexed(route.shard.0));
     headers.insert(GROUP, route.group.0.into());
     let leader = route.leader.as_deref().map(HeaderValue::from_str);
     if let Some(Ok(leader)) = leader {
@@ -170,7 +170,7 @@ pub(crate) fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
 pub(crate) fn request_id(headers: &HeaderMap) -> Option<HeaderValue> {
     let id = headers.get(REQUEST_ID)?;
     let fit = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len());
-    (fit && id.as_bytes().iter().all(u8::is_ascii_graphic)).then(|| changing(id.clone()))
+    (fit && id.as_bytes().iter().all(u8::is_ascii_graphic)).then(|| unindexed(id.clone()))
 }
 
 #[cfg(test)]

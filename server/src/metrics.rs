@@ -43,7 +43,7 @@ pub(crate) async fn scrape<S: Service>(
     State(door): State<Arc<Door<S>>>,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(place) = Arc::clone(&door.scrapes).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&door.scrapes).try_acquire_owned() else {
         let text = "busy: other scrapes have not ended yet";
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
@@ -51,7 +51,7 @@ pub(crate) async fn scrape<S: Service>(
     // Some figures are read from the disk.
     let written = spawn_blocking(move || {
         let page = page::write(&door, dialect);
-        drop(place);
+        drop(permit);
         page
     });
     match written.await {

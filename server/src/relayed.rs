@@ -66,9 +66,9 @@ where
     ) -> Result<Response<Self::RelayStream>, Status> {
         let (outbox, answers) = mpsc::channel(PIECES_WAITING);
         let (mut requests, answer) = (requests.into_inner(), self.0.clone());
-        let places = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
+        let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
         tokio::spawn(async move {
-            while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+            while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
                 // It may have broken off; then nobody waits for answers either.
                 let Ok(Some(request)) = requests.message().await else { return };
                 let (number, outbox) = (request.number, outbox.clone());
@@ -79,7 +79,7 @@ where
                 let answer = answer.clone();
                 tokio::spawn(async move {
                     send(number, answer(request).await, &outbox).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
         });

@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
-use crate::admission::{NoSeat, Seat, Seats};
-use crate::connection::Line;
+use crate::admission::{ConnectionSlots, NoSlot, Slot};
+use crate::connection::ListenerContext;
 use crate::counters::Counters;
 use crate::door::{Door, Routes};
 use crate::expiry::Expiries;
@@ -44,8 +44,8 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 pub struct Server<S> {
     door: Arc<Door<S>>,
     routes: Arc<Routes<S>>,
-    seats: Arc<Seats>,
-    seats_log: Throttle,
+    slots: Arc<ConnectionSlots>,
+    slots_log: Throttle,
     accept_log: Throttle,
 }
 
@@ -62,11 +62,11 @@ impl<S: Service> Server<S> {
     /// Makes the doors of `service`.
     pub fn new(service: Arc<S>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
-        let seats = Seats::new(options.connections_max, options.connections_per_peer_max);
+        let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
         let door = Arc::new(Door::new(service, options));
         let routes = Arc::new(Routes::of(&door));
-        let (seats_log, accept_log) = (Throttle::default(), Throttle::default());
-        Ok(Self { door, routes, seats, seats_log, accept_log })
+        let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
+        Ok(Self { door, routes, slots, slots_log, accept_log })
     }
 
     /// What happened on the sockets so far.
@@ -90,14 +90,14 @@ impl<S: Service> Server<S> {
         tls: Option<Arc<Tls>>,
         shutdown: CancellationToken,
     ) -> Drained {
-        let line = Arc::new(Line {
+        let context = Arc::new(ListenerContext {
             routes: Arc::clone(&self.routes),
             tls,
             handshakes_log: Throttle::default(),
             drain: CancellationToken::new(),
             cut: CancellationToken::new(),
         });
-        let _cut_when_dropped = line.cut.clone().drop_guard();
+        let _cut_when_dropped = context.cut.clone().drop_guard();
         let connections = TaskTracker::new();
         let stop = async {
             shutdown.cancelled().await;
@@ -106,21 +106,26 @@ impl<S: Service> Server<S> {
         };
         tokio::select! {
             () = stop => {}
-            () = self.accept(&listener, &line, &connections) => {}
+            () = self.accept(&listener, &context, &connections) => {}
         }
         drop(listener);
-        self.drain(&line, &connections).await
+        self.drain(&context, &connections).await
     }
 
     /// Accepts until dropped.
-    async fn accept(&self, listener: &TcpListener, line: &Arc<Line<S>>, connections: &TaskTracker) {
+    async fn accept(
+        &self,
+        listener: &TcpListener,
+        context: &Arc<ListenerContext<S>>,
+        connections: &TaskTracker,
+    ) {
         let mut backoff = BACKOFF_MIN;
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     backoff = BACKOFF_MIN;
-                    if let Some(seat) = self.seat(peer) {
-                        connections.spawn(Arc::clone(line).serve(socket, peer, seat));
+                    if let Some(slot) = self.slot(peer) {
+                        connections.spawn(Arc::clone(context).serve(socket, peer, slot));
                     }
                 }
                 Err(error) if concerns_one_peer(&error) => {
@@ -139,28 +144,28 @@ impl<S: Service> Server<S> {
     }
 
     /// A place for a connection; without one it is closed by being dropped.
-    fn seat(&self, peer: SocketAddr) -> Option<Seat> {
+    fn slot(&self, peer: SocketAddr) -> Option<Slot> {
         let counters = &self.door.counters;
-        let no_seat = match self.seats.take(peer.ip()) {
-            Ok(seat) => {
+        let no_slot = match self.slots.take(peer.ip()) {
+            Ok(slot) => {
                 counters.accepted.add();
-                return Some(seat);
+                return Some(slot);
             }
-            Err(no_seat) => no_seat,
+            Err(no_slot) => no_slot,
         };
-        let (refused, limit) = match no_seat {
-            NoSeat::Full => (&counters.refused_full, "connections_max"),
-            NoSeat::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
+        let (refused, limit) = match no_slot {
+            NoSlot::Full => (&counters.refused_full, "connections_max"),
+            NoSlot::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
         };
         let refused = refused.add();
-        if let Some(left_out) = self.seats_log.pass(Instant::now()) {
+        if let Some(left_out) = self.slots_log.pass(Instant::now()) {
             warn!(%peer, limit, refused, left_out, "close a connection at once");
         }
         None
     }
 
-    async fn drain(&self, line: &Line<S>, connections: &TaskTracker) -> Drained {
-        line.drain.cancel();
+    async fn drain(&self, context: &ListenerContext<S>, connections: &TaskTracker) -> Drained {
+        context.drain.cancel();
         connections.close();
         let calls = &self.door.calls;
         let finished = async {
@@ -175,7 +180,7 @@ impl<S: Service> Server<S> {
         let drained = Drained { cut: connections.len(), abandoned: calls.len() };
         self.door.counters.cut_drain.add_many(drained.cut as u64);
         info!(cut = drained.cut, abandoned = drained.abandoned, "cut what did not drain in time");
-        line.cut.cancel();
+        context.cut.cancel();
         // Connections end at their next poll; one that does not is the process's to end.
         let _late = timeout(CUT_TIME, connections.wait()).await;
         drained

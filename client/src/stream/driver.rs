@@ -42,9 +42,9 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Owns the connection.
 pub(super) struct Driver {
-    lines: Vec<Endpoint>,
+    endpoints: Vec<Endpoint>,
     /// Which of them is in use, counted on without end.
-    line: usize,
+    current: usize,
     orders: mpsc::Receiver<Order>,
     policy: Policy,
     budget: Budget,
@@ -72,7 +72,7 @@ struct Open {
 }
 
 /// A connection.
-struct Line {
+struct StreamLink {
     outbox: mpsc::Sender<kv::StreamRequests>,
     inbox: Streaming<kv::StreamAnswers>,
     /// What the node's clock said, and when.
@@ -89,7 +89,7 @@ enum End {
 
 impl Driver {
     pub(super) fn new(
-        lines: Vec<Endpoint>,
+        endpoints: Vec<Endpoint>,
         orders: mpsc::Receiver<Order>,
         policy: Policy,
         trace: Trace,
@@ -98,10 +98,10 @@ impl Driver {
         let name = format!("{:032x}", rand::random::<u128>());
         let name = name.parse().expect("digits are ASCII");
         // Clients that start together should not all ask the first node.
-        let line = rand::random_range(0..lines.len().max(1));
+        let current = rand::random_range(0..endpoints.len().max(1));
         Self {
-            lines,
-            line,
+            endpoints,
+            current,
             orders,
             policy,
             budget: Budget::default(),
@@ -124,10 +124,10 @@ impl Driver {
                 self.admit(order);
             }
             match self.connect().await {
-                Ok(line) => {
+                Ok(link) => {
                     failures = 0;
                     self.troubles.forget();
-                    if let End::Idle = self.converse(line).await {
+                    if let End::Idle = self.converse(link).await {
                         return;
                     }
                 }
@@ -136,7 +136,7 @@ impl Driver {
                     self.lost("unreachable", &status);
                 }
             }
-            self.line = self.line.wrapping_add(1);
+            self.current = self.current.wrapping_add(1);
             self.begin_anew();
             let progress = self.progress(failures, Duration::MAX);
             sleep(match self.policy.decide(Trouble::Unreachable, progress) {
@@ -148,11 +148,11 @@ impl Driver {
         }
     }
 
-    async fn connect(&self) -> Result<Line, Status> {
-        let line = self.endpoint();
-        let address = line.uri().to_string();
+    async fn connect(&self) -> Result<StreamLink, Status> {
+        let endpoint = self.endpoint();
+        let address = endpoint.uri().to_string();
         self.trace.step(Step::Asked { endpoint: &address, what: "stream" });
-        let channel = line.connect().await.map_err(|error| Status::from_error(error.into()))?;
+        let channel = endpoint.connect().await.map_err(|error| Status::from_error(error.into()))?;
         let (outbox, requests) = mpsc::channel(BATCHES_WAITING);
         let mut request = Request::new(ReceiverStream::new(requests));
         request.metadata_mut().insert("rdb-client", self.name.clone());
@@ -165,22 +165,22 @@ impl Driver {
         let late = |_| Status::deadline_exceeded("the node does not greet");
         let (inbox, greeting) = timeout(GREETING_MAX, greeting).await.map_err(late)??;
         let greeting = greeting.ok_or_else(|| Status::unavailable("the node hung up"))?;
-        Ok(Line { outbox, inbox, greeted: (greeting.now_ms, Instant::now()) })
+        Ok(StreamLink { outbox, inbox, greeted: (greeting.now_ms, Instant::now()) })
     }
 
     /// Sends and answers calls until the connection is of no more use.
-    async fn converse(&mut self, mut line: Line) -> End {
+    async fn converse(&mut self, mut link: StreamLink) -> End {
         let mut fresh = Vec::new();
         let mut called = true;
         loop {
             if !called && self.open.is_empty() {
                 return End::Idle;
             }
-            let room = OPEN_MAX.saturating_sub(self.open.len());
+            let free = OPEN_MAX.saturating_sub(self.open.len());
             let due = self.later.first().map(|(due, _)| *due);
             tokio::select! {
                 biased;
-                answers = line.inbox.message() => match answers {
+                answers = link.inbox.message() => match answers {
                     Ok(Some(answers)) => if !self.answered(answers) { return End::MoveOn },
                     Ok(None) => {
                         self.lost("no_answer", &Status::unavailable("the node hung up"));
@@ -192,14 +192,14 @@ impl Driver {
                     }
                 },
                 // Before sending, so that calls which come together travel together.
-                count = self.orders.recv_many(&mut fresh, room), if called && room > 0 => {
+                count = self.orders.recv_many(&mut fresh, free), if called && free > 0 => {
                     called = count > 0;
                     fresh.drain(..).for_each(|order| self.admit(order));
                 }
-                Ok(place) = line.outbox.reserve(), if !self.unsent.is_empty() => {
-                    let batch = self.batch(line.now_ms());
+                Ok(permit) = link.outbox.reserve(), if !self.unsent.is_empty() => {
+                    let batch = self.batch(link.now_ms());
                     if !batch.requests.is_empty() {
-                        place.send(batch);
+                        permit.send(batch);
                     }
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
@@ -302,17 +302,17 @@ impl Driver {
     }
 
     fn endpoint(&self) -> &Endpoint {
-        let line = self.lines.get(self.line % self.lines.len().max(1));
-        line.expect("a stream has at least one endpoint")
+        let endpoint = self.endpoints.get(self.current % self.endpoints.len().max(1));
+        endpoint.expect("a stream has at least one endpoint")
     }
 
     fn progress(&self, attempts: u32, remaining: Duration) -> Progress {
-        let endpoints = u32::try_from(self.lines.len()).unwrap_or(u32::MAX);
+        let endpoints = u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
         Progress { attempts, endpoints, remaining, jitter: rand::random() }
     }
 }
 
-impl Line {
+impl StreamLink {
     /// The node's clock, carried on. It is behind by as long as the greeting took, so that
     /// calls look older than they are, never younger.
     fn now_ms(&self) -> u64 {

@@ -94,13 +94,13 @@ impl Reply {
 
     fn route(mut self, route: Option<&Route>) -> Self {
         if let Some(route) = route {
-            header::place(&mut self.headers, route);
+            header::insert_route(&mut self.headers, route);
         }
         self
     }
 
     fn version(mut self, version: u64) -> Self {
-        self.headers.insert(header::VERSION, header::changing(version));
+        self.headers.insert(header::VERSION, header::unindexed(version));
         self
     }
 

@@ -119,7 +119,7 @@ impl<S: Service> Conversation<S> {
         let mut measured = door.grpc_requests.begin();
         measured.is(op);
         let answered = async {
-            let _place = door.place()?;
+            let _permit = door.permit()?;
             asked?.ask(&*door.service, call).await.map(|(answer, _)| answer)
         };
         let answered = answered.await;

@@ -50,7 +50,7 @@ fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figu
             took.distribution(&[api, op], &distribution);
         });
     }
-    let in_flight = door.options.requests_max.saturating_sub(door.places.available_permits());
+    let in_flight = door.options.requests_max.saturating_sub(door.permits.available_permits());
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
     page.family(&metric::REQUEST_PANICS).sample(&[], door.counters.panics.get());
     each_group(page, &metric::REQUESTS_FORWARDED, figures, |group| group.raft.forwarded);

@@ -25,7 +25,7 @@ use tracing::{info, warn};
 
 use crate::Body;
 use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::asked::PendingRequest;
 use crate::stream::Stream;
 
 /// How long a connection may take to come about.
@@ -58,20 +58,20 @@ pub struct Node {
 
 /// The way to a node.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct NodeLink {
     pub(crate) node: Node,
     tls: Arc<Reloading<ClientConfig>>,
     /// Memory for answers.
     budget: MemoryBudget,
     /// The connection, while there is one. Held for a copy only.
-    present: Mutex<Option<Arc<Present>>>,
+    session: Mutex<Option<Arc<Session>>>,
     /// What the node said last.
     is_ready: AtomicBool,
 }
 
 /// A connection, and the stream on it that requests share.
 #[derive(Debug)]
-struct Present {
+struct Session {
     connection: SendRequest<Body>,
     /// `None`: the node is of an earlier release.
     stream: Option<Stream>,
@@ -79,7 +79,7 @@ struct Present {
 
 /// What came of asking a node.
 #[derive(Debug)]
-pub(crate) enum Came {
+pub(crate) enum Attempt {
     /// It has answered.
     Answer(Answer),
     /// It has, and there is no memory for that.
@@ -92,9 +92,9 @@ pub(crate) enum Came {
     Late,
 }
 
-impl Line {
+impl NodeLink {
     pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
-        Self { node, tls, budget, present: Mutex::default(), is_ready: AtomicBool::new(false) }
+        Self { node, tls, budget, session: Mutex::default(), is_ready: AtomicBool::new(false) }
     }
 
     /// Whether it may be asked, and has said that it should be.
@@ -104,37 +104,41 @@ impl Line {
 
     /// Whether it may be asked.
     pub(crate) fn is_open(&self) -> bool {
-        self.present.lock().is_some()
+        self.session.lock().is_some()
     }
 
     /// Asks the node.
-    pub(crate) async fn ask(&self, asked: &mut Asked) -> Came {
-        let present = self.present.lock().clone();
-        let Some(present) = present else { return Came::Unsent };
+    pub(crate) async fn ask(&self, asked: &mut PendingRequest) -> Attempt {
+        let session = self.session.lock().clone();
+        let Some(session) = session else { return Attempt::Unsent };
         // It would carry out a call as often as it gets it.
-        let knows_no_name = asked.is_call() && !present.takes_calls();
-        if knows_no_name && asked.is_repeat() {
-            return Came::Unsent;
+        let cannot_dedup = asked.is_grpc() && !session.takes_calls();
+        if cannot_dedup && asked.is_repeat() {
+            return Attempt::Unsent;
         }
         let patience = asked.patience();
         let answered = async {
-            match (&present.stream, asked.sharing()) {
-                (Some(stream), Some(request)) if !knows_no_name => stream.ask(request).await,
+            match (&session.stream, asked.sharing()) {
+                (Some(stream), Some(request)) if !cannot_dedup => stream.ask(request).await,
                 // In a box: few come here, and all would have budget for it.
-                _ => Box::pin(self.ask_alone(present.connection.clone(), asked)).await,
+                _ => Box::pin(self.ask_alone(session.connection.clone(), asked)).await,
             }
         };
-        let came = timeout(patience, answered).await.unwrap_or(Came::Late);
-        if knows_no_name && matches!(came, Came::Lost) {
+        let attempt = timeout(patience, answered).await.unwrap_or(Attempt::Late);
+        if cannot_dedup && matches!(attempt, Attempt::Lost) {
             asked.give_up();
         }
-        came
+        attempt
     }
 
     /// Asks on a stream of its own, from a task of its own: a node takes streams that are reset
     /// for an attack, and every client that hangs up would reset one.
-    async fn ask_alone(&self, mut connection: SendRequest<Body>, asked: &mut Asked) -> Came {
-        let Some(request) = asked.request() else { return Came::Unsent };
+    async fn ask_alone(
+        &self,
+        mut connection: SendRequest<Body>,
+        asked: &mut PendingRequest,
+    ) -> Attempt {
+        let Some(request) = asked.request() else { return Attempt::Unsent };
         let budget = self.budget.clone();
         let sent = tokio::spawn(async move {
             match connection.try_send_request(request).await {
@@ -143,25 +147,25 @@ impl Line {
             }
         });
         match sent.await {
-            Ok(Ok(came)) => came,
+            Ok(Ok(attempt)) => attempt,
             Ok(Err(Some(request))) => {
                 asked.take_back(request);
-                Came::Unsent
+                Attempt::Unsent
             }
-            Ok(Err(None)) | Err(_) => Came::Lost,
+            Ok(Err(None)) | Err(_) => Attempt::Lost,
         }
     }
 
     /// Keeps the connection open, until dropped.
-    pub(crate) async fn keep(self: Arc<Self>) {
+    pub(crate) async fn maintain(self: Arc<Self>) {
         let mut said = String::new();
         loop {
             match timeout(CONNECT_MAX, self.connect()).await.unwrap_or_else(|late| Err(late.into()))
             {
-                Ok((present, ended)) => {
+                Ok((session, ended)) => {
                     info!(node = self.node.name, "connected to a node");
                     said.clear();
-                    self.look_after(Arc::new(present), ended).await;
+                    self.monitor(Arc::new(session), ended).await;
                     info!(node = self.node.name, "the connection to a node has ended");
                 }
                 Err(error) => {
@@ -178,7 +182,7 @@ impl Line {
     }
 
     /// Connects, with the task that ends when the connection does.
-    async fn connect(&self) -> io::Result<(Present, JoinHandle<()>)> {
+    async fn connect(&self) -> io::Result<(Session, JoinHandle<()>)> {
         if let Err(error) = self.tls.reload_if_changed() {
             warn!(%error, "new certificates cannot be used, the old ones stay");
         }
@@ -197,16 +201,16 @@ impl Line {
         let (connection, spoken) = handshake.map_err(io::Error::other)?;
         let ended = tokio::spawn(async { drop(spoken.await) });
         let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
-        Ok((Present { connection, stream }, ended))
+        Ok((Session { connection, stream }, ended))
     }
 
     /// Has requests sent over the connection until it ends. When a node takes no more, that
     /// is at once, and what it has begun is still answered.
-    async fn look_after(&self, present: Arc<Present>, ended: JoinHandle<()>) {
-        *self.present.lock() = Some(Arc::clone(&present));
+    async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
+        *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
-            while !present.stream.as_ref().is_some_and(Stream::has_ended) {
-                let says = timeout(CHECK_MAX, says_it_is_ready(present.connection.clone())).await;
+            while !session.stream.as_ref().is_some_and(Stream::has_ended) {
+                let says = timeout(CHECK_MAX, says_it_is_ready(session.connection.clone())).await;
                 self.is_ready.store(says.unwrap_or(false), Ordering::Relaxed);
                 sleep(CHECK_INTERVAL).await;
             }
@@ -215,11 +219,11 @@ impl Line {
             _ = ended => {}
             () = checks => {}
         }
-        *self.present.lock() = None;
+        *self.session.lock() = None;
     }
 }
 
-impl Present {
+impl Session {
     /// Whether the node knows the names of calls over gRPC.
     fn takes_calls(&self) -> bool {
         self.stream.as_ref().is_some_and(Stream::takes_calls)
