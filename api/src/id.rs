@@ -138,7 +138,7 @@ byte_id!(
     RequestId
 );
 
-/// Who asks. One constant until authentication exists (design note 11.7).
+/// Who asks. A constant, since there is no authentication.
 const PRINCIPAL: &[u8] = b"anonymous";
 
 /// Stands where a principal would, for ids that the proxy makes.

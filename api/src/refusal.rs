@@ -110,7 +110,7 @@ impl Refusal {
         }
     }
 
-    /// Whether it is for want of room: what takes none goes on.
+    /// Whether the cause is a lack of space. Requests that need none still work.
     #[must_use]
     pub fn is_for_room(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::MapFull { .. })

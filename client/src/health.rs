@@ -1,7 +1,7 @@
 //! Health: does each endpoint run, and should it get requests?
 //!
-//! Every endpoint is asked once and speaks for itself. Whoever answers in other
-//! words than a node's is no node: a proxy's error page is not "not ready".
+//! Every endpoint is asked once. An answer in another format than a node's is an error: a
+//! proxy's error page does not mean "not ready".
 
 use reqwest::StatusCode;
 
@@ -11,7 +11,7 @@ use crate::error::Error;
 /// What an endpoint is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// Does the process turn?
+    /// Is the process alive?
     Live,
     /// Should it get requests?
     Ready,
@@ -26,7 +26,7 @@ pub struct Health {
     pub checkup: Result<Checkup, Error>,
 }
 
-/// A node's word on itself.
+/// A node's report on its health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkup {
     /// Whether the answer is yes.

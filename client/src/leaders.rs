@@ -51,14 +51,14 @@ impl Leaders {
             *name = Some(served_by.to_owned());
         }
         let its = |name: &Option<String>| name.as_deref() == Some(leader);
-        // One where nobody answered yet may be the leader's: to ask there tells.
+        // An endpoint that has not answered yet may be the leader, so try it.
         let found = names.iter().position(its).or_else(|| names.iter().position(Option::is_none));
         if let Some(known) = shards.get_mut(usize::from(shard.0)) {
             *known = found;
         }
     }
 
-    /// No answer came from `endpoint`: nobody is sent there for a leader's sake any more.
+    /// `endpoint` did not answer: forgets that it leads any shard.
     pub fn lost(&self, endpoint: usize) {
         let mut table = self.table.lock();
         for known in &mut table.shards {

@@ -17,8 +17,8 @@
 //! A call is retried through other nodes until it has an answer or its time is
 //! over. [`Error`] says whether a failed write took effect.
 //!
-//! [`stream::Stream`] is for who has thousands of calls a second: one connection
-//! carries them all, with keys and values of any bytes.
+//! [`stream::Stream`] suits thousands of calls a second: one connection carries them all, with
+//! keys and values of any bytes.
 //!
 //! # Invariants
 //!

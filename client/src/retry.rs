@@ -29,8 +29,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// What a node's refusal comes to: of a request that was `applied` so, because a
-    /// queue is full or not, and which it may take later or not.
+    /// Classifies a node's refusal.
     pub(crate) fn refused(applied: Applied, is_busy: bool, retryable: bool) -> Self {
         match (is_busy, retryable) {
             // What a proxy repeats may have taken effect before it met a full queue.

@@ -1,6 +1,6 @@
 //! Trace: what does a call do on its way to an answer?
 //!
-//! For people who look over the client's shoulder. Nothing depends on it.
+//! For logging and debugging only.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! Answer: read whole at once, however slowly its client takes it.
+//! Answer: reads a node's answer into memory, however slowly the client takes it.
 //!
-//! All answers of a node come over one connection, and a node cuts a connection on which an
-//! answer is not taken. Nor has the client seen any of it until then, so that the request may
-//! still go to another node.
+//! All answers of a node share one connection, which the node would cut if one of them stalled.
+//! Also, a request can be retried only while its client has seen no part of an answer.
 
 use std::convert::Infallible;
 
@@ -26,12 +25,12 @@ pub(crate) type Answer = Response<Body>;
 #[derive(Debug)]
 pub(crate) struct PartialAnswer {
     head: Response<()>,
-    /// `None`: there was not enough budget.
+    /// `None`: the memory budget ran out.
     body: Option<Buffer>,
     trailers: HeaderMap,
 }
 
-/// Reads what a node answers to a request that came alone.
+/// Reads the answer to a request that has its own HTTP/2 stream.
 pub(crate) async fn take(
     answer: Response<Incoming>,
     budget: &MemoryBudget,
@@ -52,7 +51,7 @@ impl PartialAnswer {
         Self { head, body: Some(Buffer::default()), trailers: HeaderMap::new() }
     }
 
-    /// Begins with the head, which is in the first piece. `None`: no node sends that.
+    /// Reads the head from the first piece. `None`: it is malformed.
     pub(crate) fn begin(first: &Piece) -> Option<Self> {
         let mut head = Response::new(());
         *head.status_mut() = StatusCode::from_u16(first.status.try_into().ok()?).ok()?;
@@ -60,7 +59,7 @@ impl PartialAnswer {
         Some(Self::new(head))
     }
 
-    /// Adds what is in a piece beside the head. `None`: no node sends that.
+    /// Adds a piece's data and trailers. `None`: it is malformed.
     pub(crate) fn add(&mut self, piece: &Piece, budget: &MemoryBudget) -> Option<()> {
         self.add_data(&piece.body, budget);
         if !piece.trailers.is_empty() {
@@ -75,14 +74,14 @@ impl PartialAnswer {
         }
     }
 
-    /// What came, after the last piece.
+    /// The result, once the last piece was added.
     pub(crate) fn whole(mut self) -> Attempt {
         let Some(body) = self.body else { return Attempt::TooLong };
         let body = Bytes::from_owner(body);
         if self.trailers.is_empty() {
             return Attempt::Answer(self.head.map(|()| Body::new(Full::new(body))));
         }
-        // To the proxy, only those may follow a body that its head names.
+        // Over HTTP/1.1, only trailers that the head announces are sent.
         let names: Vec<_> = self.trailers.keys().map(HeaderName::as_str).collect();
         let names = HeaderValue::try_from(names.join(", ")).expect("names are ASCII");
         self.head.headers_mut().insert(TRAILER, names);

@@ -1,13 +1,12 @@
 //! Asked: a request that may be sent more than once.
 //!
-//! It has one name, whichever node gets it: the time at which it came, and a random number.
-//! Nodes carry out a name once, as long as it is young.
+//! The request has the same id at every node: its arrival time and a random number. The cluster
+//! applies an id once, and refuses one that is too old to be remembered.
 //!
-//! A body that is short is read whole first and kept. A long one passes as it comes, and is
-//! gone once a node has begun to read it.
+//! A short body is buffered. A long one is streamed, and cannot be sent again once a node has
+//! begun to read it.
 //!
-//! A call over gRPC is a request like any other, but for nodes of earlier releases: those do
-//! not know the names of calls.
+//! gRPC calls are treated alike, except that nodes of earlier releases ignore their ids.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -58,8 +57,7 @@ enum PendingBody {
 }
 
 impl PendingRequest {
-    /// Takes the request from the proxy, or refuses it. Without enough `budget` for its body,
-    /// that passes as it comes.
+    /// Takes the request from the proxy. A body that `budget` cannot cover is streamed.
     pub(crate) async fn receive(
         request: Request<Arriving>,
         budget: &MemoryBudget,
@@ -77,7 +75,7 @@ impl PendingRequest {
         {
             headers.insert(PROXY_HOST, host);
         }
-        // Of the connection with the proxy, or said otherwise over HTTP/2.
+        // These apply to one hop only, or have another form in HTTP/2.
         for of_connection in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING] {
             headers.remove(of_connection);
         }
@@ -101,7 +99,7 @@ impl PendingRequest {
         self.headers.contains_key(PROXY_REPEAT)
     }
 
-    /// Gives it to no other node: who has it does not know its name.
+    /// Forbids retries, because the node that got the request ignores its id.
     pub(crate) fn give_up(&mut self) {
         self.body = PendingBody::Streamed(None);
     }
@@ -119,7 +117,7 @@ impl PendingRequest {
         Some(request)
     }
 
-    /// The same for a stream that carries many. `None`: it is too long for that.
+    /// The request as a message of the shared stream. `None`: it is too long for that.
     pub(crate) fn sharing(&self) -> Option<gateway::Request> {
         let PendingBody::Whole(body) = &self.body else { return None };
         (body.len() <= SHARING_BYTES_MAX).then(|| gateway::Request {
@@ -131,7 +129,7 @@ impl PendingRequest {
         })
     }
 
-    /// How long a node may take to answer. It waits as long for a body that passes.
+    /// How long a node may take to answer, including the time to receive a streamed body.
     pub(crate) fn patience(&self) -> Duration {
         match self.body {
             PendingBody::Whole(_) => ANSWER_MAX,
@@ -144,7 +142,7 @@ impl PendingRequest {
         !matches!(self.body, PendingBody::Streamed(None))
     }
 
-    /// Nothing of it was sent.
+    /// Takes back the body of a request that was never sent.
     pub(crate) fn take_back(&mut self, request: Request<Body>) {
         if let PendingBody::Streamed(body) = &mut self.body {
             *body = Some(request.into_body());
@@ -153,7 +151,7 @@ impl PendingRequest {
 }
 
 impl PendingBody {
-    /// Reads a body that is short, or has another one pass.
+    /// Buffers a short body, and streams any other.
     async fn read(mut body: Arriving, budget: &MemoryBudget) -> hyper::Result<Self> {
         let length = body.size_hint();
         if length.lower() > REPEATED_BYTES_MAX {

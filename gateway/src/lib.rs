@@ -1,24 +1,24 @@
 //! Gateway: keeps a request until some node has answered it.
 //!
-//! It stands between the proxy, which speaks with clients, and the nodes, any of which
-//! serves any request. A node may die, hang or stop with requests on it; what it had is
-//! sent to another one under the same name, and nodes carry out a name once. So clients
-//! of the proxy see nothing of it.
+//! The gateway sits between the proxy and the nodes, any of which can serve any request. It
+//! gives each request an id. If a node dies, hangs or stops before it answers, the request goes
+//! to another node with the same id. The cluster applies an id once, so the client notices
+//! nothing.
 //!
-//! * `line`: the connection to a node, kept open and looked after.
-//! * `stream`: most requests share one, over that connection.
-//! * `nodes`: whom to ask, and whom next.
-//! * `asked`: a request that may be sent more than once.
-//! * `relay`: from the first node that is asked to the last.
-//! * `answer`: read whole at once, however slowly its client takes it.
-//! * `budget`: is there memory for a body that is to be read whole?
-//! * `refusal`: what the gateway itself has to say.
+//! * `link`: the persistent connection to one node, and its health checks.
+//! * `stream`: multiplexes small requests over one stream of that connection.
+//! * `nodes`: picks the node for the next attempt.
+//! * `asked`: a request, kept so that it can be sent again.
+//! * `relay`: the retry loop.
+//! * `answer`: reads a node's answer into memory.
+//! * `buffer`: bytes that are charged to the memory budget.
+//! * `refusal`: the gateway's own error answers.
 //!
 //! # Invariants
 //!
-//! * H7: a request that was lost with its node has the same name at the next one, which is
-//!   told that it may have been carried out.
-//! * H8: one request cannot end more than three nodes.
+//! * H7: a request that was lost with its node has the same id at the next one, which is told
+//!   that it may have been carried out.
+//! * H8: a request that crashes nodes reaches at most three of them.
 //!
 //! # Limits
 //!
@@ -27,9 +27,8 @@
 //!
 //! # Not here
 //!
-//! What a request means. Its head and its body pass as they are; nodes judge them. A call over
-//! gRPC is known by its path, because it is refused in other words and older nodes do not know
-//! its name.
+//! Requests are passed on without being parsed or validated. The gateway only recognises gRPC
+//! calls, by their path: their errors have another format, and older nodes ignore their ids.
 
 mod answer;
 mod asked;
@@ -57,7 +56,7 @@ use tracing::error;
 pub use link::Node;
 use relay::Relay;
 
-/// Longer heads than the proxy takes.
+/// More than the proxy accepts.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// After an error of accepting: descriptors come back as connections end.
@@ -65,8 +64,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves the connections of the proxy, until dropped.
 ///
-/// It shows nodes the certificate in `tls`, of which each new connection to a node takes the
-/// newest. Whoever can connect to `listener` speaks for the proxy.
+/// Each new connection to a node presents the current certificate in `tls`. Anyone who can
+/// connect to `listener` is trusted as the proxy.
 pub async fn serve(
     listener: &UnixListener,
     nodes: Vec<Node>,
@@ -99,6 +98,6 @@ async fn converse(stream: UnixStream, relay: Arc<Relay>) {
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-    // The proxy hung up, or its request was none: it knows.
+    // The proxy hung up or sent invalid HTTP. It sees either for itself.
     let _ended = http.serve_connection(TokioIo::new(stream), answer).await;
 }

@@ -1,8 +1,7 @@
-//! Line: the connection to one node, kept open and looked after.
+//! Link: the persistent connection to one node, and its health checks.
 //!
-//! One HTTP/2 connection carries all requests to a node, and most of them share a stream of
-//! it. It is there before it is needed: when a node dies, what it had goes to the others
-//! without a single handshake.
+//! One HTTP/2 connection carries all requests to a node, and most of them share one stream. It
+//! is opened in advance, so that failing over from a dead node needs no handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -34,16 +33,15 @@ const CONNECT_MAX: Duration = Duration::from_secs(4);
 /// Between two attempts to connect.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often a node is asked whether it is there, and how long it may take to say so. One
-/// that stands still or is cut off is given up after both.
+/// Interval and timeout of HTTP/2 pings. They detect a frozen or unreachable node.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_MAX: Duration = Duration::from_secs(3);
 
-/// How often a node is asked whether it is ready, and how long it may take to say so.
+/// Interval and timeout of `/readyz` checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(2);
 
-/// What may be on its way on one stream, and on all streams of a node.
+/// HTTP/2 flow control windows, per stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const WINDOW_BYTES: u32 = 16 << 20;
 
@@ -56,7 +54,7 @@ pub struct Node {
     pub address: String,
 }
 
-/// The way to a node.
+/// The gateway's link to one node. It outlives its connections.
 #[derive(Debug)]
 pub(crate) struct NodeLink {
     pub(crate) node: Node,
@@ -65,7 +63,7 @@ pub(crate) struct NodeLink {
     budget: MemoryBudget,
     /// The connection, while there is one. Held for a copy only.
     session: Mutex<Option<Arc<Session>>>,
-    /// What the node said last.
+    /// The result of the last `/readyz` check.
     is_ready: AtomicBool,
 }
 
@@ -77,12 +75,12 @@ struct Session {
     stream: Option<Stream>,
 }
 
-/// What came of asking a node.
+/// The result of sending a request to one node.
 #[derive(Debug)]
 pub(crate) enum Attempt {
     /// It has answered.
     Answer(Answer),
-    /// It has, and there is no memory for that.
+    /// It has answered, but the answer does not fit the memory budget.
     TooLong,
     /// Nothing of the request was sent.
     Unsent,
@@ -97,12 +95,12 @@ impl NodeLink {
         Self { node, tls, budget, session: Mutex::default(), is_ready: AtomicBool::new(false) }
     }
 
-    /// Whether it may be asked, and has said that it should be.
+    /// Whether the node is connected and ready.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Relaxed) && self.is_open()
     }
 
-    /// Whether it may be asked.
+    /// Whether the node is connected.
     pub(crate) fn is_open(&self) -> bool {
         self.session.lock().is_some()
     }
@@ -111,7 +109,7 @@ impl NodeLink {
     pub(crate) async fn ask(&self, asked: &mut PendingRequest) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
-        // It would carry out a call as often as it gets it.
+        // An older node would apply a repeated gRPC call twice.
         let cannot_dedup = asked.is_grpc() && !session.takes_calls();
         if cannot_dedup && asked.is_repeat() {
             return Attempt::Unsent;
@@ -120,7 +118,7 @@ impl NodeLink {
         let answered = async {
             match (&session.stream, asked.sharing()) {
                 (Some(stream), Some(request)) if !cannot_dedup => stream.ask(request).await,
-                // In a box: few come here, and all would have budget for it.
+                // Boxed, so that this rare path does not enlarge every request's future.
                 _ => Box::pin(self.ask_alone(session.connection.clone(), asked)).await,
             }
         };
@@ -131,8 +129,8 @@ impl NodeLink {
         attempt
     }
 
-    /// Asks on a stream of its own, from a task of its own: a node takes streams that are reset
-    /// for an attack, and every client that hangs up would reset one.
+    /// Sends the request on its own stream, from its own task. Otherwise every client that
+    /// hangs up would reset a stream, and the node treats many resets as an attack.
     async fn ask_alone(
         &self,
         mut connection: SendRequest<Body>,
@@ -204,8 +202,8 @@ impl NodeLink {
         Ok((Session { connection, stream }, ended))
     }
 
-    /// Has requests sent over the connection until it ends. When a node takes no more, that
-    /// is at once, and what it has begun is still answered.
+    /// Offers the connection for requests and checks readiness until it ends. When the node
+    /// stops accepting requests this returns at once; those in flight are still answered.
     async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
         *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
@@ -224,7 +222,7 @@ impl NodeLink {
 }
 
 impl Session {
-    /// Whether the node knows the names of calls over gRPC.
+    /// Whether the node deduplicates gRPC calls by their ids.
     fn takes_calls(&self) -> bool {
         self.stream.as_ref().is_some_and(Stream::takes_calls)
     }

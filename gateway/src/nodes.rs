@@ -1,7 +1,7 @@
 //! Nodes: whom to ask, and whom next?
 //!
-//! Whoever leads the group of the last answer is asked first: it need not pass the request
-//! on. Nothing depends on it; any node serves any request.
+//! The leader named in the last answer is tried first, which saves forwarding. This is only an
+//! optimisation: any node serves any request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ use crate::link::{Node, NodeLink};
 /// Names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
 
-/// The nodes. Each has its place in the operator's list.
+/// The nodes, in the order of the operator's list.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     links: Vec<Arc<NodeLink>>,
@@ -61,8 +61,8 @@ impl Nodes {
         }
     }
 
-    /// The first from this place on that is ready, or else that may be asked at all: when no
-    /// node is ready, all disks may be nearly full, and reads and deletes make budget.
+    /// The first ready node from `index` on, or else the first connected one. If no node is
+    /// ready, all disks may be nearly full, and reads and deletes must still get through.
     pub(crate) fn from(&self, index: usize) -> Option<(usize, &NodeLink)> {
         let count = self.count();
         let in_turn = (index..index + count).map(|index| index % count);

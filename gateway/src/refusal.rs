@@ -1,5 +1,4 @@
-//! Refusal: what the gateway itself has to say, in the form of the proxy's own pages, or as
-//! the status of a call over gRPC.
+//! Refusal: the gateway's own errors, as plain text like the proxy's or as a gRPC status.
 
 use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
@@ -17,8 +16,8 @@ const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     status: StatusCode,
-    /// The same for a call. Libraries repeat one by themselves after `Unavailable`, which is
-    /// never said of what may have taken effect.
+    /// The gRPC code. Libraries retry `Unavailable` automatically, so it is never used for a
+    /// request that may have taken effect.
     code: Code,
     applied: &'static str,
     text: &'static str,

@@ -1,4 +1,4 @@
-//! Relay: from the first node that is asked to the answer.
+//! Relay: tries one node after another until a request has an answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,21 +19,20 @@ use crate::refusal::{self, Refusal};
 /// Bytes of requests and answers in memory at once.
 const BYTES_IN_FLIGHT: usize = 256 << 20;
 
-/// How long other nodes are asked after the first. Nodes know a name for longer.
+/// How long a lost request is retried. Nodes remember its id for longer.
 const REPEATED_FOR: Duration = Duration::from_secs(10);
 
-/// So many nodes may be gone with a request on them: two may die at once, and one that ends
-/// whoever gets it must not reach them all.
+/// How often a request may be lost with its node. Two nodes may die at once, but a request that
+/// crashes its node must not reach them all.
 const LOSSES_MAX: u32 = 3;
 
-/// How long no node may be there, or ready.
+/// How long a request waits while no node is connected and ready.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 
-/// After every node was asked once, and then each time.
+/// The pause after each round over all nodes.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What refuses everything for now, and what it calls that: to a request, and to a call over
-/// gRPC.
+/// The headers with the error code (HTTP, gRPC), and the codes of a node that serves nothing.
 const ERRORS: [&str; 2] = ["rdb-error", "rdb-code"];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
@@ -50,7 +49,7 @@ impl Relay {
         Self { nodes: Nodes::connect(nodes, tls, &budget), budget }
     }
 
-    /// The answer to a request, by whomever.
+    /// A node's answer to the request, or the gateway's own error.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
         let is_grpc = asked::is_grpc(request.uri());
         let answered = match PendingRequest::receive(request, &self.budget).await {

@@ -1,7 +1,7 @@
 //! Stream: requests of many clients on one stream to a node.
 //!
-//! A stream of HTTP/2 for each costs both sides more than most requests do. Here whatever is
-//! there at a moment leaves in one piece, and so do answers.
+//! An HTTP/2 stream per request costs both sides more than most requests do. On a shared
+//! stream, all requests that are ready leave in one write, and so do answers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Stream {
         let headers = requests.metadata_mut().as_mut();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(MANY));
         let node = NodeClient::with_origin(send, Uri::from_static("https://node"));
-        // Nodes bound their answers, and there must be budget for one.
+        // Nodes bound their answers, and the memory budget bounds them here.
         let mut node = node.max_decoding_message_size(usize::MAX);
         let answers = node.relay(requests).await?;
         let takes_calls = answers.metadata().as_ref().contains_key(TAKES_CALLS);

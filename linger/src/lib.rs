@@ -1,9 +1,9 @@
 //! Linger: what becomes of a request's body that nobody reads to its end?
 //!
-//! A request may be answered before all of it has come: it is too long, nothing is at its
-//! path, or nobody has time for it. Many clients send first and read then. A socket that is
-//! closed over what they still send resets, and their answer is lost with it. So whatever is
-//! left of a body when it is dropped is read, and dropped too.
+//! A request may be answered before its body has arrived: it is too long, its path is unknown,
+//! or the node is busy. Many clients read only after they have sent everything. Closing a
+//! socket with unread data resets the connection, and the client loses the answer. So the rest
+//! of a dropped body is read and discarded (a lingering close).
 //!
 //! Over HTTP/1.1 such an answer says that the connection closes (RFC 9112, 9.3): its client
 //! may send no more of the body, and a request that followed would be taken for the rest.
@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// From a request's head to the end of its body.
 pub const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How long nothing may come. Whoever has heard the answer may stop in the middle.
+/// The longest pause in a body. A client that has seen the answer may stop sending.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// What one call takes from a socket.
@@ -43,7 +43,7 @@ const PIECE_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub struct Arrival<K> {
     is_http1: bool,
-    /// Until then it may come.
+    /// The deadline for the body.
     due: Instant,
     /// It was read to its end.
     is_whole: AtomicBool,
@@ -56,7 +56,7 @@ pub struct Arrival<K> {
 pub struct Arriving<K: Debug + Send + Sync + 'static = ()> {
     /// `None`: there is nothing more to read.
     body: Option<Incoming>,
-    /// Its client sends nothing before it is told to, which reading does.
+    /// The client waits for `100 Continue`, which the first read sends.
     waits: bool,
     arrival: Arc<Arrival<K>>,
 }
@@ -84,7 +84,7 @@ pub async fn read_rest(socket: &mut (impl AsyncRead + Unpin)) {
 }
 
 impl<K> Arrival<K> {
-    /// Has the answer say that the connection closes, if the request has not come to its end.
+    /// Adds `Connection: close` to an HTTP/1 answer if the body was not read to its end.
     pub fn sign<B>(&self, answer: &mut Response<B>) {
         if self.is_http1 && !self.is_whole.load(Ordering::Relaxed) {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

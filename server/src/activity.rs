@@ -1,13 +1,12 @@
-//! Activity: what is a connection doing, and until when may it?
+//! Activity: tracks what a connection is doing, to pick the timeout that applies.
 //!
 //! hyper's own timer for request heads also runs between requests and knows
 //! nothing of a peer that stops reading. Here one small state, fed by the
 //! socket and by the requests, decides for HTTP/1.1 and HTTP/2 alike.
 //!
-//! Reading and writing go through [`Activity::received`] and
-//! [`Activity::sent`]; a request holds a [`Busy`] until its answer's body is
-//! handed to the socket. From when it has an answer, only its own pieces count:
-//! over HTTP/2 a peer may take nothing of it and still be lively.
+//! The socket reports to [`Activity::received`] and [`Activity::sent`]. A request holds a
+//! [`Busy`] until its answer is written. Once it has an answer, only that answer's progress
+//! counts: an HTTP/2 peer can keep the connection active and never read one stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +32,7 @@ struct State {
     begun: u64,
     /// The requests that have an answer, and since when nothing of it was taken.
     untaken: BTreeMap<u64, Instant>,
-    /// Bytes between requests are no head there: frames of any kind may come.
+    /// In HTTP/2, bytes between requests may be any frame, so they start no header timeout.
     http2: bool,
 }
 
@@ -41,7 +40,7 @@ struct State {
 enum Phase {
     /// A request's head is coming in, since then.
     Head(Instant),
-    /// Nothing is, since then.
+    /// No request is in progress, since then.
     Idle(Instant),
     /// Requests are being served; the last byte moved then.
     Busy(Instant),
@@ -71,7 +70,7 @@ impl Activity {
         Arc::new(Self { opened: now, state: Mutex::new(state) })
     }
 
-    /// Requests may come from here on. Clients open connections for later, too.
+    /// The handshake is over. The connection starts idle, since clients connect ahead of need.
     pub(crate) fn ready(&self, now: Instant) {
         self.state.lock().phase = Phase::Idle(now);
     }

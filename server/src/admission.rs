@@ -1,7 +1,6 @@
-//! Admission: is there room for one more connection, request or body?
+//! Admission: limits open connections, in total and per peer.
 //!
-//! Every place is a value that gives itself back when it is dropped. A full
-//! house refuses at once; nobody waits silently.
+//! A slot is released on drop. Without a free slot a connection is refused, never queued.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 /// The prefix of an IPv6 address that one household or host commonly has.
 const IPV6_PEER_MASK: u128 = !0 << 64;
 
-/// Places for connections: so many in all, so many per peer.
+/// The count of open connections, and its limits.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
     most: usize,
@@ -27,17 +26,17 @@ struct Taken {
     by_peer: HashMap<IpAddr, usize>,
 }
 
-/// One connection's place.
+/// One connection's slot.
 #[derive(Debug)]
 pub(crate) struct Slot {
     slots: Arc<ConnectionSlots>,
     peer: IpAddr,
 }
 
-/// Why there is no place for a connection.
+/// Why a connection gets no slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoSlot {
-    /// All places are taken.
+    /// The total limit is reached.
     Full,
     /// This peer has as many as it may have.
     PeerFull,
@@ -48,7 +47,7 @@ impl ConnectionSlots {
         Arc::new(Self { most, most_per_peer, taken: Mutex::default() })
     }
 
-    /// Takes a place for a connection from `address`.
+    /// Takes a slot for a connection from `address`.
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Slot, NoSlot> {
         let peer = peer_of(address);
         let mut taken = self.taken.lock();
@@ -78,7 +77,7 @@ impl Drop for Slot {
     }
 }
 
-/// Whom an address counts for: whoever has one IPv6 address has a whole /64.
+/// The peer that an address counts for. An IPv6 host usually controls a whole /64.
 fn peer_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

@@ -1,8 +1,7 @@
 //! Body: the bytes of one request, bounded in length, time and memory.
 //!
-//! A body that says it is too long is refused before a byte of it is kept. One
-//! that does not say is cut off at the limit. Memory is taken as bytes come,
-//! never as they are promised.
+//! A declared length over the limit is refused before anything is read; a body without one is
+//! cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
 use api::budget::{MemoryBudget, Reservation};
 use axum::http::StatusCode;

@@ -1,4 +1,4 @@
-//! Call: one call of the service. If it writes, it runs to its end whoever waits for it (H2).
+//! Call: runs one call of the service. A write finishes even if its client hangs up (H2).
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -25,12 +25,12 @@ use crate::refused::Refused;
 enum Begun<T> {
     /// In a task of its own.
     Spawned(JoinHandle<Result<T, Refused>>),
-    /// With whoever waits: it ends when nobody does. `Err`: it panicked.
+    /// In the caller's future, and cancelled with it. `Err`: it panicked.
     Inline(BoxFuture<'static, Result<Result<T, Refused>, Box<dyn Any + Send>>>),
 }
 
 impl<S: Service> Door<S> {
-    /// A place inside the service. Beyond [`requests_max`](crate::Options): busy.
+    /// A permit for one call. Beyond [`requests_max`](crate::Options) the node is busy.
     pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Refused> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.counters.requests_busy.add();
@@ -40,8 +40,8 @@ impl<S: Service> Door<S> {
         Ok(permit)
     }
 
-    /// Begins `call` and waits for it, but not for ever. It ends by itself after `time`,
-    /// and `writes` if it may change anything: then it has a task of its own.
+    /// Starts `call` and waits slightly longer than its own timeout, `time`. A call that
+    /// `writes` gets its own task. The memory of its `body` stays reserved until it ends.
     pub(crate) fn carry_out<T: Send + 'static>(
         &self,
         time: Duration,
@@ -49,8 +49,9 @@ impl<S: Service> Door<S> {
         body: Reservation,
         call: impl Future<Output = Result<T, Refused>> + Send + 'static,
     ) -> impl Future<Output = Result<T, Refused>> {
-        // Calls take kilobytes. Whoever waits has none of them inside, and neither has the
-        // task twice, as an async block would that awaits what it captured.
+        // A call's future takes kilobytes. This is no async fn, so that the caller's future
+        // does not contain it, and `inspect` avoids the second copy that an async block would
+        // hold.
         let begun = self.permit().map(|permit| {
             let call = call.inspect(move |_answer| drop((permit, body)));
             match writes {

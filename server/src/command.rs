@@ -1,4 +1,4 @@
-//! Command: the `/command` dialect, rdbv2's words and ours.
+//! Command: `POST /command`, rdbv2's JSON interface with our extensions.
 //!
 //! One request passes four stages, each a pure function but the third:
 //!
@@ -9,10 +9,8 @@
 //!
 //! # Limits
 //!
-//! [`Options::requests_max`](crate::Options) calls of the service at once, and
-//! [`ANSWER_BYTES_IN_FLIGHT`](crate::options::ANSWER_BYTES_IN_FLIGHT) of answers
-//! that wait to be taken; beyond, busy. A write runs in a task of its own: who
-//! hangs up does not stop it midway.
+//! The node is busy beyond [`Options::requests_max`](crate::Options) calls at once, or
+//! [`ANSWER_BYTES_IN_FLIGHT`](crate::options::ANSWER_BYTES_IN_FLIGHT) of unsent answers.
 
 #[cfg(test)]
 mod hostile;
@@ -78,7 +76,7 @@ async fn answer_post<S: Service>(
     measured: &mut Measured,
 ) -> Result<Reply, Refused> {
     let repeated = caller.repeats(&head.headers);
-    // Whatever this node refuses, the one that was asked before may have done.
+    // If the proxy repeats a request, another node may have applied it already (H4).
     let ambiguous = |refused: Refused| if repeated { refused.unknown() } else { refused };
     let received = body::receive(body, &door.body_bytes, &door.options).await;
     let (bytes, hold) = received.map_err(ambiguous)?;
@@ -105,8 +103,7 @@ async fn answer_post<S: Service>(
     if verb.writes { answered.map_err(ambiguous) } else { answered }
 }
 
-/// `?consistency=` of the query, if it is there. Other parameters are as
-/// welcome as unknown fields.
+/// The query's `consistency`, if it has one. Other parameters are ignored.
 fn consistency_asked(query: Option<&str>) -> Result<Option<Consistency>, Refused> {
     let mut asked = None;
     for pair in query.unwrap_or_default().split('&') {

@@ -244,7 +244,7 @@ impl Body for TrackedBody {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         match frame {
             Poll::Ready(_) => self.arrival.kept.progressed(Instant::now()),
-            // The protocol asks when its peer has room.
+            // hyper polls only when the peer can receive, so the peer is not the slow side.
             Poll::Pending => self.arrival.kept.caught_up(),
         }
         frame

@@ -1,4 +1,4 @@
-//! Counters: what happened on the sockets, before a request was one?
+//! Counters: events on sockets and calls, for metrics.
 //!
 //! Numbers only grow; whoever shows them takes differences.
 

@@ -44,14 +44,14 @@ pub(crate) struct Door<S> {
     /// Of gRPC, streamed or not.
     pub(crate) grpc_requests: Arc<Requests>,
     pub(crate) expiries: Arc<Expiries>,
-    /// Places to read the figures.
+    /// Permits for scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
     /// When it was made, Unix time.
     pub(crate) start_seconds: f64,
     pub(crate) failures_log: Throttle,
-    /// Places inside the service.
+    /// Permits for calls of the service.
     pub(crate) permits: Arc<Semaphore>,
-    /// Places for streams of requests.
+    /// Permits for gRPC streams.
     pub(crate) conversations: Arc<Semaphore>,
     pub(crate) body_bytes: MemoryBudget,
     pub(crate) answer_bytes: MemoryBudget,
@@ -162,7 +162,7 @@ impl<S: Service> Routes<S> {
     }
 }
 
-/// The route, which names its methods to who comes with another one.
+/// Makes the route answer other methods with 405 and an `Allow` header.
 fn only<S: Service>(
     methods: &'static str,
     route: MethodRouter<Arc<Door<S>>>,

@@ -1,7 +1,6 @@
 //! Expiry: until when are the certificates in use valid?
 //!
-//! Whoever puts a certificate into use notes it here, at the start and whenever
-//! it was replaced. Only figures depend on it.
+//! A certificate is noted here when it is loaded or replaced. Only metrics read this.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ pub enum Role {
     Https,
     /// Shown to other nodes, by both ends of a connection.
     Peer,
-    /// Shown by the proxy, which has no figures for it.
+    /// Shown by the proxy, which has no such metric of its own.
     Proxy,
 }
 

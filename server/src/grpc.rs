@@ -3,11 +3,11 @@
 //! The same service and the same bounds as `/command`, in the messages of
 //! `api/proto/kv.proto`.
 //!
-//! * [`ask`]: what each message asks of the service, and what comes of it.
-//! * [`intake`]: how much of a message is in memory, and for how long already.
-//! * [`conversation`]: many requests on one connection, answered as they are done.
-//! * [`status`]: refusals in the words of gRPC.
-//! * [`standard`]: health and reflection, as every server has them.
+//! * [`ask`]: every call, its validation and its answer.
+//! * [`intake`]: bounds the memory and time of incoming messages.
+//! * [`conversation`]: many requests on one stream, answered as they finish.
+//! * [`status`]: refusals as gRPC statuses.
+//! * [`standard`]: the health and reflection services.
 
 mod ask;
 mod conversation;
@@ -116,7 +116,7 @@ impl<S: Service> Calls<S> {
             self.0.carry_out(call.timeout, A::WRITES, hold, asked).await
         };
         let mut answered = answered.await;
-        // Whatever this node refuses, the one that was asked before may have done.
+        // If the proxy repeats a write, another node may have applied it already (H4).
         if A::WRITES && caller.repeats(headers) {
             answered = answered.map_err(Refused::unknown);
         }
@@ -134,7 +134,7 @@ impl<S: Service> Calls<S> {
     }
 }
 
-/// Who speaks in a stream, if it says so.
+/// The name of a stream's client, if it gives one.
 fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, Refused> {
     let Some(name) = header::single(headers, &CLIENT)? else { return Ok(None) };
     header::name(name, IDEMPOTENCY_KEY_BYTES_MAX, "Rdb-Client").map(|name| Some(name.into()))

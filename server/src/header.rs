@@ -46,8 +46,8 @@ const REQUEST_ID_BYTES_MAX: usize = 128;
 /// The type of a problem body (RFC 9457).
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
-/// A value that the next answer will hardly have. HTTP/2 remembers headers to send them as
-/// one byte the next time, and would search and clear its memory for each of these.
+/// Keeps a value that rarely repeats out of HTTP/2's compression table (HPACK), where it would
+/// cost a search and an eviction per answer.
 pub(crate) fn unindexed(value: impl Into<HeaderValue>) -> HeaderValue {
     let mut value = value.into();
     value.set_sensitive(true);

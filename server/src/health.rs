@@ -1,4 +1,4 @@
-//! Health: does the process turn, and should it get requests?
+//! Health: is the process alive, and should it get requests?
 //!
 //! `/livez` says that the event loop answers; nothing else may make an
 //! orchestrator kill a node. `/readyz` is for proxies: it never asks whether

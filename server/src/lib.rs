@@ -5,18 +5,11 @@
 //! bytes into checked requests and answers back into bytes, and decides nothing
 //! about data.
 //!
-//! * [`Server`] owns sockets: accepts, bounds, drains ([`serve`]).
-//! * [`tls`] is the door's certificate and whose it trusts.
-//! * [`options`] is what an operator may set, with the bounds of all else.
-//! * [`counters`] counts what happens before a request is one.
-//! * [`expiry`] knows until when the certificates in use are valid.
-//! * [`relayed`] takes many requests of the gateway on one stream.
-//! * The private modules: `command` (the dialect), `grpc` (`rdb.v1`), `call` (one call
-//!   of the service), `bounds` (of names, keys and values), `health`, `introspect`,
-//!   `metrics` and `snapshots` (the other routes), `refused` (every failure's
-//!   one shape), `connection`, `activity`, `stream` and `admission` (one
-//!   connection's life and bounds), `plain` (who forgot TLS), `proxy` (what is
-//!   taken from the proxy alone), `origin` (which web pages may write).
+//! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `door`
+//! (routing). `command` or `grpc` validates it, and `call` hands it to the service. Requests
+//! from the gateway arrive through [`relayed`] and take the same routes. Every failure becomes
+//! a `Refused`, which says whether the request took effect. [`options`] has settings and
+//! limits.
 //!
 //! # Invariants
 //!

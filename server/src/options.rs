@@ -102,8 +102,8 @@ pub struct Timeouts {
     pub header: Duration,
     /// A request's body, from its head.
     pub body: Duration,
-    /// Nothing at all before a request. Longer than clients keep such connections: who
-    /// closes first may close on a request that is on its way.
+    /// An idle connection. Longer than clients keep theirs, because closing first could drop a
+    /// request that is already on its way.
     pub idle: Duration,
     /// Not one byte either way while a request is being served, or not one piece
     /// of an answer taken.

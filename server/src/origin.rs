@@ -1,8 +1,8 @@
-//! Origin: does a web page ask that is none of ours, through the browser of whoever reads it?
+//! Origin: refuses cross-site requests from browsers.
 //!
-//! Browsers send the simpler requests of any page to any address that they reach, a cluster on
-//! their own machine included, and say in `Origin` where the page is from. A page may write to
-//! the host that it came from, and to those that the operator allows it.
+//! Any web page can make a browser POST to any address that it reaches, including a cluster on
+//! localhost. The header `Origin` names that page's site. A POST is accepted if the site is the
+//! requested host itself, or one that the operator allows.
 
 use api::wire::headers::PROXY_HOST;
 use axum::http::header::{HOST, ORIGIN};
@@ -11,7 +11,7 @@ use axum::http::{Method, Request, StatusCode};
 use crate::proxy::Caller;
 use crate::refused::Refused;
 
-/// Among the allowed origins: whoever asks.
+/// Allows every origin.
 const ANY: &str = "*";
 
 /// Refuses what a page of another origin sends.

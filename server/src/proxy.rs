@@ -1,9 +1,8 @@
-//! Proxy: which requests come through it, and what does it call them?
+//! Proxy: recognises requests from the proxy, and reads the ids that it gives them.
 //!
-//! The proxy names every request it passes on, so that it may pass it to
-//! another node after a crash and the write still happens once. The name counts
-//! only on a connection with the proxy's certificate: from anyone else it would
-//! be a way to take another one's id.
+//! The proxy gives every request an id, so that a write that it retries at another node happens
+//! once. The id counts only on a connection with the proxy's certificate; otherwise a client
+//! could take the id of someone else's request.
 
 use api::RequestId;
 use api::service::OutsideId;

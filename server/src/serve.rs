@@ -1,4 +1,4 @@
-//! Serve: sockets in, connections out; how a listener starts, bounds and ends.
+//! Serve: accepts connections within their limits, and drains them at shutdown.
 //!
 //! [`Server::run`] owns a listener until it is told to stop. One server may run
 //! several listeners, say one with TLS and one without: they share its bounds.
@@ -143,7 +143,7 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// A place for a connection; without one it is closed by being dropped.
+    /// A slot for a connection. Without one, the socket is dropped and thereby closed.
     fn slot(&self, peer: SocketAddr) -> Option<Slot> {
         let counters = &self.door.counters;
         let no_slot = match self.slots.take(peer.ip()) {
@@ -187,7 +187,7 @@ impl<S: Service> Server<S> {
     }
 }
 
-/// Errors of one connection that never was, as opposed to a lack of resources.
+/// Whether an accept error concerns one connection only, and is no lack of resources.
 fn concerns_one_peer(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,8 +1,7 @@
 //! Snapshots: asks the node to take some.
 //!
-//! The request only leaves a mark and is answered before the work begins, so it
-//! needs no place among the calls of the service. It has no body; what comes as
-//! one is not read.
+//! The request only sets a flag and is answered before the work begins, so it needs no permit.
+//! Its body is ignored.
 
 use std::sync::Arc;
 

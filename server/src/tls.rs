@@ -1,7 +1,7 @@
 //! TLS: what the client door shows, and whom it knows.
 //!
-//! Anyone may connect. Who shows a certificate must show a good one, and its
-//! subject then says who that is: the proxy's request ids are taken, nobody else's.
+//! Client certificates are optional, but one that is presented must be valid. Its subject
+//! identifies the proxy, the only caller whose request ids are trusted.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Headers: what the proxy says of a request in them, and all of a message as one text, which
-//! costs less than a message for each.
+//! Headers: those that the proxy adds, and a compact text form for the gateway's stream.
 
 use bytes::Bytes;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
@@ -7,17 +6,16 @@ use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
 /// Names a request that the proxy passes on: `<milliseconds since 1970>-<a unique name>`.
 pub const PROXY_REQUEST: HeaderName = HeaderName::from_static("rdb-proxy-request");
 
-/// What stands there instead on a stream that carries requests with names of their own.
+/// The value of [`PROXY_REQUEST`] on the gateway's stream, whose requests have their own ids.
 pub const MANY: &str = "many";
 
-/// The host that the client asked for, if it said where its page is from.
+/// The client's `Host`, if it also sent `Origin`.
 pub const PROXY_HOST: HeaderName = HeaderName::from_static("rdb-proxy-host");
 
 /// There if the proxy has passed the request to a node before, which may have carried it out.
 pub const PROXY_REPEAT: HeaderName = HeaderName::from_static("rdb-proxy-repeat");
 
-/// In a node's answer to the gateway that opens a stream: it takes calls over gRPC there, too,
-/// and carries out each once, by the name that the gateway gives it.
+/// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 
 /// As many as most messages have, so that their map need not grow.

@@ -37,13 +37,13 @@ const BATCHES_WAITING: usize = 1;
 /// How long a node may take to greet.
 const GREETING_MAX: Duration = Duration::from_secs(2);
 
-/// The longest message: a value of the hard maximum, and company.
+/// The longest message: a value of the hard maximum, plus the answers batched with it.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Owns the connection.
 pub(super) struct Driver {
     endpoints: Vec<Endpoint>,
-    /// Which of them is in use, counted on without end.
+    /// The endpoint in use, modulo their number.
     current: usize,
     orders: mpsc::Receiver<Order>,
     policy: Policy,
@@ -239,7 +239,7 @@ impl Driver {
         kv::StreamRequests { requests }
     }
 
-    /// Hands out answers. Returns whether the node may be asked on.
+    /// Hands out answers. Returns whether to stay with this node.
     fn answered(&mut self, answers: kv::StreamAnswers) -> bool {
         let mut fit = true;
         for kv::StreamAnswer { sequence, result } in answers.answers {
@@ -256,7 +256,7 @@ impl Driver {
         fit
     }
 
-    /// Decides what follows a refusal. Returns whether the node may be asked on.
+    /// Retries or fails a refused call. Returns whether to stay with this node.
     fn refused(&mut self, sequence: u64, mut open: Open, refused: kv::Refused) -> bool {
         let kv::Refused { code, message, unknown, retryable, status } = refused;
         let applied = if unknown && open.order.writes() { Applied::Unknown } else { Applied::No };
@@ -313,8 +313,8 @@ impl Driver {
 }
 
 impl StreamLink {
-    /// The node's clock, carried on. It is behind by as long as the greeting took, so that
-    /// calls look older than they are, never younger.
+    /// An estimate of the node's clock. It lags by the greeting's travel time, so calls look
+    /// older than they are, never younger.
     fn now_ms(&self) -> u64 {
         let (then_ms, at) = self.greeted;
         then_ms + u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)

@@ -1,8 +1,7 @@
 //! Order: a call on its way from its caller to the connection and back.
 //!
-//! Caller and connection agree on one thing only: whether the call was ever sent. Who of
-//! the two is first decides, so that a call which its caller gave up as not applied never
-//! leaves this process.
+//! The caller that gives up and the task that sends race on one atomic. If the caller wins, the
+//! call is reported as not applied and is never sent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -60,7 +59,7 @@ impl Order {
         !matches!(self.action, Action::Get(_))
     }
 
-    /// Whether it may be sent. From then on it counts as carried out, or not yet.
+    /// Marks the call as sent, unless its caller gave up. From then on it may take effect.
     pub(super) fn begin(&self) -> bool {
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         let begun = self.stage.compare_exchange(WAITING, SENT, success, failure);

@@ -1,8 +1,8 @@
 //! Pieces: an answer's body, handed over bit by bit.
 //!
-//! The protocols take a piece when their peer has room for some of it. In one
-//! piece, a long answer would be theirs at once, where nobody sees that nothing
-//! moves; in pieces it stays here, with the room it takes, until it is taken.
+//! hyper takes a piece when the peer can receive some of it. Given a long answer whole, it
+//! would buffer it where a stall cannot be seen. In pieces, the answer stays here and counts
+//! against the memory budget until it is sent.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -33,7 +33,7 @@ pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
-    /// The room that the body takes until the client has taken it.
+    /// The body's share of the memory budget, until it is sent.
     pub(crate) hold: Reservation,
 }
 
@@ -73,8 +73,8 @@ impl Reply {
         Self { status: StatusCode::OK, headers, body, hold: Reservation::default() }
     }
 
-    /// Takes room for the body until the client has taken it. Without room, an
-    /// answer to a request that `writes` is lost: then its outcome is unknown.
+    /// Reserves memory for the body until it is sent. Over budget the answer is dropped, and a
+    /// request that `writes` is told that its outcome is unknown.
     pub(crate) fn held(mut self, budget: &MemoryBudget, writes: bool) -> Result<Self, Refused> {
         if budget.grow(&mut self.hold, self.body.len()) {
             return Ok(self);

@@ -1,4 +1,4 @@
-//! Ask: what does a message ask of the service, and what comes of it?
+//! Ask: every call of `rdb.v1`, from its message to the service and back.
 //!
 //! Whatever reaches the service is within all limits (H1).
 

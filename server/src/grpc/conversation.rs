@@ -1,8 +1,8 @@
 //! Conversation: many requests on one connection, answered as they are done.
 //!
-//! One task reads requests, has all of them carried out at once, and sends what is done
-//! in as few messages as there are moments at which something is. Whoever stops reading
-//! answers is read no further; what has begun runs to its end all the same (H2).
+//! One task reads requests, runs them concurrently, and batches the answers that are ready
+//! together. If the client stops reading answers, no more requests are read; those that have
+//! started still finish (H2).
 //!
 //! # Limits
 //!
@@ -39,14 +39,13 @@ const REQUESTS_PER_MESSAGE_MAX: usize = 1024;
 /// Bytes of answers in one message, unless one alone is larger.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 
-/// How long a stream is quiet before it gets a message without answers, so that nobody between
-/// node and client takes it for dead.
+/// After this much silence an empty message is sent, so that proxies keep the stream open.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 
 /// One stream, from its first request to its last answer.
 pub(super) struct Conversation<S> {
     pub(super) door: Arc<Door<S>>,
-    /// Who speaks, if it said so.
+    /// The client's name, if it gave one.
     pub(super) client: Option<Arc<[u8]>>,
     /// How long each request may take.
     pub(super) timeout: Duration,

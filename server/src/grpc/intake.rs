@@ -1,7 +1,7 @@
-//! Intake: how much of a message is in memory, and for how long already?
+//! Intake: bounds the memory and time that an incoming gRPC message takes.
 //!
-//! The library reads a message whole before anybody sees it. Here its bytes take their
-//! room as they come, and a message that does not get on ends its call.
+//! tonic buffers a whole message before our code sees it. This wrapper charges the bytes to the
+//! memory budget as they arrive, and ends a call whose message takes too long.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,17 +25,17 @@ pub(crate) struct Intake(Arc<Mutex<Read>>);
 #[derive(Debug, Default)]
 struct Read {
     hold: Reservation,
-    /// How often it was taken: a message that begins then has its own time.
+    /// Messages taken so far. Each message has its own deadline.
     taken: u64,
 }
 
-/// A request's body whose bytes take room.
+/// A request's body whose bytes are charged to the memory budget.
 pub(super) struct Counted {
     body: RequestBody,
     budget: MemoryBudget,
     intake: Intake,
     patience: Duration,
-    /// Until when the message must have come for which `taken` was that.
+    /// The number of the incoming message, and its deadline.
     due: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn counted(
 }
 
 impl Intake {
-    /// The room of the message that is there now.
+    /// Takes the reservation of the message that was just decoded.
     pub(super) fn take(&self) -> Reservation {
         let mut read = self.0.lock();
         read.taken += 1;

@@ -22,7 +22,7 @@ use crate::door::Door;
 use crate::grpc::conversation::QUIET_MAX;
 use crate::health;
 
-/// How soon who watches hears of a change.
+/// How often `Watch` checks for a change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The routes with these services as well.
@@ -59,7 +59,7 @@ impl<S: Service> Readiness<S> {
     }
 }
 
-/// Whether the service is ours; nobody's name stands for the whole server.
+/// Whether the service is ours. The empty name stands for the whole server.
 fn is_known(service: &str) -> bool {
     service.is_empty() || service == SERVICE_NAME
 }

@@ -18,7 +18,7 @@ const TOO_LARGE: &str = "11";
 /// The reason's stable name.
 const CODE: HeaderName = HeaderName::from_static("rdb-code");
 
-/// How a call ends that was refused.
+/// The status of a refused call.
 pub(super) fn of(refused: &Refused) -> Status {
     let mut trailers = HeaderMap::new();
     trailers.insert(CODE, HeaderValue::from_static(refused.code));
@@ -27,8 +27,8 @@ pub(super) fn of(refused: &Refused) -> Status {
     Status::with_metadata(code(refused), refused.text.clone(), trailers)
 }
 
-/// Says of what the library refused by itself whether it took effect. It has asked nobody, but
-/// another node may have carried out what the proxy repeats.
+/// Adds our headers to an error that tonic produced itself. Such a request never reached the
+/// service here, but if the proxy repeats it, another node may have applied it.
 pub(super) fn complete(headers: &mut HeaderMap, is_repeat: bool) {
     let Some(status) = headers.get(STATUS).cloned() else { return };
     if !headers.contains_key(header::APPLIED) {
@@ -42,7 +42,7 @@ pub(super) fn complete(headers: &mut HeaderMap, is_repeat: bool) {
     }
 }
 
-/// What a stream's request is told that was refused.
+/// The answer to a refused request of a stream.
 pub(super) fn message(refused: Refused) -> kv::Refused {
     kv::Refused {
         code: refused.code.to_owned(),

@@ -76,30 +76,29 @@ metrics! {
     BUILD: Info "rdb_build_info" ["version"],
         "The release that runs.";
     SERVER_START: Gauge "rdb_server_start_timestamp_seconds" [],
-        "When the client door was made, Unix time.";
+        "When the server for clients was started, Unix time.";
     HEALTH: Gauge "rdb_healthcheck" ["type", "name"],
         "1 if the check passes, else 0. Type readyz: the checks behind /readyz.";
 
     REQUESTS: Counter "rdb_requests_total" ["api", "op", "code"],
         "Requests answered, by interface, action and result: ok, mismatch, or the failure's code.";
     REQUEST_DURATION: Histogram "rdb_request_duration_seconds" ["api", "op"],
-        "From a request's head to its answer, whatever the result.";
+        "Time from receiving a request's headers to its answer, whatever the result.";
     REQUESTS_IN_FLIGHT: Gauge "rdb_requests_in_flight" [],
-        "Requests at work inside the node.";
+        "Requests that the node is processing.";
     REQUEST_PANICS: Counter "rdb_request_panics_total" [],
-        "Requests whose work panicked: defects.";
+        "Requests whose handler panicked. Each one is a bug.";
     REQUESTS_FORWARDED: Counter "rdb_requests_forwarded_total" ["group"],
-        "Writes sent on to the group's leader, because another node leads it.";
+        "Writes forwarded to the group's leader on another node.";
 
     CONNECTIONS_ACCEPTED: Counter "rdb_connections_accepted_total" [],
-        "Client connections taken.";
+        "Client connections accepted.";
     CONNECTIONS_REFUSED: Counter "rdb_connections_refused_total" ["reason"],
-        "Client connections closed at once: as many as may be are open, in all (full) or from \
-         that peer (peer).";
+        "Client connections refused at the total limit (full) or the limit per address (peer).";
     CONNECTIONS_CUT: Counter "rdb_connections_cut_total" ["reason"],
         "Client connections cut: the peer was too slow (slow), or the node was stopping (drain).";
     ACCEPT_ERRORS: Counter "rdb_connection_accept_errors_total" [],
-        "Errors of accepting connections, such as a lack of descriptors.";
+        "Errors while accepting connections, such as running out of file descriptors.";
     HANDSHAKES_FAILED: Counter "rdb_tls_handshakes_failed_total" [],
         "TLS handshakes of clients that failed or took too long.";
     CERTIFICATE_EXPIRY: Gauge "rdb_tls_cert_expiry_timestamp_seconds" ["role"],
@@ -107,7 +106,7 @@ metrics! {
          for nodes (peer), the one that the proxy showed last (proxy).";
 
     PEER_REACHABLE: Gauge "rdb_peer_reachable" ["peer"],
-        "1 if the other node answered this one's last greeting, else 0.";
+        "1 if the other node answered this node's last hello message, else 0.";
     HAS_LEADER: Gauge "rdb_raft_has_leader" ["group"],
         "1 if this node knows a leader of the group, else 0.";
     IS_LEADER: Gauge "rdb_raft_is_leader" ["group"],
@@ -115,7 +114,7 @@ metrics! {
     TERM: Gauge "rdb_raft_term" ["group"],
         "The group's current term.";
     LEADER_CHANGES: Counter "rdb_raft_leader_changes_total" ["group"],
-        "Leaders of the group that this node saw take office.";
+        "Changes of the group's leader that this node has seen.";
     COMMITTED: Gauge "rdb_raft_committed_index" ["group"],
         "The last log index that this node knows to be committed.";
     APPLIED: Gauge "rdb_raft_applied_index" ["group"],
@@ -127,50 +126,47 @@ metrics! {
     PROPOSALS_FAILED: Counter "rdb_raft_proposals_failed_total" ["group"],
         "Writes whose batch was refused or got no answer. Most are tried again.";
     WRITE_WAIT: Histogram "rdb_write_queue_duration_seconds" ["group"],
-        "A write's wait until a batch takes it.";
+        "Time that a write waits in the queue before it joins a batch.";
     WRITE_BATCH: Histogram "rdb_write_batch_duration_seconds" ["group"],
-        "One batch of writes, from the queue to its answers: through the log, or through the \
-         node that leads.";
+        "Time from submitting a batch of writes to its answers, forwarding included.";
     COMMIT: Histogram "rdb_raft_commit_duration_seconds" ["group"],
-        "On the group's leader: one entry, from its proposal until a majority has it on disk.";
+        "On the group's leader: time from proposing an entry until a majority has it on disk.";
     READ_WAIT: Histogram "rdb_read_index_duration_seconds" ["group"],
-        "A linearizable read's wait until a majority has confirmed the leader.";
+        "Time that a linearizable read waits for a majority to confirm the leader.";
     LOG_BEHIND_SNAPSHOT: Gauge "rdb_raft_log_behind_snapshot_bytes" ["group"],
-        "Log written since the last snapshot was begun, or since the start.";
+        "Bytes of log written since the last snapshot began, or since the node started.";
 
     WAL_FSYNC: Histogram "rdb_wal_fsync_duration_seconds" [],
-        "One durable commit of the log, of all groups: the entries written and synced.";
+        "Time to write and sync one batch of the log, which all groups share.";
     WAL_BATCH: Histogram "rdb_wal_batch_entries" [],
-        "Log entries that share one such commit; none if it holds votes only.";
+        "Log entries per synced batch; 0 for a batch of votes only.";
     APPLY: Histogram "rdb_apply_duration_seconds" ["group"],
-        "One transaction of applied entries: the work, and the wait until the log is synced.";
+        "Time to apply one transaction of entries, including the wait for the log's sync.";
 
     SNAPSHOT_BUILD: Histogram "rdb_snapshot_build_duration_seconds" ["group"],
-        "Building a snapshot: copy, compress, keep.";
+        "Time to copy, compress and store a snapshot.";
     SNAPSHOT_INSTALL: Histogram "rdb_snapshot_install_duration_seconds" ["group"],
-        "Replacing the state by a snapshot that has arrived.";
+        "Time to replace the state with a received snapshot.";
     SNAPSHOT_SIZE: Gauge "rdb_snapshot_bytes" ["group"],
         "Size of the newest snapshot, compressed.";
     SNAPSHOTS_DEFERRED: Counter "rdb_snapshot_builds_deferred_total" ["group"],
-        "Snapshots that were due and not built: the disk has no room for them.";
+        "Snapshots that were due but postponed for lack of disk space.";
     SNAPSHOT_ARRIVALS_FAILED: Counter "rdb_snapshot_arrivals_failed_total" ["group"],
-        "Snapshots from the leader that broke off on their way or were refused.";
+        "Snapshot transfers from the leader that were interrupted or rejected.";
 
     STORAGE_USED: Gauge "rdb_storage_used_bytes" ["part"],
-        "Data in the log and in the state of all groups, without free pages; and the newest \
-         snapshots.";
+        "Bytes in the log and in all states, free pages excluded, and in the newest snapshots.";
     STORAGE_FREE: Gauge "rdb_storage_free_bytes" [],
-        "What is free of the file system that the data lies on.";
+        "Free space on the file system of the data directory.";
     STORAGE_RESERVE: Gauge "rdb_storage_reserve_bytes" [],
-        "Below this much free space the node has no room for writes (setting \
-         storage.disk_reserve).";
+        "Free space below which this node's disk counts as full (setting storage.disk_reserve).";
 
     SCRUB_ROWS: Counter "rdb_scrub_rows_total" [],
-        "Rows and log entries that the scrubber read again and found to be what was written.";
+        "Rows and log entries that the scrubber has read and found intact.";
     SCRUB_PASSES: Counter "rdb_scrub_passes_total" [],
-        "Times that the scrubber has read everything.";
+        "Complete passes of the scrubber over all data.";
     SCRUB_LAST: Gauge "rdb_scrub_last_pass_timestamp_seconds" [],
-        "When it ended the last of these passes, Unix time; absent before the first.";
+        "When the scrubber finished its last pass, Unix time; absent before the first.";
 
     CPU: Counter "process_cpu_seconds_total" [],
         "Processor time that the process used, user and system.";

@@ -43,8 +43,7 @@ pub(crate) struct Measured {
 }
 
 impl Requests {
-    /// Nothing so far. What may succeed is there from the start, so that its
-    /// rate is right from the first request on.
+    /// Starts each action's `ok` series at 0, so that its rate includes the first request.
     pub(crate) fn new(ops: impl IntoIterator<Item = &'static str>) -> Self {
         let zero = || OfOp { by_code: Mutex::new([(OK, 0)].into()), ..OfOp::default() };
         let by_op = ops.into_iter().map(|op| (op, zero())).chain([(NO_OP, OfOp::default())]);
