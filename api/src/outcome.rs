@@ -193,25 +193,20 @@ impl Answer {
     }
 
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let executed = |reader: &mut Reader, replay| {
-            Ok(Self::Executed { outcome: Outcome::decode(reader)?, replay })
-        };
-        match reader.u8("answer")? {
-            ANSWER_EXECUTED => executed(reader, false),
-            ANSWER_REPLAYED => executed(reader, true),
-            ANSWER_NOT_OWNER => {
-                Ok(Self::Rejected(Rejection::NotOwner { epoch: Epoch(reader.u64("epoch")?) }))
+        Ok(Self::Rejected(match reader.u8("answer")? {
+            tag @ (ANSWER_EXECUTED | ANSWER_REPLAYED) => {
+                let outcome = Outcome::decode(reader)?;
+                return Ok(Self::Executed { outcome, replay: tag == ANSWER_REPLAYED });
             }
-            ANSWER_DROPPING => Ok(Self::Rejected(Rejection::Dropping)),
-            ANSWER_ID_REUSED => Ok(Self::Rejected(Rejection::IdReused)),
-            ANSWER_STALE => {
-                Ok(Self::Rejected(Rejection::Stale { group_time_ms: reader.u64("group time")? }))
+            ANSWER_NOT_OWNER => Rejection::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
+            ANSWER_DROPPING => Rejection::Dropping,
+            ANSWER_ID_REUSED => Rejection::IdReused,
+            ANSWER_STALE => Rejection::Stale { group_time_ms: reader.u64("group time")? },
+            ANSWER_FROM_FUTURE => {
+                Rejection::FromFuture { group_time_ms: reader.u64("group time")? }
             }
-            ANSWER_FROM_FUTURE => Ok(Self::Rejected(Rejection::FromFuture {
-                group_time_ms: reader.u64("group time")?,
-            })),
-            tag => Err(Malformed::UnknownTag { field: "answer", tag: tag.into() }),
-        }
+            tag => return Err(Malformed::UnknownTag { field: "answer", tag: tag.into() }),
+        }))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Call: runs one call of the service. A write finishes even if its client hangs up (H2).
 
-use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,9 +9,8 @@ use api::budget::Reservation;
 use api::service::Service;
 use axum::http::StatusCode;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::Either;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{error, warn};
 
@@ -20,14 +18,6 @@ use crate::door::Door;
 use crate::metrics::requests::Measured;
 use crate::options::ANSWER_GRACE;
 use crate::refused::Refused;
-
-/// A call on its way.
-enum Begun<T> {
-    /// In a task of its own.
-    Spawned(JoinHandle<Result<T, Refused>>),
-    /// In the caller's future, and cancelled with it. `Err`: it panicked.
-    Inline(BoxFuture<'static, Result<Result<T, Refused>, Box<dyn Any + Send>>>),
-}
 
 impl<S: Service> Door<S> {
     /// A permit for one call. Beyond [`requests_max`](crate::Options) the node is busy.
@@ -55,25 +45,24 @@ impl<S: Service> Door<S> {
         let begun = self.permit().map(|permit| {
             let call = call.inspect(move |_answer| drop((permit, body)));
             match writes {
-                true => Begun::Spawned(self.calls.spawn(call)),
-                false => Begun::Inline(AssertUnwindSafe(call).catch_unwind().boxed()),
+                true => Either::Left(self.calls.spawn(call).map(Result::ok)),
+                false => {
+                    Either::Right(AssertUnwindSafe(call).catch_unwind().boxed().map(Result::ok))
+                }
             }
         });
         self.answer(begun, time, writes)
     }
 
+    /// Waits for a call, which gives `None` if it panics.
     async fn answer<T>(
         &self,
-        begun: Result<Begun<T>, Refused>,
+        begun: Result<impl Future<Output = Option<Result<T, Refused>>>, Refused>,
         time: Duration,
         writes: bool,
     ) -> Result<T, Refused> {
         let applied = if writes { Applied::Unknown } else { Applied::No };
-        let ended = match begun? {
-            Begun::Spawned(task) => timeout(time + ANSWER_GRACE, task).await.map(Result::ok),
-            Begun::Inline(call) => timeout(time + ANSWER_GRACE, call).await.map(Result::ok),
-        };
-        match ended {
+        match timeout(time + ANSWER_GRACE, begun?).await {
             Ok(Some(answer)) => answer,
             Ok(None) => {
                 self.counters.panics.add();

@@ -49,11 +49,6 @@ impl Caller {
         if let Some(id) = header::idempotency_key(headers)? {
             return Ok(Some(id));
         }
-        self.request_id(headers)
-    }
-
-    /// What the proxy calls the request, if it comes from the proxy.
-    fn request_id(self, headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
         if !self.is_proxy {
             return Ok(None);
         }
@@ -88,7 +83,7 @@ mod tests {
     fn read(is_proxy: bool, name: &'static str) -> Result<Option<OutsideId>, Refused> {
         let mut headers = HeaderMap::new();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(name));
-        Caller { is_proxy }.request_id(&headers)
+        Caller { is_proxy }.outside_id(&headers)
     }
 
     #[test]
@@ -99,7 +94,7 @@ mod tests {
         assert_eq!(read(true, name), Ok(Some(expected)));
         assert_eq!(read(false, name), Ok(None));
         assert_eq!(read(false, "rubbish"), Ok(None));
-        assert_eq!(Caller { is_proxy: true }.request_id(&HeaderMap::new()), Ok(None));
+        assert_eq!(Caller { is_proxy: true }.outside_id(&HeaderMap::new()), Ok(None));
     }
 
     #[test]
@@ -118,7 +113,7 @@ mod tests {
             };
             let mut headers = HeaderMap::new();
             headers.insert(PROXY_REQUEST, name);
-            match input.decode(|_| Caller { is_proxy: true }.request_id(&headers)) {
+            match input.decode(|_| Caller { is_proxy: true }.outside_id(&headers)) {
                 Ok(Some(OutsideId::Dated { sent_at_ms, .. })) => {
                     let name = str::from_utf8(input.bytes).unwrap();
                     let (time, unique) = name.split_once('-').unwrap();

@@ -5,6 +5,7 @@
 //! the same numbers and the time at which each was sent first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,14 +80,6 @@ struct StreamLink {
     greeted: (u64, Instant),
 }
 
-/// How a connection ended.
-enum End {
-    /// Nobody calls any more.
-    Idle,
-    /// Another node is to be asked.
-    MoveOn,
-}
-
 impl Driver {
     pub(super) fn new(
         endpoints: Vec<Endpoint>,
@@ -127,7 +120,7 @@ impl Driver {
                 Ok(link) => {
                     failures = 0;
                     self.troubles.forget();
-                    if let End::Idle = self.converse(link).await {
+                    if self.converse(link).await.is_break() {
                         return;
                     }
                 }
@@ -164,33 +157,29 @@ impl Driver {
         };
         let late = |_| Status::deadline_exceeded("the node does not greet");
         let (inbox, greeting) = timeout(GREETING_MAX, greeting).await.map_err(late)??;
-        let greeting = greeting.ok_or_else(|| Status::unavailable("the node hung up"))?;
+        let greeting = greeting.ok_or_else(hung_up)?;
         Ok(StreamLink { outbox, inbox, greeted: (greeting.now_ms, Instant::now()) })
     }
 
-    /// Sends and answers calls until the connection is of no more use.
-    async fn converse(&mut self, mut link: StreamLink) -> End {
+    /// Sends and answers calls until the connection fails. `Break`: no caller is left.
+    async fn converse(&mut self, mut link: StreamLink) -> ControlFlow<()> {
         let mut fresh = Vec::new();
         let mut called = true;
         loop {
             if !called && self.open.is_empty() {
-                return End::Idle;
+                return ControlFlow::Break(());
             }
             let free = OPEN_MAX.saturating_sub(self.open.len());
             let due = self.later.first().map(|(due, _)| *due);
             tokio::select! {
                 biased;
-                answers = link.inbox.message() => match answers {
-                    Ok(Some(answers)) => if !self.answered(answers) { return End::MoveOn },
-                    Ok(None) => {
-                        self.lost("no_answer", &Status::unavailable("the node hung up"));
-                        return End::MoveOn;
+                answers = link.inbox.message() => {
+                    let answers = answers.and_then(|answers| answers.ok_or_else(hung_up));
+                    let answers = answers.inspect_err(|status| self.lost("no_answer", status));
+                    if !answers.is_ok_and(|answers| self.answered(answers)) {
+                        return ControlFlow::Continue(());
                     }
-                    Err(status) => {
-                        self.lost("no_answer", &status);
-                        return End::MoveOn;
-                    }
-                },
+                }
                 // Before sending, so that calls which come together travel together.
                 count = self.orders.recv_many(&mut fresh, free), if called && free > 0 => {
                     called = count > 0;
@@ -319,4 +308,8 @@ impl StreamLink {
         let (then_ms, at) = self.greeted;
         then_ms + u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
+}
+
+fn hung_up() -> Status {
+    Status::unavailable("the node hung up")
 }

@@ -25,8 +25,8 @@ pub(crate) struct Intake(Arc<Mutex<Read>>);
 #[derive(Debug, Default)]
 struct Read {
     hold: Reservation,
-    /// Messages taken so far. Each message has its own deadline.
-    taken: u64,
+    /// The message's deadline, which starts when it is first waited for.
+    due: Option<Pin<Box<Sleep>>>,
 }
 
 /// A request's body whose bytes are charged to the memory budget.
@@ -35,8 +35,6 @@ pub(super) struct Counted {
     budget: MemoryBudget,
     intake: Intake,
     patience: Duration,
-    /// The number of the incoming message, and its deadline.
-    due: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
 /// The request, whose calls find their [`Intake`] in its extensions.
@@ -48,7 +46,7 @@ pub(super) fn counted(
     let intake = Intake::default();
     let mut request = request.map(|body| {
         let (budget, intake) = (budget.clone(), intake.clone());
-        Counted { body, budget, intake, patience, due: None }
+        Counted { body, budget, intake, patience }
     });
     request.extensions_mut().insert(intake);
     request
@@ -57,15 +55,7 @@ pub(super) fn counted(
 impl Intake {
     /// Takes the reservation of the message that was just decoded.
     pub(super) fn take(&self) -> Reservation {
-        let mut read = self.0.lock();
-        read.taken += 1;
-        std::mem::take(&mut read.hold)
-    }
-
-    /// Which message is coming in, if one is.
-    fn coming(&self) -> Option<u64> {
-        let read = self.0.lock();
-        (!read.hold.is_empty()).then_some(read.taken)
+        std::mem::take(&mut *self.0.lock()).hold
     }
 }
 
@@ -86,14 +76,12 @@ impl Body for Counted {
             let busy = || Status::resource_exhausted("busy: too many large requests; try again");
             return Poll::Ready(Some(if fits { Ok(frame) } else { Err(busy()) }));
         }
-        let Some(message) = this.intake.coming() else {
-            this.due = None;
+        let mut read = this.intake.0.lock();
+        // Between two messages there is no deadline.
+        if read.hold.is_empty() {
             return Poll::Pending;
-        };
-        if this.due.as_ref().is_none_or(|(of, _)| *of != message) {
-            this.due = Some((message, Box::pin(sleep(this.patience))));
         }
-        let Some((_, due)) = &mut this.due else { return Poll::Pending };
+        let due = read.due.get_or_insert_with(|| Box::pin(sleep(this.patience)));
         ready!(due.as_mut().poll(cx));
         let text = format!("the message did not arrive within {:?}", this.patience);
         Poll::Ready(Some(Err(Status::deadline_exceeded(text))))

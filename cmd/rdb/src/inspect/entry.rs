@@ -114,7 +114,9 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
 
 #[cfg(test)]
 mod tests {
-    use api::{Operation, CollectionId, Condition, Fingerprint, Header, RequestClass, RequestId, ShardId};
+    use api::{
+        CollectionId, Condition, Fingerprint, Header, Operation, RequestClass, RequestId, ShardId,
+    };
 
     use super::*;
 
