@@ -74,15 +74,6 @@ pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decisi
     }
 }
 
-/// What `operation` writes whatever row is there, if it is a blind write.
-pub(crate) fn written_blindly(operation: &Operation) -> Option<Bytes> {
-    let Operation::Put { condition: Condition::Always, .. } = operation else { return None };
-    match decide(operation, None).change {
-        Change::Write(value) => Some(value),
-        Change::Keep | Change::Remove => None,
-    }
-}
-
 /// Whether `condition` holds of the present row. A version of 0 means absent.
 fn holds(condition: &Condition, present: Option<&Row<'_>>) -> bool {
     match condition {
@@ -160,19 +151,12 @@ mod tests {
 
     #[test]
     fn a_blind_write_comes_to_the_same_whatever_row_is_there() {
-        let put = |condition| Operation::Put { key: KEY, value: NEW, condition };
-        let always = put(Condition::Always);
-        assert_eq!(written_blindly(&always), Some(NEW));
+        let always = Operation::Put { key: KEY, value: NEW, condition: Condition::Always };
+        assert_eq!(decide(&always, None).change, Change::Write(NEW));
         assert_eq!(decide(&always, Some(&row())), decide(&always, None));
         let value = vec![0; VALUE_BYTES_HARD_MAX + 1].into();
-        for other in [
-            put(Condition::Absent),
-            Operation::PutValue { key: KEY, value: NEW },
-            Operation::Append { key: KEY, value: NEW, bytes_max: 9 },
-            Operation::Put { key: KEY, value, condition: Condition::Always },
-        ] {
-            assert_eq!(written_blindly(&other), None);
-        }
+        let long = Operation::Put { key: KEY, value, condition: Condition::Always };
+        assert_eq!(decide(&long, None), keep(Verdict::TooLarge));
     }
 
     #[test]
