@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::gate::cargo;
-use crate::metadata::{self, Scope};
+use crate::metadata;
 
 const BUILD: [&str; 8] =
     ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "bench"];
@@ -15,7 +15,7 @@ pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool 
     if !cargo(root, &BUILD, &[]) {
         return false;
     }
-    let ran = metadata::query(root, Scope::Members).and_then(|metadata| {
+    let ran = metadata::query(root).and_then(|metadata| {
         let target = Path::new(metadata::text(&metadata, "target_directory"));
         let program = target.join("dist/bench");
         let status = Command::new(&program).current_dir(root).args(arguments).status();

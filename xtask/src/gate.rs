@@ -4,10 +4,10 @@
 //! there is to repair, and ends with a table of steps, results and times.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::{deny, report, setup, tidy};
+use crate::{report, setup, tidy};
 
 /// One finished step.
 struct Step {
@@ -30,7 +30,7 @@ pub(crate) fn ci(root: &Path) -> bool {
     step("clippy", &|| cargo(root, &CLIPPY, &[]));
     step("test", &|| setup::run() && test(root, std::iter::empty()));
     step("doc", &|| cargo(root, &DOC, &[("RUSTDOCFLAGS", "-D warnings")]));
-    step("deny", &|| report("deny", deny::check(root)) && cargo_deny(root));
+    step("deny", &|| deny(root));
     summary(&steps)
 }
 
@@ -54,22 +54,12 @@ pub(crate) fn test(root: &Path, arguments: impl Iterator<Item = String>) -> bool
     cargo(root, &whole, &[])
 }
 
-fn cargo_deny(root: &Path) -> bool {
-    if installed(root, "deny") {
-        return cargo(root, &["deny", "check", "bans", "licenses", "sources"], &[]);
+fn deny(root: &Path) -> bool {
+    if !cargo(root, &["deny", "--version"], &[]) {
+        eprintln!("install it: cargo install --locked cargo-deny");
+        return false;
     }
-    println!("NOTE: cargo-deny is not installed; only xtask's own reading of deny.toml ran.");
-    println!("NOTE: security advisories were not checked.");
-    true
-}
-
-fn installed(root: &Path, subcommand: &str) -> bool {
-    let status = cargo_in(root)
-        .args([subcommand, "--version"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    status.is_ok_and(|status| status.success())
+    cargo(root, &["deny", "check", "bans", "licenses", "sources"], &[])
 }
 
 /// Cargo, as if called from a shell. What this process has from its own cargo is taken

@@ -4,7 +4,6 @@
 //! * `cargo xtask test`: all tests, after installing what they start ([`setup`]).
 //! * `cargo xtask fix`: formats, and applies what clippy can fix itself.
 //! * `cargo xtask tidy`: the house rules that no compiler knows ([`tidy`]).
-//! * `cargo xtask deny`: bans, licences and sources of the locked crates ([`deny`]).
 //! * `cargo xtask fuzz`: hostile bytes at every decoder, for long ([`fuzz`]).
 //! * `cargo xtask sim`, `cargo xtask chaos`: break simulated clusters, or five real
 //!   nodes for a while. `cargo xtask crashes`: kills nodes at every planted point.
@@ -21,7 +20,6 @@
 
 mod bench;
 mod built;
-mod deny;
 mod driver;
 mod finding;
 mod fuzz;
@@ -43,7 +41,6 @@ const USAGE: &str = "usage: cargo xtask <command>
          the same, then `cargo test --workspace` with these arguments
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
-  deny   check bans, licences and sources of the locked crates
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   chaos  break five real nodes for a while: --seconds N --seed S [--history FILE]
   crashes [--rounds N] [--seed S] [--only POINT,...]
@@ -69,7 +66,6 @@ fn main() -> ExitCode {
         Some("test") => setup::run() && gate::test(&root, arguments),
         Some("fix") => gate::fix(&root),
         Some("tidy") => report("tidy", tidy::check(&root)),
-        Some("deny") => report("deny", deny::check(&root)),
         Some("fuzz") => match fuzz::Plan::parse(arguments) {
             Some(plan) => plan.run(&root),
             None => return misused(),

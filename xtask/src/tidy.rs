@@ -19,7 +19,7 @@ mod source;
 use std::path::Path;
 
 use crate::finding::Finding;
-use crate::metadata::{self, Scope};
+use crate::metadata;
 use crate::tree::{self, Text};
 
 /// Checks every rule; the findings are sorted by place.
@@ -36,7 +36,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     invariants::check(&texts, &mut findings);
     mirrors::check(&texts, &mut findings);
     planted::check(&texts, &mut findings);
-    edges::check(&metadata::query(root, Scope::Members)?, &mut findings);
+    edges::check(&metadata::query(root)?, &mut findings);
     findings.sort();
     findings.dedup();
     Ok(findings)
