@@ -10,7 +10,7 @@ const VARIABLE: &str = "RDB_CRASH_AT";
 
 macro_rules! crash_points {
     ($($point:ident $name:literal $doc:literal;)*) => {
-        /// Moments between two steps that a restart must find its way from.
+        /// Moments between two steps from which a restart must recover.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum CrashPoint {
             $(#[doc = $doc] $point,)*
@@ -40,9 +40,9 @@ crash_points! {
     JournalWritten "journal-written" "A batch is in the log's journal, not synced.";
     JournalLanding "journal-landing" "The log's environment is about to take over batches.";
     JournalLanded "journal-landed" "It has, durably, and the journal still has them.";
-    LogSynced "log-synced" "A batch of the log is synced, and nobody knows yet.";
+    LogSynced "log-synced" "A batch of the log is synced, but that is not reported yet.";
     VoteSaving "vote-saving" "A vote is about to be written.";
-    VoteSaved "vote-saved" "A vote is synced, and nobody knows yet.";
+    VoteSaved "vote-saved" "A vote is synced, but that is not reported yet.";
     TailCutting "tail-cutting" "Entries that lost against a leader's are about to go.";
     TailCut "tail-cut" "They are gone, durably.";
     PurgeMarked "purge-marked" "The log knows that entries are purged; all of them are there.";
@@ -52,7 +52,7 @@ crash_points! {
     StateDiscarded "state-discarded" "A state that cannot be trusted is gone.";
     StateMarked "state-marked" "The marker says that the state is in use.";
     StateApplied "state-applied" "Entries are applied in a transaction that is not committed.";
-    StateCommitted "state-committed" "It is committed, and nobody knows yet.";
+    StateCommitted "state-committed" "It is committed, but that is not reported yet.";
     StateSynced "state-synced" "The state is synced for a clean close.";
     StateMarkedClean "state-marked-clean" "The marker says that it was closed cleanly.";
 
@@ -64,24 +64,24 @@ crash_points! {
     ChunkReceived "chunk-received" "A piece of a snapshot is written where it arrives.";
     SnapshotReceived "snapshot-received" "A snapshot arrived and is synced.";
     SnapshotUnpacked "snapshot-unpacked" "It is unpacked, checked and synced beside the state.";
-    SnapshotAccepted "snapshot-accepted" "It is about to be given to the algorithm.";
+    SnapshotAccepted "snapshot-accepted" "It is about to be given to openraft.";
     SnapshotKept "snapshot-kept" "It is kept as the newest, durably; the state is the old one.";
     StateClosed "state-closed" "The old state is closed.";
     StateReplaced "state-replaced" "The new data file is in its place, not synced.";
     StateUnlocked "state-unlocked" "The old lock file is gone, and both are durable.";
-    StateReopened "state-reopened" "The new state is open, and nobody knows yet.";
+    StateReopened "state-reopened" "The new state is open, but that is not reported yet.";
 
     EntriesSending "entries-sending" "A leader is about to send entries.";
     EntriesAcknowledging "entries-acknowledging" "A follower is about to say that it has entries.";
     VoteAnswering "vote-answering" "A member is about to answer who asked for its vote.";
 
     ClusterAdopting "cluster-adopting" "A node is about to become a member.";
-    ClusterAdopted "cluster-adopted" "It has, durably, and nobody knows yet.";
+    ClusterAdopted "cluster-adopted" "It has, durably, but that is not reported yet.";
     RaftNoted "raft-noted" "The identity says that a log must be there.";
     MembershipWriting "membership-writing" "A group's first membership is about to be written.";
-    MembershipWritten "membership-written" "It is.";
+    MembershipWritten "membership-written" "That membership is written.";
     ClusterRegistering "cluster-registering" "The cluster's first state is about to be written.";
-    ClusterRegistered "cluster-registered" "It is.";
+    ClusterRegistered "cluster-registered" "That state is written.";
     ShardsTaken "shards-taken" "A group owns its shards.";
 }
 
@@ -91,7 +91,7 @@ impl CrashPoint {
     ///
     /// # Panics
     ///
-    /// If the process is told of a point that there is not.
+    /// If the variable is malformed or names an unknown point.
     #[inline]
     pub fn reached(self) {
         if ARMED {

@@ -1,14 +1,14 @@
-//! InjectedBug: a bug that our tests must notice.
+//! Injected bug: a bug that our tests must notice.
 
 use std::sync::LazyLock;
 
 use crate::ARMED;
 
-/// Names the mutant that lives in this process.
-const VARIABLE: &str = "RDB_MUTANT";
+/// Names the bug that is active in this process.
+const VARIABLE: &str = "RDB_INJECTED_BUG";
 
-/// Writes the list once: a variant, and what `RDB_MUTANT` calls it.
-macro_rules! mutants {
+/// Writes the list once: a variant, and what `RDB_INJECTED_BUG` calls it.
+macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// Bugs that databases of this kind have had; each breaks one rule in one place.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ macro_rules! mutants {
             /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// What `RDB_MUTANT` calls it.
+            /// What `RDB_INJECTED_BUG` calls it.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -31,7 +31,7 @@ macro_rules! mutants {
     };
 }
 
-mutants! {
+bugs! {
     /// A leader gives a read index without asking whether it still leads (R1).
     /// etcd and Consul once read so by default; VoltDB by an optimisation.
     ReadWithoutQuorum = "read-without-quorum",
@@ -83,14 +83,14 @@ impl InjectedBug {
     ///
     /// # Panics
     ///
-    /// If the process is told of a mutant that there is not.
+    /// If the variable names an unknown bug.
     #[inline]
     #[must_use]
     pub fn is_active(self) -> bool {
         static CHOSEN: LazyLock<Option<InjectedBug>> = LazyLock::new(|| {
             let name = std::env::var(VARIABLE).ok()?;
-            let mutant = InjectedBug::ALL.iter().find(|mutant| mutant.name() == name);
-            Some(*mutant.unwrap_or_else(|| panic!("{VARIABLE}: there is no mutant `{name}`")))
+            let bug = InjectedBug::ALL.iter().find(|bug| bug.name() == name);
+            Some(*bug.unwrap_or_else(|| panic!("{VARIABLE}: there is no bug `{name}`")))
         });
         ARMED && *CHOSEN == Some(self)
     }

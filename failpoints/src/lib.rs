@@ -1,14 +1,12 @@
-//! Planted: defects and deaths for tests, asleep until a process is told of one.
+//! Failpoints: bugs and crashes that a test switches on through the environment.
 //!
-//! * A [`InjectedBug`] is a bug that our tests must notice. Where the rule that it breaks is
-//!   kept, the code asks [`InjectedBug::is_active`].
-//! * A [`CrashPoint`] is a moment at which a process may die. The code there calls
-//!   [`CrashPoint::reached`].
+//! * An [`InjectedBug`] breaks one rule, to prove that the tests notice. The code that keeps
+//!   the rule asks [`InjectedBug::is_active`]. Example: `RDB_INJECTED_BUG=ack-before-sync`.
+//! * A [`CrashPoint`] aborts the process between two steps, to test recovery. The code there
+//!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
 //!
-//! Both are nothing at all unless the build is armed, which no release build can be:
-//! a node that users run cannot be told to break its word.
-//!
-//! This crate decides nothing; it reads two variables of the environment.
+//! Both compile to nothing without the feature `armed` and debug assertions, so a release
+//! build ignores the variables.
 
 mod crash_point;
 mod injected_bug;
@@ -16,6 +14,5 @@ mod injected_bug;
 pub use crash_point::CrashPoint;
 pub use injected_bug::InjectedBug;
 
-/// Whether what is planted can be woken: in builds of tests, and never without debug
-/// assertions.
+/// Whether failpoints can be switched on.
 const ARMED: bool = cfg!(all(feature = "armed", debug_assertions));

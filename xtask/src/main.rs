@@ -6,10 +6,10 @@
 //! * `cargo xtask tidy`: the house rules that no compiler knows ([`tidy`]).
 //! * `cargo xtask fuzz`: hostile bytes at every decoder, for long ([`fuzz`]).
 //! * `cargo xtask sim`, `cargo xtask chaos`: break simulated clusters, or five real
-//!   nodes for a while. `cargo xtask crashes`: kills nodes at every planted point.
+//!   nodes for a while. `cargo xtask crashes`: kills nodes at every crash point.
 //!   `cargo xtask soak`: all of that, for hours ([`driver`]).
 //! * `cargo xtask bench compare`: rdb beside etcd and the machine's limits ([`mod@bench`]).
-//! * `cargo xtask mutants`: are the bugs noticed that are planted ([`mutants`])?
+//! * `cargo xtask bugs`: do the tests catch every injected bug ([`bugs`])?
 //!
 //! # Not here
 //!
@@ -19,13 +19,13 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks")]
 
 mod bench;
+mod bugs;
 mod built;
 mod driver;
 mod finding;
 mod fuzz;
 mod gate;
 mod metadata;
-mod mutants;
 mod setup;
 mod tidy;
 mod tree;
@@ -44,7 +44,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   chaos  break five real nodes for a while: --seconds N --seed S [--history FILE]
   crashes [--rounds N] [--seed S] [--only POINT,...]
-         kill nodes at every planted point, N times each (1)
+         kill nodes at every crash point, N times each (1)
   soak [--rounds N]
          simulations, chaos and crashes, N times (20) with new seeds
   bench compare [--quick] [--only PATH/OP,...] [--json FILE]
@@ -53,8 +53,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          this rdb and one of another build, size or age, in turn: what does that make?
   fuzz [--seconds N] [NAME]
          try every decoder, or those with NAME in theirs, N seconds each (60)
-  mutants [--only NAME] [--list] [--rotate N --turn T]
-         see that every planted bug is noticed, or N of them, others at each turn";
+  bugs [--only NAME] [--list] [--rotate N --turn T]
+         see that every injected bug is noticed, or N of them, others at each turn";
 
 fn main() -> ExitCode {
     let root = tree::root();
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         },
         Some(name @ ("sim" | "chaos" | "crashes" | "soak")) => driver::run(&root, name, arguments),
         Some("bench") => bench::run(&root, arguments),
-        Some("mutants") => match mutants::Plan::parse(arguments) {
+        Some("bugs") => match bugs::Plan::parse(arguments) {
             Some(plan) => plan.run(&root),
             None => return misused(),
         },

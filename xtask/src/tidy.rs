@@ -4,16 +4,16 @@
 //! * [`markdown`]: titles and links of documents.
 //! * [`edges`]: which crate may depend on which.
 //! * [`invariants`]: every numbered property is in code and has a test.
-//! * [`planted`]: every mutant is in the code, and known to who looks for it.
+//! * [`bugs`]: every injected bug is in the code, tested and documented.
 //! * [`mirrors`]: what documents repeat from code is what the code says.
 //!
 //! Every rule is a function of text, tested on small inputs beside it.
 
+mod bugs;
 mod edges;
 mod invariants;
 mod markdown;
 mod mirrors;
-mod planted;
 mod source;
 
 use std::path::Path;
@@ -35,7 +35,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     lint_copies(&texts, &mut findings);
     invariants::check(&texts, &mut findings);
     mirrors::check(&texts, &mut findings);
-    planted::check(&texts, &mut findings);
+    bugs::check(&texts, &mut findings);
     edges::check(&metadata::query(root)?, &mut findings);
     findings.sort();
     findings.dedup();

@@ -1,11 +1,8 @@
-//! Mutants: does the suite notice the bugs that are planted in our crates?
+//! Bugs: do the tests catch every injected bug?
 //!
-//! Each mutant of the crate `planted` is brought to life in the layer of tests that is
-//! [`expected`] to notice it. That run must fail by a finding or an assertion that
-//! speaks of the rule which is broken; the same run without the mutant must be clean.
-//! A mutant that survives is a hole in the suite.
-//!
-//! [`trial`] runs one of the gate's executables with a mutant awake, and judges what it said.
+//! Each bug of the crate `failpoints` is activated in the test or simulation that is
+//! [`expected`] to catch it. That run must fail with a message about the broken rule, and the
+//! same run without the bug must pass ([`trial`]). A bug that survives is a hole in the tests.
 
 pub(crate) mod expected;
 mod trial;
@@ -21,7 +18,7 @@ use trial::{Caught, Lab};
 pub(crate) struct Plan {
     /// Only names what there is.
     list: bool,
-    /// This mutant and no other.
+    /// This bug and no other.
     only: Option<String>,
     /// So many of them.
     rotate: Option<usize>,
@@ -45,15 +42,15 @@ impl Plan {
                 _ => return None,
             }
         }
-        let is_known = |name: &String| EXPECTED.iter().any(|expected| expected.mutant == name);
+        let is_known = |name: &String| EXPECTED.iter().any(|expected| expected.bug == name);
         plan.only.as_ref().is_none_or(is_known).then_some(plan)
     }
 
-    /// The mutants that are to be tried.
+    /// The bugs that are to be tried.
     fn chosen(&self) -> Vec<&'static Expected> {
         let all = EXPECTED.len();
         if let Some(only) = &self.only {
-            return EXPECTED.iter().filter(|expected| expected.mutant == only).collect();
+            return EXPECTED.iter().filter(|expected| expected.bug == only).collect();
         }
         let count = self.rotate.unwrap_or(all).min(all);
         let first = self.rotate.map_or(0, |_| (self.turn % all) * count);
@@ -70,11 +67,11 @@ impl Plan {
         match Lab::open(root).and_then(|lab| try_all(&lab, &chosen)) {
             Ok(survived) => {
                 let (all, caught) = (chosen.len(), chosen.len() - survived.len());
-                println!("mutants: caught={caught} of={all} survived=[{}]", survived.join(","));
+                println!("bugs: caught={caught} of={all} survived=[{}]", survived.join(","));
                 survived.is_empty()
             }
             Err(why) => {
-                eprintln!("mutants: cannot run: {why}");
+                eprintln!("bugs: cannot run: {why}");
                 false
             }
         }
@@ -90,11 +87,11 @@ fn try_all(lab: &Lab, chosen: &[&'static Expected]) -> Result<Vec<&'static str>,
         let seconds = start.elapsed().as_secs();
         match tried {
             Ok(Caught { after, by }) => {
-                println!("{:<24} caught   {:>4} s  {after}: {by}", expected.mutant, seconds);
+                println!("{:<24} caught   {:>4} s  {after}: {by}", expected.bug, seconds);
             }
             Err(why) => {
-                println!("{:<24} SURVIVED {:>4} s  {why}", expected.mutant, seconds);
-                survived.push(expected.mutant);
+                println!("{:<24} SURVIVED {:>4} s  {why}", expected.bug, seconds);
+                survived.push(expected.bug);
             }
         }
     }
@@ -115,7 +112,7 @@ mod tests {
     fn all_are_tried_unless_some_are_named() {
         assert_eq!(parse("").unwrap().chosen().len(), EXPECTED.len());
         let one = parse("--only ack-before-sync").unwrap();
-        assert_eq!(one.chosen()[0].mutant, "ack-before-sync");
+        assert_eq!(one.chosen()[0].bug, "ack-before-sync");
         assert_eq!(one.chosen().len(), 1);
         for wrong in ["--only", "--only nobody", "--rotate 0", "--turn x", "--all"] {
             assert_eq!(parse(wrong), None, "{wrong}");
@@ -129,7 +126,7 @@ mod tests {
             for first in [0, 1, 1000, usize::MAX / 2] {
                 let tried: BTreeSet<_> = (first..first + turns)
                     .flat_map(|turn| Plan { rotate: Some(count), turn, ..Plan::default() }.chosen())
-                    .map(|expected| expected.mutant)
+                    .map(|expected| expected.bug)
                     .collect();
                 assert_eq!(tried.len(), EXPECTED.len(), "{count} from turn {first}");
             }

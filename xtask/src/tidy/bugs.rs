@@ -1,10 +1,10 @@
-//! Planted: is every mutant in the code, and is it known who notices it?
+//! Bugs: is every injected bug in the code, tested and documented?
 //!
-//! Mutants are listed in `planted`, as lines `Variant = "name",`. Each is asked for in
+//! Bugs are listed in `failpoints`, as lines `Variant = "name",`. Each is asked for in
 //! exactly one place, stands in the driver's table, and in docs/testing.md.
 
+use crate::bugs::expected::EXPECTED;
 use crate::finding::Finding;
-use crate::mutants::expected::EXPECTED;
 use crate::tree::Text;
 
 /// Where the list is.
@@ -13,7 +13,7 @@ const LIST: &str = "failpoints/src/injected_bug.rs";
 /// Where they are explained.
 const DOCUMENT: &str = "docs/testing.md";
 
-/// A mutant of the list.
+/// A bug of the list.
 struct Listed<'t> {
     variant: &'t str,
     name: &'t str,
@@ -22,13 +22,13 @@ struct Listed<'t> {
 
 /// Checks the list against the code, the driver and the document.
 pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
-    let named: Vec<&str> = EXPECTED.iter().map(|expected| expected.mutant).collect();
+    let named: Vec<&str> = EXPECTED.iter().map(|expected| expected.bug).collect();
     compare(texts, &named, findings);
 }
 
 fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
     let Some(list) = texts.iter().find(|text| text.path == LIST) else {
-        findings.push(Finding::in_file(LIST, "the list of mutants is not there"));
+        findings.push(Finding::in_file(LIST, "the list of bugs is not there"));
         return;
     };
     let document = texts.iter().find(|text| text.path == DOCUMENT);
@@ -39,18 +39,18 @@ fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
         let places = texts.iter().filter(|text| text.is("rs") && text.path != LIST);
         match places.map(|text| text.text.matches(&question).count()).sum() {
             1 => {}
-            0 => found(format!("`{name}` is planted nowhere: nothing asks {question}")),
-            count => found(format!("`{name}` is planted {count} times: a mutant is one bug")),
+            0 => found(format!("`{name}` is injected nowhere: nothing asks {question}")),
+            count => found(format!("`{name}` is injected {count} times: a bug has one place")),
         }
         if !expected.contains(name) {
-            found(format!("xtask/src/mutants/expected.rs does not say who notices `{name}`"));
+            found(format!("xtask/src/bugs/expected.rs does not say who notices `{name}`"));
         }
         if !document.is_some_and(|document| document.text.contains(&format!("`{name}`"))) {
             found(format!("{DOCUMENT} does not explain `{name}`"));
         }
     }
     for name in expected.iter().filter(|name| !listed.iter().any(|known| known.name == **name)) {
-        findings.push(Finding::in_file(LIST, format!("there is no mutant `{name}` any more")));
+        findings.push(Finding::in_file(LIST, format!("there is no bug `{name}` any more")));
     }
 }
 
@@ -73,9 +73,9 @@ mod tests {
 
     const LISTED: &str = "const X: &str = \"y\";\n    /// Why.\n    Lost = \"lost\",\n";
 
-    fn found(planted: &str, document: &str, expected: &[&str]) -> Vec<String> {
+    fn found(injected: &str, document: &str, expected: &[&str]) -> Vec<String> {
         let text = |path: &str, text: &str| Text { path: path.to_owned(), text: text.to_owned() };
-        let code = text("wal/src/writer.rs", planted);
+        let code = text("wal/src/writer.rs", injected);
         let texts = [text(LIST, LISTED), code, text(DOCUMENT, document)];
         let mut findings = Vec::new();
         compare(&texts, expected, &mut findings);
@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mutant_is_planted_once_expected_and_explained() {
-        let planted = "if InjectedBug::Lost.is_active() {";
-        assert_eq!(found(planted, "| `lost` |", &["lost"]), [""; 0]);
-        assert!(found("", "`lost`", &["lost"])[0].contains("planted nowhere"));
-        let twice = format!("{planted}{planted}");
+    fn a_bug_is_injected_once_expected_and_explained() {
+        let injected = "if InjectedBug::Lost.is_active() {";
+        assert_eq!(found(injected, "| `lost` |", &["lost"]), [""; 0]);
+        assert!(found("", "`lost`", &["lost"])[0].contains("injected nowhere"));
+        let twice = format!("{injected}{injected}");
         assert!(found(&twice, "`lost`", &["lost"])[0].contains("2 times"));
-        assert!(found(planted, "`lost`", &[])[0].contains("who notices"));
-        assert!(found(planted, "lost", &["lost"])[0].contains("explain"));
-        assert!(found(planted, "`lost`", &["lost", "gone"])[0].contains("no mutant `gone`"));
+        assert!(found(injected, "`lost`", &[])[0].contains("who notices"));
+        assert!(found(injected, "lost", &["lost"])[0].contains("explain"));
+        assert!(found(injected, "`lost`", &["lost", "gone"])[0].contains("no bug `gone`"));
     }
 }

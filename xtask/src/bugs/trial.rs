@@ -1,4 +1,4 @@
-//! Trial: one mutant, alive in the layer that should notice it, and dead in the same run.
+//! Trial: runs a test or simulation with an injected bug, then without it as a control.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use super::expected::{Expected, Layer};
 use crate::built::Built;
 
-/// What names the mutant to the process it lives in.
-const VARIABLE: &str = "RDB_MUTANT";
+/// The environment variable that activates a bug.
+const VARIABLE: &str = "RDB_INJECTED_BUG";
 
 /// How long one run may take: one that does not end notices nothing.
 const RUN_MAX: Duration = Duration::from_secs(600);
@@ -33,13 +33,13 @@ impl Lab {
     /// Builds what is tried.
     pub(crate) fn open(root: &Path) -> Result<Self, String> {
         let built = Built::all(root)?;
-        let kept = root.join("target/mutants");
+        let kept = root.join("target/bugs");
         fs::create_dir_all(&kept).map_err(|error| format!("make {}: {error}", kept.display()))?;
         Ok(Self { root: root.to_owned(), built, kept })
     }
 }
 
-/// A mutant that was noticed.
+/// A bug that was noticed.
 pub(crate) struct Caught {
     /// Where.
     pub after: String,
@@ -47,7 +47,7 @@ pub(crate) struct Caught {
     pub by: String,
 }
 
-/// Tries a mutant: where and by what it was caught, or why it was not. The outer
+/// Tries a bug: where and by what it was caught, or why it was not. The outer
 /// error is one of the trial itself.
 pub(crate) fn run(lab: &Lab, expected: &Expected) -> Result<Result<Caught, String>, String> {
     match &expected.layer {
@@ -64,16 +64,16 @@ fn simulate(
     ticks: u32,
 ) -> Result<Result<Caught, String>, String> {
     let program = lab.built.binary("sim")?;
-    let start = |seed: u64, mutant: Option<&str>| {
+    let start = |seed: u64, bug: Option<&str>| {
         let mut command = Command::new(program);
         command.args(["--seed", &seed.to_string(), "--ticks", &ticks.to_string()]);
-        Run::start(command, lab, &format!("{}-{seed}", expected.mutant), mutant)
+        Run::start(command, lab, &format!("{}-{seed}", expected.bug), bug)
     };
     let at_once = available_parallelism().map_or(1, usize::from);
     let mut others = Vec::new();
     let all: Vec<u64> = (1..=seeds).collect();
     for some in all.chunks(at_once) {
-        let runs = some.iter().map(|seed| Ok((*seed, start(*seed, Some(expected.mutant))?)));
+        let runs = some.iter().map(|seed| Ok((*seed, start(*seed, Some(expected.bug))?)));
         let runs = runs.collect::<Result<Vec<_>, String>>()?;
         for (seed, run) in runs {
             let Ended { failed, text } = run.wait()?;
@@ -82,7 +82,7 @@ fn simulate(
                 Some(by) if failed => {
                     let control = start(seed, None)?.wait()?;
                     if control.failed {
-                        return Ok(Err(format!("seed {seed} fails without the mutant")));
+                        return Ok(Err(format!("seed {seed} fails without the bug")));
                     }
                     return Ok(Ok(Caught { after: format!("sim, seed {seed}"), by: shown(&by) }));
                 }
@@ -104,12 +104,12 @@ fn test(
 ) -> Result<Result<Caught, String>, String> {
     let folder = lab.root.join(crate_folder);
     let executable = lab.built.test(&folder, target)?;
-    let run = |mutant: Option<&str>| {
+    let run = |bug: Option<&str>| {
         let mut command = Command::new(executable);
         command.args([name, "--exact"]).current_dir(&folder);
-        Run::start(command, lab, expected.mutant, mutant)?.wait()
+        Run::start(command, lab, expected.bug, bug)?.wait()
     };
-    let Ended { text, .. } = run(Some(expected.mutant))?;
+    let Ended { text, .. } = run(Some(expected.bug))?;
     if !text.contains("test result: FAILED. 0 passed; 1 failed") {
         return Ok(Err(format!("{name} does not fail")));
     }
@@ -117,7 +117,7 @@ fn test(
     let Some(by) = by else { return Ok(Err(format!("{name} fails for another reason"))) };
     let control = run(None)?;
     if control.failed || !control.text.contains("test result: ok. 1 passed") {
-        return Ok(Err(format!("{name} fails without the mutant")));
+        return Ok(Err(format!("{name} fails without the bug")));
     }
     Ok(Ok(Caught { after: format!("{crate_folder} {name}"), by: shown(&by) }))
 }
@@ -167,12 +167,12 @@ impl Run {
         mut command: Command,
         lab: &Lab,
         name: &str,
-        mutant: Option<&str>,
+        bug: Option<&str>,
     ) -> Result<Self, String> {
-        let suffix = if mutant.is_some() { "alive" } else { "dead" };
+        let suffix = if bug.is_some() { "active" } else { "control" };
         let output = lab.kept.join(format!("{name}-{suffix}.out"));
         command.env_remove(VARIABLE).env("RUST_BACKTRACE", "0");
-        command.envs(mutant.map(|mutant| (VARIABLE, mutant)));
+        command.envs(bug.map(|bug| (VARIABLE, bug)));
         let child =
             spawn(&mut command, &output).map_err(|error| format!("start a run: {error}"))?;
         Ok(Self { child, output, since: Instant::now() })

@@ -1,14 +1,14 @@
-//! Expected: which layer notices which mutant, by what, and within which budget.
+//! Expected: which layer notices which bug, by what, and within which budget.
 
 use std::fmt;
 
 use crate::built::UNITS;
 
-/// A mutant and what is expected to notice it.
+/// A bug and what is expected to notice it.
 #[derive(Debug)]
 pub(crate) struct Expected {
-    /// What `planted` calls it.
-    pub mutant: &'static str,
+    /// What `failpoints` calls it.
+    pub bug: &'static str,
     /// What notices it.
     pub layer: Layer,
     /// A finding or an assertion of that layer contains one of these.
@@ -49,11 +49,11 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 /// The log's scripts, whose test prints those that come out otherwise.
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
-/// Every mutant. `tidy` compares this with the list in `planted`.
+/// Every bug. `tidy` compares this with the list in `failpoints`.
 pub(crate) const EXPECTED: [Expected; 17] = [
-    Expected { mutant: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
+    Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
-        mutant: "join-round-in-flight",
+        bug: "join-round-in-flight",
         layer: units(
             "raft",
             "request::reader::tests::\
@@ -61,22 +61,22 @@ pub(crate) const EXPECTED: [Expected; 17] = [
         ),
         says: &["reader/tests.rs"],
     },
-    Expected { mutant: "ack-before-sync", layer: sim(8), says: &["follower log reversion"] },
-    Expected { mutant: "vote-before-sync", layer: SCRIPTS, says: &["wal/script.rs"] },
+    Expected { bug: "ack-before-sync", layer: sim(8), says: &["follower log reversion"] },
+    Expected { bug: "vote-before-sync", layer: SCRIPTS, says: &["wal/script.rs"] },
     Expected {
-        mutant: "applied-apart",
+        bug: "applied-apart",
         layer: sim(8),
         says: &["(convergence)", "(durability)", "(version_order)"],
     },
     Expected {
-        mutant: "owner-unchecked",
+        bug: "owner-unchecked",
         layer: units("state", "data::tests::scripts::scripts_answer_as_they_are_written"),
         says: &["only an owned shard"],
     },
-    Expected { mutant: "snapshot-without-dedup", layer: sim(8), says: &["(convergence)"] },
-    Expected { mutant: "retry-without-id", layer: sim(8), says: &["(exactly_once)"] },
+    Expected { bug: "snapshot-without-dedup", layer: sim(8), says: &["(convergence)"] },
+    Expected { bug: "retry-without-id", layer: sim(8), says: &["(exactly_once)"] },
     Expected {
-        mutant: "retry-without-key",
+        bug: "retry-without-key",
         layer: test(
             "client",
             "calls",
@@ -84,9 +84,9 @@ pub(crate) const EXPECTED: [Expected; 17] = [
         ),
         says: &["replay"],
     },
-    Expected { mutant: "go-on-after-failed-sync", layer: sim(8), says: &["W6: "] },
+    Expected { bug: "go-on-after-failed-sync", layer: sim(8), says: &["W6: "] },
     Expected {
-        mutant: "lost-log-starts",
+        bug: "lost-log-starts",
         layer: units(
             "raft",
             "membership::identity::tests::a_started_directory_without_its_log_is_refused",
@@ -94,7 +94,7 @@ pub(crate) const EXPECTED: [Expected; 17] = [
         says: &["LostLog"],
     },
     Expected {
-        mutant: "wiped-node-rejoins",
+        bug: "wiped-node-rejoins",
         layer: units(
             "raft",
             "membership::founding::tests::an_invitation_for_another_life_is_refused",
@@ -102,12 +102,12 @@ pub(crate) const EXPECTED: [Expected; 17] = [
         says: &["founding/tests.rs"],
     },
     Expected {
-        mutant: "snapshot-not-kept",
+        bug: "snapshot-not-kept",
         layer: units("state", "store::tests::crash::a_crash_while_installing_leaves_old_or_new"),
         says: &["tests/crash.rs"],
     },
     Expected {
-        mutant: "install-by-halves",
+        bug: "install-by-halves",
         layer: units(
             "state",
             "store::tests::install::\
@@ -115,10 +115,10 @@ pub(crate) const EXPECTED: [Expected; 17] = [
         ),
         says: &["tests/install.rs"],
     },
-    Expected { mutant: "clock-in-apply", layer: sim(8), says: &["(convergence)"] },
-    Expected { mutant: "timeout-as-failure", layer: sim(8), says: &["(honesty)"] },
+    Expected { bug: "clock-in-apply", layer: sim(8), says: &["(convergence)"] },
+    Expected { bug: "timeout-as-failure", layer: sim(8), says: &["(honesty)"] },
     Expected {
-        mutant: "checksum-unread",
+        bug: "checksum-unread",
         layer: units("state", "row::tests::no_damage_to_a_row_goes_unseen"),
         says: &["row.rs"],
     },
@@ -126,7 +126,7 @@ pub(crate) const EXPECTED: [Expected; 17] = [
 
 impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:<24} ", self.mutant)?;
+        write!(f, "{:<24} ", self.bug)?;
         match &self.layer {
             Layer::Sim { seeds, ticks } => write!(f, "sim, {seeds} seeds of {ticks} ms"),
             Layer::Test { target: (folder, target), name } => {
