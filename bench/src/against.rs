@@ -65,7 +65,7 @@ impl Against {
         println!("PATH   OP   CLIENTS   OTHER/S    THIS/S  RATIO  FROM    TO  P99 R  CPU R");
         for &age in &self.other_age {
             if let (1.., Some(first)) = (age, cells.first()) {
-                eprintln!("peers: the other ages for {age} s");
+                eprintln!("bench: the other ages for {age} s");
                 errors += self.ask(&other, first, age).await?.errors;
             }
             for cell in &cells {

@@ -103,7 +103,7 @@ impl Victim {
 
 /// What came of one measurement.
 #[derive(Debug, Serialize)]
-struct Line {
+struct Sample {
     keys: u32,
     value_bytes: usize,
     per_s: f64,
@@ -122,7 +122,7 @@ struct Line {
 impl Alone {
     pub(crate) async fn run(&self) -> Result<(), String> {
         let doors = Doors::start(Options::default().groups(self.groups).alone()).await?;
-        println!("{}", Line::HEAD);
+        println!("{}", Sample::HEAD);
         let mut lines = Vec::new();
         for &value_bytes in &self.value_bytes {
             let mut written = 0;
@@ -132,7 +132,7 @@ impl Alone {
                 let plan = self.plan(keys, value_bytes);
                 for _ in 0..self.times {
                     let (figures, work) = speed::beside(self.measure(&doors, &plan)).await?;
-                    let line = Line::of(keys, value_bytes, figures?, work, doors.cluster()).await;
+                    let line = Sample::of(keys, value_bytes, figures?, work, doors.cluster()).await;
                     println!("{}", line.text());
                     lines.push(line);
                 }
@@ -169,7 +169,7 @@ impl Alone {
     }
 }
 
-impl Line {
+impl Sample {
     const HEAD: &'static str =
         "      KEYS  VALUE B     PER S    P50 MS    P99 MS  ERRORS  DISK MIB  MEMORY MIB  WORK US";
 

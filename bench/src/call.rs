@@ -21,7 +21,7 @@ const WINDOW: (u32, u32) = (2 << 20, 8 << 20);
 const PREFIX_BYTES: usize = 5;
 
 /// A connection that calls share. One that broke is made anew by the next call.
-pub(crate) struct Line {
+pub(crate) struct GrpcConnection {
     server: Server,
     sender: Mutex<Option<SendRequest<Bytes>>>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Answer<A> {
     pub(crate) message: A,
 }
 
-impl Line {
+impl GrpcConnection {
     pub(crate) fn to(server: Server) -> Self {
         Self { server, sender: Mutex::default() }
     }

@@ -127,7 +127,7 @@ pub(crate) struct Rig {
 impl Rig {
     /// `etcd_leader`: over gRPC, only the member that leads is asked.
     pub(crate) async fn start(groups: u32, etcd_leader: bool) -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("rdb-peers-").tempdir();
+        let folder = tempfile::Builder::new().prefix("rdb-bench-").tempdir();
         let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
         let doors = Doors::start(Options::default().groups(groups).alone()).await?;
         let etcd = Etcd::start(folder.path()).await?;

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 use crate::grpc::Nodes;
-use crate::https::{self, Line};
+use crate::https::{self, HttpsConnection};
 use crate::ports;
 use crate::process::Process;
 use crate::server::Server;
@@ -66,7 +66,7 @@ pub(crate) struct Args {
 }
 
 /// One client's connection to the proxy.
-pub(crate) struct ToEcho(Line);
+pub(crate) struct ToEcho(HttpsConnection);
 
 impl Echo {
     pub(crate) async fn start(folder: &Path) -> Result<Self, String> {
@@ -100,7 +100,7 @@ impl Target for Echo {
     type Connection = ToEcho;
 
     async fn connect(&self) -> Result<ToEcho, String> {
-        Line::to(&self.server).await.map(ToEcho)
+        HttpsConnection::to(&self.server).await.map(ToEcho)
     }
 }
 

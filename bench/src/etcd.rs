@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::front::Front;
-use crate::https::{self, Line};
+use crate::https::{self, HttpsConnection};
 use crate::ports;
 use crate::process::Process;
 use crate::server::Server;
@@ -31,7 +31,7 @@ pub(crate) struct Etcd {
 }
 
 /// One client's connection to the proxy.
-pub(crate) struct ToEtcd(Line);
+pub(crate) struct ToEtcd(HttpsConnection);
 
 /// What both of its requests are made of.
 #[derive(Serialize)]
@@ -93,8 +93,8 @@ impl Etcd {
         let start = Instant::now();
         loop {
             let tried = async {
-                let mut line = Line::to(&self.server).await?;
-                line.post("/v3/kv/put", br#"{"key":"cA==","value":"cA=="}"#).await
+                let mut connection = HttpsConnection::to(&self.server).await?;
+                connection.post("/v3/kv/put", br#"{"key":"cA==","value":"cA=="}"#).await
             };
             match tried.await {
                 Ok(_) => return Ok(()),
@@ -111,7 +111,7 @@ impl Target for Etcd {
     type Connection = ToEtcd;
 
     async fn connect(&self) -> Result<ToEtcd, String> {
-        Line::to(&self.server).await.map(ToEtcd)
+        HttpsConnection::to(&self.server).await.map(ToEtcd)
     }
 }
 

@@ -16,12 +16,12 @@ use client::stream::Stream;
 use hyper::{HeaderMap, Uri};
 use load::{Action, Connection, Operation, Target};
 
-use crate::call::Line;
+use crate::call::GrpcConnection;
 use crate::ours::COLLECTION;
 use crate::server::Server;
 
 /// Connections to each node.
-const LINES_PER_NODE: usize = 8;
+const CONNECTIONS_PER_NODE: usize = 8;
 
 /// Streams of the client library, all together.
 const STREAMS: usize = 8;
@@ -29,44 +29,44 @@ const STREAMS: usize = 8;
 /// Connections that clients take in turn.
 #[derive(Debug)]
 struct Turns<L> {
-    lines: Vec<L>,
+    connections: Vec<L>,
     next: AtomicUsize,
 }
 
 impl<L: Clone> Turns<L> {
-    fn of(lines: Vec<L>) -> Self {
-        Self { lines, next: AtomicUsize::new(0) }
+    fn of(connections: Vec<L>) -> Self {
+        Self { connections, next: AtomicUsize::new(0) }
     }
 
     fn next(&self) -> L {
-        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.lines.len().max(1);
-        self.lines.get(turn).expect("there are connections").clone()
+        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.connections.len().max(1);
+        self.connections.get(turn).expect("there are connections").clone()
     }
 }
 
 /// Nodes of rdb, asked one call at a time.
 pub(crate) struct Nodes {
-    nodes: Vec<Turns<Arc<Line>>>,
+    nodes: Vec<Turns<Arc<GrpcConnection>>>,
     leaders: Arc<Leaders>,
 }
 
 /// Members of etcd, asked one call at a time.
-pub(crate) struct Members(Turns<Arc<Line>>);
+pub(crate) struct Members(Turns<Arc<GrpcConnection>>);
 
 /// Nodes of rdb, asked through streams.
 pub(crate) struct Streams(Turns<Stream>);
 
 pub(crate) struct ToNode {
     /// A connection to each node.
-    nodes: Vec<Arc<Line>>,
+    nodes: Vec<Arc<GrpcConnection>>,
     leaders: Arc<Leaders>,
 }
-pub(crate) struct ToMember(Arc<Line>);
+pub(crate) struct ToMember(Arc<GrpcConnection>);
 pub(crate) struct ToStream(Stream);
 
 impl Nodes {
     pub(crate) fn at(bases: &[String], ca: &Path) -> Result<Self, String> {
-        let node = |base: &String| Ok(lines(&Server::secure(port(base)?, ca, "h2")?));
+        let node = |base: &String| Ok(connections(&Server::secure(port(base)?, ca, "h2")?));
         let nodes = bases.iter().map(node).collect::<Result<_, String>>()?;
         Ok(Self { nodes, leaders: Arc::new(Leaders::among(bases.len())) })
     }
@@ -77,21 +77,22 @@ impl Members {
     pub(crate) async fn at(bases: &[String], leader_only: bool) -> Result<Self, String> {
         let mut all = Vec::new();
         for base in bases {
-            let lines = lines(&Server::plain(port(base)?));
-            let line = lines.next();
+            let connections = connections(&Server::plain(port(base)?));
+            let connection = connections.next();
             let path = "/etcdserverpb.Maintenance/Status";
-            let status: StatusResponse = line.call(path, &StatusRequest {}).await?.message;
+            let status: StatusResponse = connection.call(path, &StatusRequest {}).await?.message;
             let leads = status.header.is_some_and(|header| header.member_id == status.leader);
             if leads && leader_only {
-                return Ok(Self(lines));
+                return Ok(Self(connections));
             }
-            all.push(lines.lines);
+            all.push(connections.connections);
         }
         if leader_only {
             return Err("no member of etcd says that it leads".to_owned());
         }
         // Neighbours in the list are of different members.
-        let turns = (0..LINES_PER_NODE).flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
+        let turns =
+            (0..CONNECTIONS_PER_NODE).flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
         Ok(Self(Turns::of(turns.cloned().collect())))
     }
 }
@@ -108,8 +109,10 @@ impl Streams {
     }
 }
 
-fn lines(server: &Server) -> Turns<Arc<Line>> {
-    Turns::of((0..LINES_PER_NODE).map(|_| Arc::new(Line::to(server.clone()))).collect())
+fn connections(server: &Server) -> Turns<Arc<GrpcConnection>> {
+    Turns::of(
+        (0..CONNECTIONS_PER_NODE).map(|_| Arc::new(GrpcConnection::to(server.clone()))).collect(),
+    )
 }
 
 fn port(base: &str) -> Result<u16, String> {
@@ -161,18 +164,18 @@ impl Connection for ToNode {
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
         let (collection, key) = (COLLECTION.to_owned(), Bytes::from(operation.key()));
         let node = self.leaders.endpoint(&collection, &key).unwrap_or(0);
-        let line = self.nodes.get(node).ok_or("there is no such node")?;
+        let connection = self.nodes.get(node).ok_or("there is no such node")?;
         match operation.action {
             Action::Put => {
                 let value = operation.value().into();
                 let put = kv::PutRequest { collection, key, value, condition: None };
-                let answer = line.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
+                let answer = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
                 self.told(node, &answer.headers);
                 Ok(())
             }
             Action::Get => {
                 let get = kv::GetRequest { collection, key, stale: false };
-                let answer = line.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
+                let answer = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
                 self.told(node, &answer.headers);
                 checked(operation, answer.message.row.map(|row| row.value))
             }

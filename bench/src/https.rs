@@ -29,7 +29,7 @@ const HEADERS_MAX: usize = 32;
 const LINE_END: &str = "\r\n";
 
 /// A client's connection.
-pub(crate) struct Line {
+pub(crate) struct HttpsConnection {
     server: Server,
     /// `None`: it is over.
     stream: Option<Stream>,
@@ -50,7 +50,7 @@ pub(crate) fn server(port: u16, ca: &Path) -> Result<Server, String> {
     Server::secure(port, ca, "http/1.1")
 }
 
-impl Line {
+impl HttpsConnection {
     pub(crate) async fn to(server: &Server) -> Result<Self, String> {
         let stream = Some(connected(server).await?);
         Ok(Self { server: server.clone(), stream, received: BytesMut::new() })

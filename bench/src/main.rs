@@ -1,17 +1,13 @@
-//! Peers: rdb beside etcd and beside the machine's limits, in one run.
+//! Bench: rdb beside etcd and beside the machine's limits, in one run.
 //!
-//! Absolute figures of a machine drift; ratios of what ran minutes apart on it do, too.
-//! So all three stand side by side, idle but for their own heartbeats, and are asked in
-//! turn for seconds each, round after round; a figure is the median of its rounds.
+//! A machine's speed drifts within minutes. So rdb, etcd and an echo server all stay up and
+//! take the load in turn, for seconds each, over several rounds; a figure is their median.
 //!
-//! * [`https`] is the one HTTP client that asks all of them, [`grpc`] those without a proxy,
-//!   by [`call`].
-//! * [`ours`], [`etcd`] and [`echo`] are who is asked, and how a call looks there.
-//! * [`front`] is the proxy before etcd; before the two others it is the shipped one.
-//! * [`doors`] is one cluster of ours by every way in; [`against`] asks two that differ.
-//! * [`alone`] asks rdb only: how it changes with rows, sizes, groups and time; [`speed`] is
-//!   how the machine changes meanwhile.
-//! * [`cell`] is what is measured, [`row`] what came of it, [`limits`] what disks give.
+//! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
+//! * Systems: [`ours`] (by every protocol: [`doors`]), [`etcd`] behind [`front`], and [`echo`].
+//! * [`cell`] is one workload, [`row`] its result; [`limits`] measures the disk.
+//! * [`against`] compares two clusters of rdb that differ in build, size or age.
+//! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -129,13 +125,13 @@ impl Compare {
         let keys = if self.quick { keys.min(1_000) } else { keys };
         let (rounds, seconds) = if self.quick { (1, 1) } else { (self.rounds, self.seconds) };
         let rig = Rig::start(groups, self.etcd_leader).await?;
-        eprintln!("peers: five members each are up; {keys} rows for both");
+        eprintln!("bench: five members each are up; {keys} rows for both");
         rig.fill(keys, value_bytes).await?;
         let time = Duration::from_secs(seconds);
         let mut rows = Vec::new();
         for (n, cell) in cells.iter().enumerate() {
             let row = rig.measure(cell, keys, value_bytes, rounds, time).await?;
-            eprintln!("peers: [{}/{}] {row}", n + 1, cells.len());
+            eprintln!("bench: [{}/{}] {row}", n + 1, cells.len());
             rows.push(row);
         }
         println!("{}", Row::table(&rows));

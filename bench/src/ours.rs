@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tests::proxy::Proxy;
 use tests::{Cluster, Options};
 
-use crate::https::{self, Line};
+use crate::https::{self, HttpsConnection};
 use crate::server::Server;
 
 /// Where all rows are.
@@ -21,7 +21,7 @@ pub(crate) struct Ours {
 }
 
 /// One client's connection to the proxy.
-pub(crate) struct ToOurs(Line);
+pub(crate) struct ToOurs(HttpsConnection);
 
 #[derive(Serialize)]
 struct Command {
@@ -69,7 +69,7 @@ impl Target for Ours {
     type Connection = ToOurs;
 
     async fn connect(&self) -> Result<ToOurs, String> {
-        Line::to(&self.server).await.map(ToOurs)
+        HttpsConnection::to(&self.server).await.map(ToOurs)
     }
 }
 

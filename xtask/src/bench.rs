@@ -1,4 +1,4 @@
-//! Bench: the comparison with bench, built as rdb is deployed, and run.
+//! Bench: builds the benchmarks and rdb as it is deployed, and runs them.
 
 use std::path::Path;
 use std::process::Command;
