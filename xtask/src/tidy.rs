@@ -2,6 +2,7 @@
 //!
 //! * [`source`]: headers, sizes, names and words of Rust files.
 //! * [`markdown`]: titles and links of documents.
+//! * [`layout`]: which folders there are, and which of them are the product.
 //! * [`edges`]: which crate may depend on which.
 //! * [`invariants`]: every numbered property is in code and has a test.
 //! * [`bugs`]: every injected bug is in the code, tested and documented.
@@ -12,6 +13,7 @@
 mod bugs;
 mod edges;
 mod invariants;
+mod layout;
 mod markdown;
 mod mirrors;
 mod source;
@@ -27,6 +29,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     let texts = tree::read(root)?;
     let mut findings = Vec::new();
     for text in &texts {
+        layout::check_file(&text.path, &mut findings);
         source::check(text, &mut findings);
         if text.is("md") {
             markdown::check(root, text, &mut findings);
@@ -36,7 +39,9 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     invariants::check(&texts, &mut findings);
     mirrors::check(&texts, &mut findings);
     bugs::check(&texts, &mut findings);
-    edges::check(&metadata::query(root)?, &mut findings);
+    let metadata = metadata::query(root)?;
+    layout::check_dependencies(&metadata, &mut findings);
+    edges::check(&metadata, &mut findings);
     findings.sort();
     findings.dedup();
     Ok(findings)

@@ -30,11 +30,6 @@ impl Text {
     pub(crate) fn is(&self, kind: &str) -> bool {
         self.name().rsplit_once('.').is_some_and(|(_, found)| found == kind)
     }
-
-    /// Whether a path segment is `folder`.
-    pub(crate) fn is_under(&self, folder: &str) -> bool {
-        self.path.split('/').rev().skip(1).any(|segment| segment == folder)
-    }
 }
 
 /// The root of the workspace.

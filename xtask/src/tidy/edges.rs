@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::finding::Finding;
 use crate::metadata::{list, text};
 
-/// One crate's place.
-struct Place {
+/// One crate and its allowed dependencies.
+struct Crate {
     name: &'static str,
     /// Our crates it may use.
     uses: &'static [&'static str],
@@ -18,28 +18,28 @@ struct Place {
 }
 
 /// Every crate of the workspace, bottom up.
-const PLACES: [Place; 21] = [
-    Place { name: "fuzz", uses: &[], tests_use: &[] },
-    Place { name: "failpoints", uses: &[], tests_use: &[] },
-    Place { name: "api", uses: &[], tests_use: &["fuzz"] },
-    Place { name: "certificates", uses: &[], tests_use: &["fuzz"] },
-    Place { name: "linger", uses: &[], tests_use: &[] },
-    Place { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
-    Place { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
-    Place { name: "state", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz", "wal"] },
-    Place {
+const CRATES: [Crate; 21] = [
+    Crate { name: "fuzz", uses: &[], tests_use: &[] },
+    Crate { name: "failpoints", uses: &[], tests_use: &[] },
+    Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "certificates", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "linger", uses: &[], tests_use: &[] },
+    Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
+    Crate { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
+    Crate { name: "state", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz", "wal"] },
+    Crate {
         name: "raft",
         uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
         tests_use: &["fuzz"],
     },
-    Place { name: "server", uses: &["api", "certificates", "linger"], tests_use: &["fuzz"] },
-    Place {
+    Crate { name: "server", uses: &["api", "certificates", "linger"], tests_use: &["fuzz"] },
+    Crate {
         name: "client",
         uses: &["api", "failpoints"],
         tests_use: &["certificates", "fuzz", "server"],
     },
-    Place { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
-    Place {
+    Crate { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
+    Crate {
         name: "rdb",
         uses: &[
             "api",
@@ -54,18 +54,18 @@ const PLACES: [Place; 21] = [
         ],
         tests_use: &["fuzz"],
     },
-    Place { name: "load", uses: &[], tests_use: &[] },
-    Place { name: "rdbctl", uses: &["api", "load", "client"], tests_use: &["server"] },
-    Place { name: "oracle", uses: &[], tests_use: &[] },
-    Place { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
-    Place {
+    Crate { name: "load", uses: &[], tests_use: &[] },
+    Crate { name: "rdbctl", uses: &["api", "load", "client"], tests_use: &["server"] },
+    Crate { name: "oracle", uses: &[], tests_use: &[] },
+    Crate { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
+    Crate {
         name: "tests",
         uses: &["api", "client", "disk", "raft", "server", "state", "wal"],
         tests_use: &[],
     },
-    Place { name: "chaos", uses: &["api", "oracle", "failpoints", "tests"], tests_use: &[] },
-    Place { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
-    Place { name: "xtask", uses: &[], tests_use: &[] },
+    Crate { name: "chaos", uses: &["api", "oracle", "failpoints", "tests"], tests_use: &[] },
+    Crate { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
+    Crate { name: "xtask", uses: &[], tests_use: &[] },
 ];
 
 /// Outside crates that only some of ours may name, and why.
@@ -83,7 +83,7 @@ const OWNED: [(&str, &[&str], &str); 3] = [
 pub(crate) fn check(metadata: &Value, findings: &mut Vec<Finding>) {
     for package in list(metadata, "packages") {
         let name = text(package, "name");
-        let Some(place) = PLACES.iter().find(|place| place.name == name) else {
+        let Some(place) = CRATES.iter().find(|place| place.name == name) else {
             let message = format!("crate `{name}` has no place in xtask/src/tidy/edges.rs");
             findings.push(Finding::in_file("Cargo.toml", message));
             continue;
@@ -94,7 +94,7 @@ pub(crate) fn check(metadata: &Value, findings: &mut Vec<Finding>) {
     }
 }
 
-fn edge(place: &Place, dependency: &Value, findings: &mut Vec<Finding>) {
+fn edge(place: &Crate, dependency: &Value, findings: &mut Vec<Finding>) {
     let to = text(dependency, "name");
     let ours = dependency.get("path").is_some_and(Value::is_string);
     let for_tests = text(dependency, "kind") == "dev";
@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn the_table_itself_points_downwards() {
-        for (height, place) in PLACES.iter().enumerate() {
+        for (height, place) in CRATES.iter().enumerate() {
             for used in place.uses.iter().chain(place.tests_use) {
-                let below = PLACES.iter().take(height).any(|lower| lower.name == *used);
+                let below = CRATES.iter().take(height).any(|lower| lower.name == *used);
                 assert!(below, "{} uses {used}", place.name);
             }
         }

@@ -47,9 +47,12 @@ pub(crate) fn check(text: &Text, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Whether the whole file exists for tests only.
+/// Whether the whole file is tests. The simulator and the other tools under `tests/` are
+/// programs with tests of their own, and keep the rules of production code.
 fn is_test_file(text: &Text) -> bool {
-    text.is_under("tests") || text.is_under("scripts") || text.name() == "tests.rs"
+    let path = text.path.strip_prefix("tests/").unwrap_or(&text.path);
+    text.path.starts_with("tests/cluster/")
+        || path.split('/').any(|segment| ["tests", "scripts", "tests.rs"].contains(&segment))
 }
 
 fn name(text: &Text, findings: &mut Vec<Finding>) {
@@ -215,6 +218,14 @@ mod tests {
         assert_eq!(messages("a/src/b.rs", &text).len(), 1);
         let text = format!("//! A: b\n{}", line.repeat(600));
         assert_eq!(messages("a/src/b/tests.rs", &text).len(), 0);
+    }
+
+    #[test]
+    fn the_tools_under_tests_keep_the_size_limit() {
+        let text = format!("//! A: b\n{}", "fn f() {}\n".repeat(600));
+        assert_eq!(messages("tests/sim/src/b.rs", &text).len(), 1);
+        assert_eq!(messages("tests/sim/tests/b.rs", &text).len(), 0);
+        assert_eq!(messages("tests/cluster/src/b.rs", &text).len(), 0);
     }
 
     #[test]
