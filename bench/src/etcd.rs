@@ -57,6 +57,16 @@ struct Kv<'a> {
     value: &'a str,
 }
 
+/// The version of the `etcd` in PATH, such as `3.5.16`.
+pub(crate) fn version() -> Result<String, String> {
+    let output = Command::new("etcd").arg("--version").output();
+    let output =
+        output.map_err(|error| format!("start etcd (Debian's package etcd-server): {error}"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+    version.map(str::to_owned).ok_or_else(|| "`etcd --version` names no version".to_owned())
+}
+
 impl Etcd {
     /// Starts it in a folder of its own, and waits until it writes.
     pub(crate) async fn start(folder: &Path) -> Result<Self, String> {

@@ -5,7 +5,7 @@
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
 //! * Systems: [`ours`] (by every protocol: [`doors`]), [`etcd`] behind [`front`], and [`echo`].
-//! * [`cell`] is one workload, [`row`] its result; [`limits`] measures the disk.
+//! * [`cell`] is one workload, [`row`] its result, [`chart`] draws it; [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
 //!
@@ -21,6 +21,7 @@ mod against;
 mod alone;
 mod call;
 mod cell;
+mod chart;
 mod doors;
 mod echo;
 mod etcd;
@@ -39,6 +40,7 @@ mod speed;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
@@ -92,6 +94,9 @@ struct Compare {
     /// Writes the rows into this file, as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
+    /// Draws the requests per second of rdb and etcd into this file, unless a call failed.
+    #[arg(long, value_name = "FILE.svg")]
+    chart: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -124,8 +129,9 @@ impl Compare {
         let Scope { groups, keys, value_bytes, .. } = self.scope;
         let keys = if self.quick { keys.min(1_000) } else { keys };
         let (rounds, seconds) = if self.quick { (1, 1) } else { (self.rounds, self.seconds) };
+        let etcd_version = etcd::version()?;
         let rig = Rig::start(groups, self.etcd_leader).await?;
-        eprintln!("bench: five members each are up; {keys} rows for both");
+        eprintln!("bench: five nodes each of rdb and etcd {etcd_version} are up; {keys} rows");
         rig.fill(keys, value_bytes).await?;
         let time = Duration::from_secs(seconds);
         let mut rows = Vec::new();
@@ -136,8 +142,19 @@ impl Compare {
         }
         println!("{}", Row::table(&rows));
         println!("{}", limits::measure(time)?);
-        conclude(&rows, self.json.as_deref(), rows.iter().map(|row| row.errors).sum())
+        conclude(&rows, self.json.as_deref(), rows.iter().map(|row| row.errors).sum())?;
+        let Some(path) = &self.chart else { return Ok(()) };
+        let cores = available_parallelism().map_or(1, usize::from);
+        let conditions = format!(
+            "Five nodes and their clients on {cores} cores; values of {value_bytes} bytes; \
+             median of {rounds} x {seconds} s"
+        );
+        write(path, &chart::draw(&rows, &etcd_version, &conditions))
     }
+}
+
+fn write(path: &Path, text: &str) -> Result<(), String> {
+    fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Keeps what was measured as JSON, if a file is named for it. A run in which calls failed
@@ -145,7 +162,7 @@ impl Compare {
 fn conclude<R: Serialize>(rows: &[R], json: Option<&Path>, errors: u64) -> Result<(), String> {
     if let Some(path) = json {
         let text = serde_json::to_string_pretty(rows).map_err(|error| error.to_string())?;
-        fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))?;
+        write(path, &text)?;
     }
     match errors {
         0 => Ok(()),

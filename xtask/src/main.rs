@@ -47,7 +47,7 @@ const USAGE: &str = "usage: cargo xtask <command>
          kill nodes at every crash point, N times each (1)
   soak [--rounds N]
          simulations, chaos and crashes, N times (20) with new seeds
-  bench compare [--quick] [--only PATH/OP,...] [--json FILE]
+  bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
          rdb beside etcd (five members each) and the machine's limits, in one run
   bench against [OTHER] [--other-groups N] [--other-keys N] [--other-age S,...] [--only PATH/OP,...]
          this rdb and one of another build, size or age, in turn: what does that make?
