@@ -15,8 +15,7 @@ pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool 
     if !cargo(root, &BUILD, &[]) {
         return false;
     }
-    let ran = metadata::query(root).and_then(|metadata| {
-        let target = Path::new(metadata::text(&metadata, "target_directory"));
+    let ran = metadata::target_directory(root).and_then(|target| {
         let program = target.join("dist/bench");
         let status = Command::new(&program).current_dir(root).args(arguments).status();
         status.map_err(|error| format!("start {}: {error}", program.display()))

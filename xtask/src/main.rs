@@ -4,6 +4,7 @@
 //! * `cargo xtask test`: all tests, after installing what they start ([`setup`]).
 //! * `cargo xtask fix`: formats, and applies what clippy can fix itself.
 //! * `cargo xtask tidy`: the house rules that no compiler knows ([`tidy`]).
+//! * `cargo xtask package`: the Debian package ([`package`]).
 //! * `cargo xtask fuzz`: hostile bytes at every decoder, for long ([`fuzz`]).
 //! * `cargo xtask sim`, `cargo xtask chaos`: break simulated clusters, or five real
 //!   nodes for a while. `cargo xtask crashes`: kills nodes at every crash point.
@@ -26,6 +27,7 @@ mod finding;
 mod fuzz;
 mod gate;
 mod metadata;
+mod package;
 mod setup;
 mod tidy;
 mod tree;
@@ -41,6 +43,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          the same, then `cargo test --workspace` with these arguments
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
+  package [--binaries DIR] [--out DIR]
+         make a Debian package (in target/debian); builds rdb and rdbctl unless given
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   chaos  break five real nodes for a while: --seconds N --seed S [--history FILE]
   crashes [--rounds N] [--seed S] [--only POINT,...]
@@ -66,6 +70,10 @@ fn main() -> ExitCode {
         Some("test") => setup::run() && gate::test(&root, arguments),
         Some("fix") => gate::fix(&root),
         Some("tidy") => report("tidy", tidy::check(&root)),
+        Some("package") => match package::Plan::parse(arguments) {
+            Some(plan) => plan.run(&root),
+            None => return misused(),
+        },
         Some("fuzz") => match fuzz::Plan::parse(arguments) {
             Some(plan) => plan.run(&root),
             None => return misused(),

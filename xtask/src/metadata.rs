@@ -1,6 +1,6 @@
 //! Metadata: what cargo knows about our crates.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -15,6 +15,11 @@ pub(crate) fn query(root: &Path) -> Result<Value, String> {
         return Err(format!("cargo metadata failed: {}", why.trim()));
     }
     serde_json::from_slice(&output.stdout).map_err(|error| format!("cargo metadata: {error}"))
+}
+
+/// Where cargo puts what it builds.
+pub(crate) fn target_directory(root: &Path) -> Result<PathBuf, String> {
+    Ok(text(&query(root)?, "target_directory").into())
 }
 
 /// A text field, empty if it is absent.

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# build.sh BINARIES OUT: packs rdb and rdbctl from the folder BINARIES into a Debian package
+# in the folder OUT. They are run, so they must be built for this machine. Needs no root.
+set -euo pipefail
+umask 022
+
+fail() {
+    echo "package: $1" >&2
+    exit 1
+}
+
+[ $# -eq 2 ] || fail "usage: build.sh BINARIES OUT"
+binaries=$1 out=$2 here=$(dirname "$0")
+for tool in dpkg-deb objdump strip; do
+    command -v $tool >/dev/null || fail "$tool is missing; install the packages dpkg and binutils"
+done
+
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
+chmod 755 "$tree"
+share=$tree/usr/share
+mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions} \
+    "$share/fish/vendor_completions.d"
+
+for name in rdb rdbctl; do
+    [ -x "$binaries/$name" ] || fail "there is no program $binaries/$name"
+    program=$tree/usr/bin/$name
+    install -D "$binaries/$name" "$program"
+    # Symbols stay, for backtraces.
+    strip --strip-debug "$program"
+    "$program" man "$share/man/man1" >/dev/null
+    "$program" completion bash >"$share/bash-completion/completions/$name"
+    "$program" completion zsh >"$share/zsh/vendor-completions/_$name"
+    "$program" completion fish >"$share/fish/vendor_completions.d/$name.fish"
+done
+gzip -9n "$share"/man/man1/*
+
+install -D -m 644 -t "$tree/etc/rdb" "$here/node.toml"
+install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here/rdb.service"
+install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian" "$here/../../docs/operations.md"
+install -m 644 "$here/../../LICENSE" "$share/doc/rdb/copyright"
+install -D -t "$tree/DEBIAN" "$here"/{postinst,prerm,postrm}
+echo /etc/rdb/node.toml >"$tree/DEBIAN/conffiles"
+(cd "$tree" && find usr -type f -exec md5sum {} + | sort -k 2 >DEBIAN/md5sums)
+
+# In Debian's order, 1.0.0~rc.1 comes before 1.0.0.
+version=$("$tree/usr/bin/rdb" --version | cut -d ' ' -f 2 | tr - '~')
+glibc=$(objdump -p "$tree"/usr/bin/* | sed -n 's/.*GLIBC_\([0-9]\)/\1/p' | sort -V | tail -n 1)
+sed -e "s/@VERSION@/$version/" -e "s/@GLIBC@/${glibc:-0}/" \
+    -e "s/@ARCHITECTURE@/$(dpkg --print-architecture)/" \
+    -e "s/@SIZE@/$(du -sk "$tree" | cut -f 1)/" "$here/control" >"$tree/DEBIAN/control"
+
+mkdir -p "$out"
+dpkg-deb --root-owner-group --build "$tree" "$out"

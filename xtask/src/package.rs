@@ -1,0 +1,49 @@
+//! Package: builds the Debian package. `deploy/debian/build.sh` says what goes into it.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::gate::cargo;
+use crate::metadata;
+
+const BUILD: [&str; 8] =
+    ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "rdbctl"];
+
+/// What was asked for.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// A folder with `rdb` and `rdbctl`; without one they are built.
+    binaries: Option<PathBuf>,
+    /// Where the package goes, if not to `target/debian`.
+    out: Option<PathBuf>,
+}
+
+impl Plan {
+    /// Reads `[--binaries DIR] [--out DIR]`.
+    pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Self> {
+        let mut plan = Self::default();
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--binaries" => plan.binaries = Some(arguments.next()?.into()),
+                "--out" => plan.out = Some(arguments.next()?.into()),
+                _ => return None,
+            }
+        }
+        Some(plan)
+    }
+
+    /// Builds the package; whether that worked.
+    pub(crate) fn run(self, root: &Path) -> bool {
+        if self.binaries.is_none() && !cargo(root, &BUILD, &[]) {
+            return false;
+        }
+        let status = metadata::target_directory(root).and_then(|target| {
+            Command::new(root.join("deploy/debian/build.sh"))
+                .arg(self.binaries.unwrap_or_else(|| target.join("dist")))
+                .arg(self.out.unwrap_or_else(|| target.join("debian")))
+                .status()
+                .map_err(|error| format!("start deploy/debian/build.sh: {error}"))
+        });
+        status.inspect_err(|why| eprintln!("package: {why}")).is_ok_and(|status| status.success())
+    }
+}
