@@ -5,6 +5,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use crate::{report, setup, tidy};
@@ -46,12 +47,19 @@ const CLIPPY: [&str; 7] =
 
 const DOC: [&str; 4] = ["doc", "--workspace", "--no-deps", "--locked"];
 
+/// The slow tests mostly wait, and `tests/cluster` has slots for this many clusters at once.
+const TEST_THREADS_MIN: usize = 4;
+
 /// All tests, or those that these arguments of `cargo test` choose.
 pub(crate) fn test(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
-    let chosen: Vec<String> = arguments.collect();
-    let mut whole = vec!["test", "--workspace", "--locked"];
+    // Cargo refuses a flag that is given twice.
+    let chosen: Vec<String> = arguments.filter(|word| word != "--no-fail-fast").collect();
+    let mut whole = vec!["test", "--workspace", "--locked", "--no-fail-fast"];
     whole.extend(chosen.iter().map(String::as_str));
-    cargo(root, &whole, &[])
+    let threads = std::env::var("RUST_TEST_THREADS").unwrap_or_else(|_| {
+        available_parallelism().map_or(1, usize::from).max(TEST_THREADS_MIN).to_string()
+    });
+    cargo(root, &whole, &[("RUST_TEST_THREADS", &threads)])
 }
 
 fn deny(root: &Path) -> bool {
