@@ -5,7 +5,8 @@
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
 //! * Systems: [`ours`] (by every protocol: [`doors`]), [`etcd`] behind [`front`], and [`echo`].
-//! * [`cell`] is one workload, [`row`] its result, [`chart`] draws it; [`limits`] measures the disk.
+//! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
+//! * [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
 //!
