@@ -1,6 +1,7 @@
 //! The vocabulary every other crate shares. No I/O, no openraft, no LMDB.
 //!
 //! * [`id`]: names of things, each its own type so that a swap does not compile.
+//! * [`exit`]: the exit codes of the programs.
 //! * [`figures`]: what a node measures of itself, as values without names.
 //! * [`limits`]: every bound of the system, in one place, with its reason.
 //! * [`budget`]: the memory that bodies of requests and answers may take.

@@ -56,8 +56,8 @@ impl Node {
         let options = wal::Options { map_bytes: MAP_BYTES, ..wal::Options::default() };
         let lmdb = LmdbStore::open(&directory.join("replication"), MAP_BYTES).expect("log opens");
         let broken = |fault: &disk::Fault| panic!("{fault}");
-        let wal =
-            Wal::on_store(lmdb, identity, options, Driver::Inline, broken).expect("log opens");
+        let wal = Wal::on_store(Arc::new(lmdb), identity, options, Driver::Inline, broken)
+            .expect("log opens");
         let log = wal.group::<Types, _>(GROUP, Codec).expect("group opens");
         let watermark = Arc::new(Watermark(wal.flushed(GROUP)));
         let options = OpenOptions::new(CLUSTER, GROUP, INCARNATION, boot.to_owned(), watermark);

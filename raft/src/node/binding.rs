@@ -33,6 +33,7 @@ pub type ProposalResult = ClientWriteResult<Types>;
 /// The outcome of one append message.
 pub type AppendResult = StreamAppendResult<Types>;
 
+// Written out because `openraft::declare_raft_types!` cannot set `Responder<T>`.
 impl openraft::RaftTypeConfig for Types {
     type D = Payload;
     type R = Answers;

@@ -137,6 +137,8 @@ impl Node {
         }
         // Requests may still hold the replica that was closed.
         while wal.is_open(gid) {
+            let wal = wal.clone();
+            blocking(move || wal.drain(gid)).await;
             tokio::time::sleep(self.options.timers.heartbeat).await;
         }
         let (disk, flushed, wal) = (&self.world.disk, wal.flushed(gid), wal.clone());

@@ -28,8 +28,7 @@ use api::service::{
 use api::snapshot::Noted;
 use api::status::Status;
 use api::{
-    CollectionId, Command, GroupId, MetaCommand, MetaOperation, Operation, Outcome, Refusal,
-    ShardId, Verdict,
+    CollectionId, Command, GroupId, MetaCommand, MetaOperation, Outcome, Refusal, ShardId, Verdict,
 };
 use state::MetaView;
 
@@ -185,8 +184,7 @@ impl Router {
         write: &Write,
         attempts: &mut Attempts,
     ) -> Result<Written, Failure> {
-        let creates =
-            !matches!(write.operation, Operation::Delete { .. } | Operation::DeleteValue { .. });
+        let creates = write.operation.takes_room();
         let fingerprint = write.operation.fingerprint(&write.collection);
         let mut issued_at_ms = None;
         let mut sent_to = None;

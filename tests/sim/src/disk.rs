@@ -188,10 +188,10 @@ impl Storage for SimDisk {
             }
             Breaks::Nothing | Breaks::Log(..) | Breaks::Broke => Arc::new(LmdbFlush),
         };
-        let log = inner.log.clone();
+        let log = Arc::new(inner.log.clone());
         Ok(match inner.breaks {
             Breaks::Log(batch, failure) => Arc::new(FailingStore::new(log, batch, failure)),
-            Breaks::Nothing | Breaks::State(..) | Breaks::Broke => Arc::new(log),
+            Breaks::Nothing | Breaks::State(..) | Breaks::Broke => log,
         })
     }
 

@@ -12,6 +12,7 @@ use crate::tree::Text;
 
 const SETTINGS: &str = "cmd/rdb/src/config/setting.rs";
 const EXITS: &str = "cmd/rdb/src/exit.rs";
+const EXIT_NUMBERS: &str = "api/src/exit.rs";
 const OPERATIONS: &str = "docs/operations.md";
 const README: &str = "README.md";
 const TEST_MARK: &str = "<!-- test command -->";
@@ -25,7 +26,8 @@ pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
         compare(&settings(code), &documented_settings(operations), findings);
     }
     if let Some(code) = text(EXITS) {
-        compare(&exits(code), &documented_exits(operations), findings);
+        let numbers = text(EXIT_NUMBERS).unwrap_or_default();
+        compare(&exits(numbers, code), &documented_exits(operations), findings);
     }
     if test_command(text(README).unwrap_or_default()).is_none() {
         let message = format!("`{TEST_MARK}` must stand before a block with one command");
@@ -75,11 +77,11 @@ fn setting(group: &str, key: &str, default: Option<&str>) -> String {
     }
 }
 
-/// `exit code n`, from arms `Self::Name => n,`.
-fn exits(code: &str) -> BTreeSet<String> {
-    let numbers = code.lines().filter_map(|line| {
-        let number = line.trim().strip_prefix("Self::")?.split_once(" => ")?.1.strip_suffix(',')?;
-        number.chars().all(|c| c.is_ascii_digit()).then(|| format!("exit code {number}"))
+/// `exit code n`, for the variants `Name = n,` that a program lists as `(Exit::Name, "...")`.
+fn exits(variants: &str, program: &str) -> BTreeSet<String> {
+    let numbers = variants.lines().filter_map(|line| {
+        let (name, number) = line.trim().strip_suffix(',')?.split_once(" = ")?;
+        program.contains(&format!("(Exit::{name}, \"")).then(|| format!("exit code {number}"))
     });
     numbers.collect()
 }
@@ -131,9 +133,9 @@ mod tests {
 
     #[test]
     fn exit_codes_agree() {
-        let code = "match self {\n    Self::Success => 0,\n    Self::Fault => 20,\n}\n\
-            Self::Success => \"success\",\n";
-        assert_eq!(exits(code), documented_exits("| code |\n| 0 | ok |\n| 20 | disk |\n"));
+        let all = "enum Exit {\n    Success = 0,\n    Limit = 9,\n    Fault = 20,\n}\n";
+        let code = "(Exit::Success, \"success\"),\n(Exit::Fault, \"fault\"),\n";
+        assert_eq!(exits(all, code), documented_exits("| code |\n| 0 | ok |\n| 20 | disk |\n"));
     }
 
     #[test]

@@ -84,7 +84,7 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
     let leaderless: Vec<_> = (0..=groups).filter(|gid| !led(*gid)).collect();
     let knows_leaders = |status: &Status| status.groups.iter().all(|group| group.leader.is_some());
     let ready = statuses.iter().filter(|status| status.ready).count();
-    let serving = leaderless.is_empty() && ready * 2 > answers.len();
+    let serving = leaderless.is_empty() && ready >= api::majority::of(answers.len());
     let good =
         |status: &Option<Status>| status.as_ref().is_some_and(|s| s.ready && knows_leaders(s));
     let whole = serving && running.iter().zip(answers).all(|(runs, status)| !runs || good(status));

@@ -153,7 +153,7 @@ impl Supervisor {
     ) -> Result<(), Failure> {
         let alive = running.iter().filter(|runs| **runs).count();
         let all = running.len();
-        let reason = if alive * 2 <= all {
+        let reason = if alive < api::majority::of(all) {
             format!("only {alive} of {all} nodes still run, a majority is needed")
         } else if alive < all && readiness.unfounded {
             format!("only {alive} of {all} nodes still run, a new cluster needs all of them")

@@ -256,6 +256,6 @@ fn merged(views: &[View<'_>], nodes: &[Node]) -> Option<Group> {
 /// How many of the voters that are up could go before there is no majority.
 fn spare(replicas: &[Replica]) -> Option<usize> {
     let voters = || replicas.iter().filter(|replica| replica.state != ReplicaState::Learner);
-    let majority = voters().count() / 2 + 1;
+    let majority = api::majority::of(voters().count());
     voters().filter(|replica| replica.up).count().checked_sub(majority)
 }

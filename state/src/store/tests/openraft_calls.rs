@@ -2,38 +2,13 @@
 
 use futures::stream;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::lab::{Lab, applied, entry, expected, log_to, shown};
-use crate::membership::LeaderId;
 use crate::raft_machine::CHUNK_ENTRIES_MAX;
-use crate::store::Entry;
 
-/// What crate `raft` will declare.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Types;
-
-impl RaftTypeConfig for Types {
-    type D = api::Payload;
-    type R = api::Answers;
-    type NodeId = api::NodeId;
-    type Node = api::Member;
-    type Term = u64;
-    type LeaderId = LeaderId;
-    type Vote = openraft::impls::Vote<LeaderId>;
-    type Payload = EntryPayload<api::Payload, api::NodeId, api::Member>;
-    type Entry = Entry;
-    type Responder<T>
-        = openraft::impls::ProgressResponder<Self, T>
-    where
-        T: OptionalSend + 'static;
-    type Batch<T>
-        = openraft::impls::InlineBatch<T>
-    where
-        T: OptionalSend + 'static;
-    type AsyncRuntime = openraft::impls::TokioRuntime;
-    type ErrorSource = openraft::impls::BoxedErrorSource;
-}
+openraft::declare_raft_types!(
+    Types: D = api::Payload, R = api::Answers, NodeId = api::NodeId, Node = api::Member
+);
 
 fn machine(store: &mut impl RaftStateMachine<Types>) -> &mut impl RaftStateMachine<Types> {
     store
