@@ -83,14 +83,14 @@ impl Store {
         let asked = entries.len();
         let hand_out =
             move |mut answers: Vec<Answers>| hand_out(answers.split_off(answers.len() - asked));
-        self.orders.admit(&entries, &self.shared).await?;
+        self.orders.wait_for_log(|| last_index(&entries), &self.shared).await?;
         let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
         self.submit(Some(Box::new(hand_out)), push).await
     }
 
     /// Takes over entries that nobody waits for, and applies them soon.
     pub async fn apply_soon(&self, entries: Vec<Entry>) -> Result<(), Fault> {
-        self.orders.admit(&entries, &self.shared).await?;
+        self.shared.health.check()?;
         let is_due = self.push(&mut self.backlog.pending.lock(), entries, self.follower_delay());
         if is_due {
             self.settle().await?;
@@ -120,9 +120,9 @@ impl Store {
         let wanted = self.backlog.wanted.load(Ordering::Acquire) + 1;
         let bytes_max = PENDING_BYTES_MAX.min(self.shared.options.map_bytes / MAP_PARTS);
         let is_due = pending.bytes >= bytes_max
-|| pending.first.is_some_and(|first| first <= wanted)
-// This node itself waits for what the meta group decides.
-|| self.group() == GroupId::META;
+            || pending.first.is_some_and(|first| first <= wanted)
+            // This node itself waits for what the meta group decides.
+            || self.group() == GroupId::META;
         if !is_due && !std::mem::replace(&mut pending.has_timer, true) {
             tokio::spawn(self.clone().commit_within(delay));
         }
@@ -163,6 +163,8 @@ impl Store {
         hand_out: Option<HandOut>,
         prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
+        let last = || last_index(&self.backlog.pending.lock().entries);
+        self.orders.wait_for_log(last, &self.shared).await?;
         let slot = self.orders.reserve(&self.shared).await?;
         let (done, applied) = Done::new();
         {
@@ -179,7 +181,11 @@ impl Store {
 }
 
 /// Bytes of what clients and the system put into an entry.
-pub(crate) fn payload_bytes(entry: &Entry) -> usize {
+pub(crate) fn last_index(entries: &[Entry]) -> Option<u64> {
+    entries.last().map(|entry| entry.log_id.index)
+}
+
+fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,

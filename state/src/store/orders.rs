@@ -7,9 +7,9 @@ use disk::Fault;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use super::Shared;
 use super::options::Driver;
 use super::thread::{Inbox, Order, StateWorker};
-use super::{Entry, Shared};
 
 /// Orders that may wait for the state thread.
 pub(super) const ORDERS_MAX: usize = 4;
@@ -36,16 +36,20 @@ impl Orders {
         }
     }
 
-    /// Lets an inline store wait for the log before it accepts entries. The thread waits when it
+    /// Has an inline store wait until the log has flushed entry `last`. The thread waits when it
     /// commits; an inline store would block the simulation there.
-    pub(super) async fn admit(&self, entries: &[Entry], store: &Shared) -> Result<(), Fault> {
-        if let (Self::Inline(_), Some(last)) = (self, entries.last()) {
-            while !store.options.log.wait_until(last.log_id.index, Duration::ZERO) {
-                store.health.check()?;
-                tokio::time::sleep(LOOK_EVERY).await;
-            }
+    pub(super) async fn wait_for_log(
+        &self,
+        last: impl Fn() -> Option<u64>,
+        store: &Shared,
+    ) -> Result<(), Fault> {
+        while matches!(self, Self::Inline(_))
+            && last().is_some_and(|index| !store.options.log.wait_until(index, Duration::ZERO))
+        {
+            store.health.check()?;
+            tokio::time::sleep(LOOK_EVERY).await;
         }
-        store.health.check()
+        Ok(())
     }
 
     /// Waits for room in the queue.
