@@ -345,9 +345,10 @@ fn outlived(own: u64, heard: &Answers) -> Option<String> {
     let newer = heard.values().flatten().max_by_key(|hello| hello.newest);
     let newer = newer.filter(|hello| hello.newest > 0)?;
     Some(format!(
-        "this data directory is an old copy: it is generation {own}, and {} has met another copy of \
-         it with generation {}. This one may lack what this node acknowledged since, so it must not \
-         vote; put the newest copy back, or move this one away and start with an empty one",
+        "this data directory is an old copy: it is generation {own}, and {} has met another copy \
+         of it with generation {}. This one may lack what this node acknowledged since, so it \
+         must not vote; put the newest copy back, or move this one away and start with an empty \
+         one",
         newer.name, newer.newest,
     ))
 }

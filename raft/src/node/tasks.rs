@@ -94,9 +94,10 @@ impl Node {
             self.look_after(&cluster, adopted.clone(), router);
             std::future::pending().await
         };
+        let greet = founding::keep_in_touch(&greeting, &cluster, &adopted, &tell);
         (self.world.on_fatal)(tokio::select! {
             biased;
-            why = founding::keep_in_touch(&greeting, &cluster, &adopted, &tell) => Fatal::Refused(why),
+            why = greet => Fatal::Refused(why),
             fatal = serve => fatal,
         });
     }
@@ -110,7 +111,8 @@ impl Node {
             let reconciler = Reconciler { group, cluster, router, adopted };
             async move {
                 let initialize = opening::initialize(&reconciler.group, &reconciler.adopted);
-                tokio::join!(biased; initialize, reconciler.run(), node.catch_up(&reconciler.group));
+                let catch_up = node.catch_up(&reconciler.group);
+                tokio::join!(biased; initialize, reconciler.run(), catch_up);
             }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();

@@ -183,8 +183,8 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
     let started =
         |n| compose.docker(&["inspect", "--format", "{{.State.StartedAt}}", &compose.node(n)]);
     let before: Vec<_> = (0..NODES).map(started).collect();
-    let start = "objcopy --add-section .other=LICENSE \"$0\" ~/other/rdb && cp \"$0\"ctl ~/other && \
-                 ./startupDev.sh --binaries ~/other 2>&1";
+    let start = "objcopy --add-section .other=LICENSE \"$0\" ~/other/rdb && \
+                 cp \"$0\"ctl ~/other && ./startupDev.sh --binaries ~/other 2>&1";
     fs::create_dir_all(compose.home().join("other")).expect("the home is ours");
     let start = || printed(compose.shell().args(["-c", start]).arg(binary::path()));
     let said = tokio::task::block_in_place(start);

@@ -1,6 +1,6 @@
-//! Kills nodes at every point that is planted for it, and judges what clients saw.
+//! Kills nodes at every crash point, and judges what clients saw.
 //!
-//! Needs an `rdb` in which they are planted; `cargo xtask crashes` builds it.
+//! Needs an `rdb` with failpoints; `cargo xtask crashes` builds it.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is what it is for")]
 
@@ -21,7 +21,7 @@ use tests::program;
 /// not for the plan to say; the later clusters are only for what is left, some 10 s each.
 const CLUSTERS_PER_ROUND: u64 = 8;
 
-/// Kills nodes at every point that is planted for it, and judges what clients saw.
+/// Kills nodes at every crash point, and judges what clients saw.
 #[derive(Debug, Parser)]
 struct Args {
     /// How often every point must come, in each of its scenes.

@@ -49,7 +49,8 @@ fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
 fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     // Nodes are counted from the leader.
     let (all, few): (&[usize], &[usize]) = (&[0, 1, 2, 3, 4], &[0, 3, 4]);
-    let cases: [(&[&[usize]], &[usize], bool); 5] = [
+    type Nodes<'n> = &'n [usize];
+    let cases: [(&[Nodes<'_>], Nodes<'_>, bool); 5] = [
         (&[all, few], &[0, 1, 2], false),
         (&[all, few], &[0, 3], false),
         (&[all, few], &[0, 1, 3], true),
