@@ -48,7 +48,7 @@ pub async fn the_proxy_stops_for_requests_only(compose: &Compose) {
     let base = format!("https://localhost:{}", compose.port());
     let (asked, patience) = (request(br#"{"action":"list collections"}"#), Duration::from_secs(15));
     let connect = async || {
-        let mut raw = Raw::connect(&base, &compose.certificate("ca.crt")).await.unwrap();
+        let mut raw = Raw::connect(&base, &compose.certificate("ca.own.crt")).await.unwrap();
         raw.send(&asked).await.unwrap();
         assert_eq!(raw.answer(patience).await.unwrap().status, 200);
         raw
