@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //!
-//! * C3: what a minority believes of a leader deposes nobody: whoever stands asks first,
+//! * C3: a minority cannot depose a leader: a candidate asks for pre-votes first,
 //!   and only members that take it for gone as well, or have not heard it for long, agree.
 //!
 //! # Not here
@@ -31,8 +31,8 @@ use crate::transport::peers::Peer;
 /// than this and hangs up on a majority leads nobody.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 
-/// How often a member stands in its turn: whoever has not noticed yet that the leader is gone
-/// refuses, and will have a moment later.
+/// How often a member stands in its turn: voters refuse until they, too, have noticed that
+/// the leader is gone.
 const CHANCES: u32 = 4;
 
 /// Follows one peer. `turn` is how long one member may take to be elected before the next one

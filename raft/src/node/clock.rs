@@ -1,5 +1,5 @@
 //! Clock and entropy: the only places where a node asks what time it is or
-//! rolls dice. Both are traits, so that a simulation can own them.
+//! draws random numbers. Both are traits, so that a simulation can own them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

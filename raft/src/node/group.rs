@@ -207,7 +207,7 @@ impl Group {
         }
     }
 
-    /// Has what is committed applied now, for whoever looks at this replica's state next.
+    /// Has the committed entries applied at once, without waiting for that.
     pub fn freshen(&self) {
         if let Some(committed) = self.committed() {
             self.store.want(committed.index);

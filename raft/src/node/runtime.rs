@@ -1,7 +1,7 @@
 //! Runtime: where openraft runs, and where it gets its randomness.
 //!
 //! openraft asks its runtime for random numbers, to choose when to stand for
-//! election. It is tokio's runtime here, with dice that the simulation of a whole
+//! election. It is tokio's runtime here, with a generator that the simulation of a whole
 //! cluster, which is one thread, can seed.
 
 use std::cell::RefCell;
@@ -27,9 +27,9 @@ pub fn seed_this_thread(seed: u64) {
 
 /// Random numbers: the operating system's, or this thread's seeded ones.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Dice;
+pub struct Random;
 
-impl Dice {
+impl Random {
     fn roll<T>(roll: impl FnOnce(&mut dyn Rng) -> T) -> T {
         SEEDED.with_borrow_mut(|seeded| match seeded {
             Some(seeded) => roll(seeded),
@@ -38,7 +38,7 @@ impl Dice {
     }
 }
 
-impl TryRng for Dice {
+impl TryRng for Random {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -55,7 +55,7 @@ impl TryRng for Dice {
     }
 }
 
-/// tokio's runtime with our dice.
+/// tokio's runtime with our random numbers.
 #[derive(Debug)]
 pub struct Runtime(Tokio);
 
@@ -66,7 +66,7 @@ impl AsyncRuntime for Runtime {
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = Random;
     type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
     type Watch = <Tokio as AsyncRuntime>::Watch;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
@@ -106,8 +106,8 @@ impl AsyncRuntime for Runtime {
         Tokio::is_panic(join_error)
     }
 
-    fn thread_rng() -> Dice {
-        Dice
+    fn thread_rng() -> Random {
+        Random
     }
 
     fn new(threads: usize) -> Self {

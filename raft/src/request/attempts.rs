@@ -63,7 +63,7 @@ pub(super) struct Attempts {
     class: RequestClass,
     /// Its id came with it, so that other nodes may have had it before.
     is_from_outside: bool,
-    /// When it was sent first by whoever made its id, by that one's clock.
+    /// When the proxy or a stream's client first sent it, by the sender's clock.
     sent_at_ms: Option<u64>,
     started: Instant,
     /// When the client stops waiting.

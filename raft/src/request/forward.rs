@@ -83,7 +83,7 @@ pub async fn read_index(
         }
         Some(peer::read_index_response::Result::Refused(refused)) => {
             Err(match refused_there(group, refused.into()) {
-                // The round's time there was up, not that of whoever waits here.
+                // The leader's round timed out; the reader here may have time left.
                 Refusal::Unknown { .. } | Refusal::Expired { .. } => no_leader,
                 refusal => refusal,
             })

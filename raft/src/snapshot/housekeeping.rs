@@ -8,7 +8,7 @@
 //! It is due sooner if log and state together are large for what is left of the disk
 //! (rdbv2's rule), or if somebody asked for it ([`Asked`]): that goes first, and does not
 //! wait for the next look at the groups. And if the log, which all groups share, fills half
-//! of its map, whoever has most of it takes one.
+//! of its map, the group with most log takes one.
 //!
 //! openraft purges the log behind a snapshot that is on disk, but for the last entries. These
 //! may be large: what is more than a group's part of the map is purged here.
@@ -76,7 +76,7 @@ impl Housekeeper {
         loop {
             tokio::select! {
                 biased;
-                // First, or whoever keeps asking would keep this from ever being due.
+                // First, or frequent requests for snapshots would starve it.
                 () = sleep_until(look) => {
                     self.take_due().await;
                     look = Instant::now() + LOOK_EVERY;
@@ -147,7 +147,7 @@ impl Housekeeper {
             let next = Indexes::of(group).covered().map_or(0, |index| index + 1);
             (group.log.bytes_from(next), group.gid)
         });
-        // What is left may be short, and wait for whoever still reads what was purged.
+        // The log may be long only because readers still hold purged pages.
         behind.max().filter(|(bytes, _)| *bytes > self.log_bytes_kept()).map(|(_, gid)| gid)
     }
 

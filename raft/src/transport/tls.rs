@@ -88,8 +88,7 @@ impl TlsTransport {
         Ok(Box::new(stream))
     }
 
-    /// Says once why a node is refused. Whoever is merely not there, or ended
-    /// the connection, is not.
+    /// Logs once why TLS with a node fails. A node that is down or hangs up is not logged.
     fn note(&self, name: &str, address: &str, met: &io::Result<BoxStream>) {
         let mut refused = self.refused.lock();
         match met.as_ref().err() {

@@ -13,7 +13,7 @@
 //!   off ([`damage`]).
 //!
 //! Targets stand beside the decoders that they try, as tests whose names begin
-//! with `fuzz_`, because most decoders are private. docs/testing.md lists them.
+//! with `fuzz_`, because most decoders are private.
 //!
 //! # Limits
 //!

@@ -1,8 +1,7 @@
 //! Scenarios: the situations that a replicated store must master, one function each.
 //!
 //! They are those of the tests of a well-known course on distributed systems (MIT 6.5840),
-//! told on this cluster and by their names; `docs/testing.md` says how each was
-//! translated, and which thresholds hold.
+//! told on this cluster and by their names; `docs/testing.md` lists them.
 
 pub mod agreement;
 pub mod backlog;

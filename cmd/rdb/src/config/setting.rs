@@ -77,7 +77,7 @@ settings! {
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
         "Where the other nodes connect, always with mutual TLS.";
     PEER_ADVERTISE: "peer" "advertise", Kind::Text, None, "node0.example:7402",
-        "Where the other nodes reach this one. By default its own entry in peer.seeds.";
+        "Only compared with this node's entry in peer.seeds, which is the address that peers use.";
     PEER_CA: "peer" "ca", Kind::Path, None, "certs/ca.crt",
         "The authority that signs the nodes' certificates, PEM.";
     PEER_CERT: "peer" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",

@@ -18,7 +18,7 @@ use oracle::{History, Limits, judge};
 /// Judges recorded histories again.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Histories, as described in docs/testing.md.
+    /// Histories, as described in docs/history-format.md.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// The most steps of a search for a linearization of one row.

@@ -1,6 +1,6 @@
 //! Line: one record of a history, field by field.
 //!
-//! The format is described for readers outside this crate in `docs/testing.md`;
+//! The format is described for readers outside this crate in `docs/history-format.md`;
 //! a change here is a new [`FORMAT`].
 
 use std::collections::{BTreeMap, BTreeSet};
