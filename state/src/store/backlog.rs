@@ -181,13 +181,13 @@ impl Store {
 }
 
 /// Bytes of what clients and the system put into an entry.
-pub(crate) fn last_index(entries: &[Entry]) -> Option<u64> {
-    entries.last().map(|entry| entry.log_id.index)
-}
-
-fn payload_bytes(entry: &Entry) -> usize {
+pub(crate) fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
+}
+
+fn last_index(entries: &[Entry]) -> Option<u64> {
+    entries.last().map(|entry| entry.log_id.index)
 }
