@@ -154,3 +154,67 @@ impl View {
         self.groups.values().filter(|group| group.leader() == Some(leader)).cloned().collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::time::Duration;
+
+    use api::Incarnation;
+    use parking_lot::Mutex;
+    use state::meta::{Founding, MetaState};
+
+    use super::*;
+    use crate::node::binding::Membership;
+    use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
+
+    /// Notes the address that was dialled last.
+    #[derive(Default)]
+    struct Dialled(Mutex<Option<String>>);
+
+    impl Transport for Dialled {
+        fn dial<'a>(&'a self, _: &'a str, at: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
+            *self.0.lock() = Some(at.to_owned());
+            Box::pin(async { Err(io::ErrorKind::NotConnected.into()) })
+        }
+
+        fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    fn nodes(ids: &[u64], address: &str) -> BTreeMap<NodeId, Member> {
+        let incarnation = Incarnation::default();
+        let node = |id| Member { name: format!("n{id}"), peer: address.to_owned(), incarnation };
+        ids.iter().map(|id| (NodeId(*id), node(id))).collect()
+    }
+
+    #[tokio::test]
+    async fn addresses_come_from_settings_hello_and_the_meta_group_but_not_from_memberships() {
+        let dialled = Arc::<Dialled>::default();
+        let seeds = [("n2".to_owned(), "settings".to_owned())].into();
+        let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
+        let cluster =
+            Arc::new(Cluster { id, me: NodeId(1), peers, view: watch::Sender::default() });
+        let meta = MetaState {
+            founding: Some(Founding { cluster: id, shards: 1, groups: 1 }),
+            nodes: Arc::new(nodes(&[1, 2, 3], "meta")),
+            ..MetaState::default()
+        };
+        let (_, meta) = watch::channel(Arc::new(meta));
+        Arc::clone(&cluster).follow(meta).await;
+        let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));
+        let members = Arc::new(StoredMembership::new(None, members.unwrap()));
+        cluster.update(|view| drop(view.memberships.insert(GroupId(1), members)));
+        let cases =
+            [(2, Some("settings"), "settings"), (3, Some("meta"), "hello"), (4, None, "hello")];
+        for (id, before, after) in cases {
+            let peer = cluster.peer(NodeId(id)).unwrap();
+            for address in [before, Some(after)] {
+                assert!(peer.is_gone(Duration::from_secs(1)).await);
+                assert_eq!(dialled.0.lock().take().as_deref(), address, "node {id}");
+                peer.set_address("hello".to_owned());
+            }
+        }
+    }
+}

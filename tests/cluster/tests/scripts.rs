@@ -114,3 +114,30 @@ fn a_program_that_is_missing_is_named() {
         );
     }
 }
+
+/// The engine builds a layer again if the files that it is given differ.
+#[test]
+fn layers_of_the_image_follow_only_what_their_build_reads() {
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |line: &str| {
+        printed(Command::new("sh").current_dir(folder.path()).args(["-ec", line]).arg(root()))
+    };
+    shell(r#"mkdir all; cp -R "$0/api" "$0/deploy" "$0/xtask" "$0/Cargo.lock" all"#);
+    let layers = || {
+        ["manifests", "used"].map(|layer| {
+            let lay_out = format!(r#"rm -rf to; all/deploy/sources.sh {layer} all "$PWD/to""#);
+            shell(&format!("{lay_out}; find to -type f | sort | xargs cksum"))
+        })
+    };
+    for (file, changes) in [
+        ("README.md", [false, false]),
+        ("xtask/src/main.rs", [false, false]),
+        ("api/src/lib.rs", [false, true]),
+        ("api/Cargo.toml", [true, true]),
+    ] {
+        let before = layers();
+        shell(&format!("echo >>all/{file}"));
+        let after = layers();
+        assert_eq!([before[0] != after[0], before[1] != after[1]], changes, "{file}");
+    }
+}
