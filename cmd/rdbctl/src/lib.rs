@@ -5,7 +5,7 @@
 //!
 //! * [`cli`] is the command line: verbs, flags, examples.
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
-//! * [`run`] makes the calls; with [`bench`] it makes many.
+//! * [`run`] makes the calls; with [`mod@bench`] it makes many.
 //! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`] and
 //!   [`settings`] turn answers into text, with sheets ([`sheet`]) and sizes ([`size`]); [`failure`]
 //!   turns errors into a message, a hint and one of the codes of [`exit`].
