@@ -34,6 +34,8 @@ pub enum Exit {
     DiskFull = 21,
     /// The data directory is another node's or cluster's, damaged, or in use.
     Refused = 22,
+    /// The node was removed from its cluster: do not start it again on this directory.
+    Removed = 23,
     /// Stopped by a signal before it was done.
     Interrupted = 130,
 }

@@ -5,6 +5,7 @@
 //! * [`figures`]: what a node measures of itself, as values without names.
 //! * [`limits`]: every bound of the system, in one place, with its reason.
 //! * [`budget`]: the memory that bodies of requests and answers may take.
+//! * [`cluster`]: what an operator sees of nodes and replicas, and may ask for.
 //! * [`command`]: what can be replicated in a data group, and its log form.
 //! * [`majority`]: when enough nodes agree.
 //! * [`meta`]: what can be replicated in the meta group, and its log form.
@@ -25,6 +26,7 @@
 //!   unknown version or tag is an error, never skipped.
 
 pub mod budget;
+pub mod cluster;
 pub mod codec;
 pub mod command;
 pub mod exit;

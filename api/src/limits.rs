@@ -15,6 +15,9 @@ pub const GROUPS_MAX: u32 = 64;
 /// Nodes a cluster may be founded with.
 pub const NODES_MAX: usize = 9;
 
+/// The shortest `cluster.replace_after`: nodes greet each other once a second.
+pub const REPLACE_AFTER_MIN_MS: u64 = 1000;
+
 /// The longest user key. LMDB keys end at 511 bytes, of which the row's prefix takes 6;
 /// the rest is headroom for tables that will prefix more.
 pub const KEY_BYTES_MAX: usize = 480;

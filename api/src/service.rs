@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::cluster::{Order, Plan};
 use crate::command::Operation;
 use crate::figures::Figures;
 use crate::id::{GroupId, RequestId, ShardId};
@@ -56,6 +57,15 @@ pub trait Service: Send + Sync + 'static {
         &self,
         call: Call,
     ) -> impl Future<Output = Result<Vec<String>, Failure>> + Send;
+
+    /// Has the meta group take an order, or says what it would do. Returns before the work is
+    /// done, which goes on whoever dies; [`Status::cluster`] shows how far it is.
+    fn order(
+        &self,
+        call: Call,
+        order: Order,
+        dry_run: bool,
+    ) -> impl Future<Output = Result<Plan, Failure>> + Send;
 
     /// Takes note that every group here shall take a snapshot. Returns at once:
     /// cheap however often it is called.
@@ -281,6 +291,27 @@ pub enum Failure {
     /// its index takes longer than the client waits; the client tries again later.
     #[error("the collection's value index is still being built; try again later")]
     Indexing,
+    /// The cluster never had a node of this name.
+    #[error("there is no node {name:?}; the nodes are {}", nodes.join(", "))]
+    NoSuchNode {
+        /// What was asked for.
+        name: String,
+        /// The names that there are.
+        nodes: Vec<String>,
+    },
+    /// The cluster cannot change so; the text says what the operator does first.
+    #[error("{0}")]
+    ChangeRefused(String),
+    /// Nodes that may run an older release could not read the change.
+    #[error(
+        "the cluster cannot change while {} may run an older release: upgrade and start them; \
+         a lost one can be started empty under its name, or removed if it is the last",
+        nodes.join(", ")
+    )]
+    UpgradePending {
+        /// Their names.
+        nodes: Vec<String>,
+    },
 }
 
 impl Failure {
@@ -293,7 +324,10 @@ impl Failure {
             | Self::Untimely { .. }
             | Self::TooManyCollections { .. }
             | Self::BadCursor
-            | Self::Indexing => Applied::No,
+            | Self::Indexing
+            | Self::NoSuchNode { .. }
+            | Self::ChangeRefused(_)
+            | Self::UpgradePending { .. } => Applied::No,
             // An earlier attempt under this id may have run.
             Self::IdExpired => Applied::Unknown,
         }
@@ -310,6 +344,9 @@ impl Failure {
             Self::TooManyCollections { .. } => "too_many_collections",
             Self::BadCursor => "bad_cursor",
             Self::Indexing => "indexing",
+            Self::NoSuchNode { .. } => "no_such_node",
+            Self::ChangeRefused(_) => "change_refused",
+            Self::UpgradePending { .. } => "upgrade_pending",
         }
     }
 }

@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Overview;
+
 /// What one node knows of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
@@ -28,6 +30,10 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// All groups with a replica there.
     pub groups: Vec<GroupStatus>,
+    /// Nodes and replicas of the whole cluster; `None` before the node belongs to one, and
+    /// from release 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Overview>,
 }
 
 /// The disk of the node that answers.
@@ -158,6 +164,7 @@ mod tests {
             node_id: 3,
             ready: false,
             reason: Some("waiting".to_owned()),
+            cluster: None,
             storage: Some(StorageStatus { log_bytes: Some(70), free_bytes: 80, reserve_bytes: 90 }),
             nodes: vec![NodeStatus { name: "b".to_owned(), node_id: 4, reachable: true }],
             groups: vec![GroupStatus {

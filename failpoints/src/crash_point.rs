@@ -83,6 +83,19 @@ crash_points! {
     ClusterRegistering "cluster-registering" "The cluster's first state is about to be written.";
     ClusterRegistered "cluster-registered" "That state is written.";
     ShardsTaken "shards-taken" "A group owns its shards.";
+
+    NodeRegistered "node-registered" "A member has registered a node, which is not told yet.";
+    NodeJoining "node-joining" "A node was told its id, and has not written it.";
+    TopologySaved "topology-saved" "A new topology is on the disk; nothing has acted on it.";
+    OrderTaken "order-taken" "The meta group has an operator's order, who is not told yet.";
+    PlacementChanged "placement-changed" "The meta leader has changed a group's placement.";
+    LearnerAdded "learner-added" "A leader has added a learner.";
+    ReplicaCaughtUp "replica-caught-up" "A new replica has caught up, which is not reported yet.";
+    JointEntered "joint-entered" "A leader has committed a joint membership.";
+    JointLeft "joint-left" "It has committed the new voters alone.";
+    LearnerDropped "learner-dropped" "It has dropped a member, which is not reported yet.";
+    ReplicaStateDeleted "replica-state-deleted" "A lost replica's state is gone, its log is there.";
+    ReplicaDeleted "replica-deleted" "Its log is gone too, which is not reported yet.";
 }
 
 impl CrashPoint {

@@ -61,8 +61,10 @@ bugs! {
     GoOnAfterFailedSync = "go-on-after-failed-sync",
     /// A node that lost its log starts again under its old id (I3).
     LostLogStarts = "lost-log-starts",
-    /// A node that was wiped is taken for the one it was (F4), and votes again.
+    /// A node that was wiped is given its old id (F4), and votes again under it.
     WipedNodeRejoins = "wiped-node-rejoins",
+    /// A leader counts learners among those who confirm it for a read (R3).
+    LearnerCounted = "learner-counted",
     /// A received snapshot takes the state's place but is not kept itself, so that a
     /// power loss leaves neither it nor the log before it.
     SnapshotNotKept = "snapshot-not-kept",

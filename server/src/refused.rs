@@ -187,6 +187,8 @@ fn status_of(failure: &Failure) -> (StatusCode, bool) {
         Failure::Indexing => (StatusCode::SERVICE_UNAVAILABLE, true),
         Failure::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
         Failure::IdExpired | Failure::TooManyCollections { .. } => (StatusCode::CONFLICT, false),
+        Failure::ChangeRefused(_) | Failure::UpgradePending { .. } => (StatusCode::CONFLICT, false),
+        Failure::NoSuchNode { .. } => (StatusCode::NOT_FOUND, false),
         Failure::BadCursor => (StatusCode::BAD_REQUEST, false),
     }
 }
