@@ -28,6 +28,12 @@ pub enum Malformed {
         /// What it holds.
         tag: u64,
     },
+    /// JSON that this release would not have written.
+    #[error("unknown form of {field}")]
+    UnknownForm {
+        /// Which field holds it.
+        field: &'static str,
+    },
     /// A list is longer than any that is written.
     #[error("more than {most} {field}")]
     TooMany {

@@ -18,6 +18,7 @@
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
 //! * [`status`]: what a node knows of the cluster, as `/v1/status` shows it.
 //! * [`throttle`]: one log line a second, however often something happens.
+//! * [`topology`]: the nodes, where each group's replicas are, and how that may change.
 //! * [`wire`]: generated peer messages and the only conversions to and from them.
 //!
 //! # Invariants
@@ -44,6 +45,7 @@ pub mod shard;
 pub mod snapshot;
 pub mod status;
 pub mod throttle;
+pub mod topology;
 pub mod wire;
 
 #[cfg(test)]

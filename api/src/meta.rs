@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
+use crate::topology::{self, Change};
 
 /// One node as the others know it: its name, where peers reach it, and which
 /// life of its data directory was admitted.
@@ -22,6 +23,14 @@ pub struct Member {
     pub peer: String,
     /// The life of the data directory that was admitted under this name.
     pub incarnation: Incarnation,
+}
+
+impl Member {
+    /// Whether both are one life of one node's directory, wherever it listens.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.name == other.name && self.incarnation == other.incarnation
+    }
 }
 
 /// One request to change the meta state.
@@ -77,6 +86,8 @@ pub enum MetaOperation {
         /// The collection that is searched by value.
         collection: CollectionId,
     },
+    /// Changes nodes, replicas or settings. The outcome has the topology's version.
+    Change(Change),
 }
 
 const OPERATION_FOUND: u8 = 1;
@@ -85,6 +96,7 @@ const OPERATION_BEGIN_DROP: u8 = 3;
 const OPERATION_ACK_FENCE: u8 = 4;
 const OPERATION_ACK_SWEPT: u8 = 5;
 const OPERATION_INDEX_VALUES: u8 = 6;
+const OPERATION_CHANGE: u8 = 7;
 
 impl MetaCommand {
     /// The command's log form.
@@ -150,6 +162,10 @@ impl MetaOperation {
                 form.put_u32(collection.0);
                 form.put_u32(group.0);
             }
+            Self::Change(change) => {
+                form.put_u8(OPERATION_CHANGE);
+                put_bytes(form, &topology::encode(change));
+            }
             Self::IndexValues { collection } => {
                 form.put_u8(OPERATION_INDEX_VALUES);
                 form.put_u32(collection.0);
@@ -179,6 +195,7 @@ impl MetaOperation {
             OPERATION_INDEX_VALUES => {
                 Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
             }
+            OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
         })
     }

@@ -42,6 +42,15 @@ pub fn sync_directory(path: &Path) -> Result<(), Fault> {
     directory.sync_all().or_fault("sync directory", path)
 }
 
+/// Removes a folder and all that is in it, durably; one that is not there counts as removed.
+pub fn remove_folder(path: &Path) -> Result<(), Fault> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        done => done.or_fault("remove folder", path)?,
+    }
+    sync_directory(path.parent().unwrap_or(Path::new(".")))
+}
+
 /// Removes a file; a file that is not there counts as removed.
 pub fn remove_if_present(path: &Path) -> Result<(), Fault> {
     match fs::remove_file(path) {

@@ -9,9 +9,10 @@
 //! * [`snapshot`]: whole states: when they are taken, and how they travel.
 //! * [`request`]: clients' writes and reads.
 //!
-//! Three carry them:
+//! Four carry them:
 //!
 //! * [`membership`]: who this node is, and the live view of the cluster.
+//! * `placement`: which nodes hold a group, and how replicas get there.
 //! * [`transport`]: authenticated connections, and which group a message is for.
 //! * [`node`]: one process: its groups, its disk, its clock, its status.
 //!
@@ -22,6 +23,7 @@
 pub mod campaign;
 pub mod membership;
 pub mod node;
+mod placement;
 pub mod replication;
 pub mod request;
 pub mod snapshot;

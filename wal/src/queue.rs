@@ -48,8 +48,10 @@ pub(crate) struct Op {
     pub(crate) reached: Option<Reached>,
     /// Purged entries to delete later, in slices.
     pub(crate) sweep: Option<RangeInclusive<u64>>,
+    /// Ends the deletion of purged entries, because their indices will be used again.
+    pub(crate) ends_sweep: bool,
     pub(crate) done: Option<Done>,
-    /// SizedEntry until it is done, so that what waits in memory stays bounded.
+    /// Held until it is done, so that what waits in memory stays bounded.
     pub(crate) permit: Option<Permit>,
 }
 
@@ -257,7 +259,16 @@ impl Op {
     /// An operation that writes nothing and tells nobody.
     pub(crate) fn empty(owner: Arc<Owner>) -> Self {
         let changes = Vec::new();
-        Self { owner, changes, bytes: 0, reached: None, sweep: None, done: None, permit: None }
+        Self {
+            owner,
+            changes,
+            bytes: 0,
+            reached: None,
+            sweep: None,
+            ends_sweep: false,
+            done: None,
+            permit: None,
+        }
     }
 
     /// Tells whoever waits, and frees the permit.

@@ -135,7 +135,9 @@ fn check_entries(
 /// noted before its first entry is deleted.
 fn expect_purged(store: &dyn Store, gid: GroupId, index: u64) -> Result<(), Fault> {
     let purged = fact::purged_index(store, gid)?;
-    if purged.is_some_and(|purged| purged.saturating_add(1) >= index) {
+    // The whole log may have been deleted since.
+    let is_gone = store.get(Table::Log, &Key::entry(gid, index))?.is_none();
+    if is_gone || purged.is_some_and(|purged| purged.saturating_add(1) >= index) {
         return Ok(());
     }
     let what = format!("group {gid}: entries before {index} are missing, {purged:?} is purged");

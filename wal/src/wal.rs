@@ -1,11 +1,12 @@
 //! Wal: the logs of a node, opened, shared and closed.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Weak, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use std::{fmt, io};
 
 use api::GroupId;
 use api::figures::LogFigures;
@@ -20,12 +21,13 @@ use crate::codec::Codec;
 use crate::flushed::Flushed;
 use crate::group::Group;
 use crate::identity::{self, Identity, OpenError, Shutdown};
+use crate::key::{self, Fact, Key};
 use crate::log::Log;
 use crate::options::Options;
 use crate::queue::{Done, Op, Owner, Queue};
 use crate::recovery::Records;
 use crate::stop::Stop;
-use crate::store::{LmdbStore, Store};
+use crate::store::{Change, LmdbStore, Store, Table};
 use crate::writer::{Shared, Turn, Writer};
 
 /// How long a close waits for reads under way.
@@ -201,11 +203,43 @@ impl Wal {
         let Some(owner) = self.inner.owners.lock().get(&gid).and_then(Weak::upgrade) else {
             return;
         };
-        let (alive, finished) = mpsc::sync_channel::<()>(0);
-        let done: Done = Box::new(move |_result| drop(alive));
-        self.inner.shared.queue.push(Op { done: Some(done), ..Op::empty(owner) });
+        let _stopped = self.write(Op::empty(owner));
+    }
+
+    /// Deletes the log of a group that is not open, and keeps its vote. After a crash in
+    /// between, it must be called again before the group opens.
+    ///
+    /// Blocks on the disk.
+    pub fn forget(&self, gid: GroupId) -> Result<(), Fault> {
+        let (owner, store) = (self.own(gid)?, &self.inner.shared.store);
+        let delete = |table, from, to| {
+            let changes = vec![Change::Delete { table, from, to }];
+            let op = Op { changes, ends_sweep: true, ..Op::empty(Arc::clone(&owner)) };
+            self.write(op).or_fault("delete log", store.path())
+        };
+        let [purged, committed] = [Fact::Purged, Fact::Committed].map(|it| Key::fact(gid, it));
+        delete(Table::Groups, committed, committed)?;
+        let (mut slices, mut entries, end) = (Vec::new(), 0, Key::entry(gid, u64::MAX));
+        store.scan(Table::Log, &Key::entry(gid, 0), &end, &mut |key, _record| {
+            if entries % self.inner.options.purge_slice.max(1) == 0 {
+                slices.extend(key::parse_entry(key).map(|(_, index)| Key::entry(gid, index)));
+            }
+            entries += 1;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        // In slices, because other groups share the batches; from the end, which leaves no gap.
+        slices.into_iter().rev().try_for_each(|from| delete(Table::Log, from, end))?;
+        // The first batch may have carried one more committed log id.
+        delete(Table::Groups, purged, committed)
+    }
+
+    /// Blocks until the operation is durable.
+    fn write(&self, op: Op) -> io::Result<()> {
+        let (tell, finished) = mpsc::sync_channel(1);
+        let done: Done = Box::new(move |result| drop(tell.send(result)));
+        self.inner.shared.queue.push(Op { done: Some(done), ..op });
         while self.inner.is_inline() && self.drive() {}
-        let _disconnected = finished.recv();
+        finished.recv().map_err(io::Error::other)?
     }
 
     fn own(&self, gid: GroupId) -> Result<Arc<Owner>, Fault> {

@@ -72,8 +72,8 @@ pub(crate) struct Writer {
     unsynced: Vec<Change>,
 }
 
-/// Purged entries still to be deleted. The purge is durable and their indices are never used
-/// again, so the deletion can go on while the group is closed and reopened.
+/// Purged entries still to be deleted. The purge is durable, so the deletion can go on while
+/// the group is closed and reopened.
 struct Sweep {
     gid: GroupId,
     left: RangeInclusive<u64>,
@@ -84,7 +84,7 @@ struct Sweep {
 pub(crate) enum Turn {
     /// Wrote something.
     Worked,
-    /// Records nothing to write.
+    /// Found nothing to write.
     Idle,
     /// Closed or failed; there will be no further turn.
     Over,
@@ -218,6 +218,9 @@ impl Writer {
         for op in ops {
             if let Some(reached) = op.reached {
                 op.owner.mark.raise(reached);
+            }
+            if op.ends_sweep {
+                self.sweeps.retain(|sweep| sweep.gid != op.owner.gid);
             }
             if let Some(sweep) = &op.sweep {
                 self.add_sweep(op.owner.gid, sweep.clone());

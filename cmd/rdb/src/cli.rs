@@ -184,8 +184,9 @@ fn configure(flags: Flags) -> Result<Config, Failure> {
 
 fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
     let (merged, mut warnings) = config::merged(flags)?;
-    let (config, more) = config::check::config(&merged)?;
+    let (mut config, more) = config::check::config(&merged)?;
     config::check::files(&config)?;
+    config.node.seeds = config.peer.seeds.read()?;
     warnings.extend(more);
     Ok((config, warnings))
 }

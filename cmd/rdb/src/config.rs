@@ -7,6 +7,7 @@
 //! * [`setting`] is the table of everything that may be set.
 //! * [`merge`] picks the value of each setting and remembers its source.
 //! * [`check`] turns those values into a [`Config`], or into [`Problems`].
+//! * [`seeds`] reads the one setting that may change while the node runs.
 //! * [`example`] writes the commented file from the same table.
 
 pub mod check;
@@ -15,6 +16,7 @@ pub mod flags;
 #[cfg(test)]
 mod hostile;
 pub mod merge;
+pub mod seeds;
 pub mod setting;
 mod suggestion;
 pub mod value;
@@ -62,8 +64,8 @@ pub struct Https {
 pub struct Peer {
     /// Where it listens.
     pub listen: SocketAddr,
-    /// `host:port` under which the other nodes reach it.
-    pub advertise: String,
+    /// Where the seeds come from.
+    pub seeds: seeds::SeedSources,
     /// Certificate, key and authority, for both ends of a connection.
     pub tls: Files,
 }

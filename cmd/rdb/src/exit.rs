@@ -6,7 +6,7 @@ pub use api::exit::Exit;
 use certificates::CertificateError;
 
 /// The codes that this program ends with, and their meanings for `--help`.
-pub const CODES: [(Exit, &str); 9] = [
+pub const CODES: [(Exit, &str); 10] = [
     (Exit::Success, "success"),
     (Exit::Failure, "unexpected failure"),
     (Exit::Usage, "wrong command line or configuration"),
@@ -15,6 +15,7 @@ pub const CODES: [(Exit, &str); 9] = [
     (Exit::StorageFault, "storage fault: look at the disk first"),
     (Exit::DiskFull, "disk full: make room, then start again"),
     (Exit::Refused, "refused: data directory in use, of another node or damaged"),
+    (Exit::Removed, "removed from its cluster: do not start it again"),
     (Exit::Interrupted, "interrupted"),
 ];
 
@@ -65,6 +66,6 @@ mod tests {
 
     #[test]
     fn codes_keep_their_meaning() {
-        assert_eq!(CODES.map(|(exit, _)| exit.code()), [0, 1, 2, 3, 5, 20, 21, 22, 130]);
+        assert_eq!(CODES.map(|(exit, _)| exit.code()), [0, 1, 2, 3, 5, 20, 21, 22, 23, 130]);
     }
 }

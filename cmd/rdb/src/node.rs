@@ -3,6 +3,7 @@
 pub(crate) mod descriptors;
 pub(crate) mod down;
 mod renewal;
+mod seeds;
 
 use std::net::SocketAddr;
 use std::process;
@@ -96,13 +97,37 @@ async fn serve(config: Config) -> Result<(), Failure> {
     tokio::spawn(stop_on_signal(stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
-    let drained = server.run(clients, tls, stop).await;
+    let seeded = Arc::clone(&node);
+    let take = move |seeds| seeded.set_seeds(seeds);
+    tokio::spawn(seeds::follow(config.peer.seeds, config.node.seeds, take));
+    let (drained, removed) =
+        tokio::join!(server.run(clients, tls, stop.clone()), stop_if_removed(&node, &stop, stays));
     if drained.cut > 0 || drained.abandoned > 0 {
         tracing::warn!(?drained, "some clients were cut off");
+    }
+    if let Some(why) = removed {
+        return Err(Failure::new(Exit::Removed, why));
     }
     node.stop().await;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Stops a node that learns of its removal before `stop`, and returns the reason. If it `stays`,
+/// its server goes on and tells that reason to whoever asks.
+async fn stop_if_removed(
+    node: &Arc<raft::Node>,
+    stop: &CancellationToken,
+    stays: bool,
+) -> Option<String> {
+    let why = stop.run_until_cancelled(node.removed()).await?;
+    node.stop().await;
+    if stays {
+        tracing::error!(code = Exit::Removed.code(), "this node stays up, not ready: {why}");
+    } else {
+        stop.cancel();
+    }
+    Some(why)
 }
 
 async fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {

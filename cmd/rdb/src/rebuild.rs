@@ -38,7 +38,7 @@ fn exit_of(error: &RebuildError) -> Exit {
     match error {
         RebuildError::Start(start) => node::exit_of_start(start),
         RebuildError::NoCluster => Exit::Refused,
-        RebuildError::NoGroup { .. } => Exit::NotFound,
+        RebuildError::NoGroup { .. } | RebuildError::NoReplica { .. } => Exit::NotFound,
         RebuildError::NoSnapshot { .. } => Exit::Unavailable,
         RebuildError::Bad(_) => Exit::StorageFault,
     }

@@ -41,7 +41,9 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
     loop {
         peer.hung_up().await;
         let view = cluster.view();
-        let Some((id, _)) = view.peers.iter().rfind(|(_, it)| it.name == peer.name) else { return };
+        let Some((id, _)) = view.peers.iter().rfind(|(_, it)| it.name == peer.name) else {
+            continue;
+        };
         let led = view.led_by(*id);
         if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN).await {
             tracing::info!(leader = peer.name, groups = led.len(), "the leader's process ended");
@@ -59,7 +61,7 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
         return;
     }
     let voters = majority::ids(cluster.view().voters(group.gid));
-    if !voters.contains(&cluster.me) {
+    if !voters.contains(&cluster.me) || !group.has_caught_up() {
         return;
     }
     let others = voters.into_iter().filter(|id| *id != gone);

@@ -1,12 +1,16 @@
-//! Handover: others lead what this node leads, before it goes, or because its disk is
-//! nearly full.
+//! Handover: others lead what this node leads, before it goes or loses its vote, or because
+//! its disk is nearly full.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+use openraft::metrics::RaftMetrics;
 
 use api::{NodeId, majority};
 
 use crate::membership::view::Cluster;
+use crate::node::binding::Types;
 use crate::node::group::Group;
 use crate::node::space::Space;
 
@@ -24,10 +28,48 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// leads meanwhile.
 const LACKS_MAX: u64 = 16;
 
+/// A member keeps up if it gets within this time what the leader had before.
+const NEAR: Duration = Duration::from_secs(1);
+
+/// Those of the other `members` that keep up with this leader.
+pub(crate) async fn near(
+    group: &Group,
+    cluster: &Cluster,
+    mut members: BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    members.retain(|id| *id != cluster.me && cluster.is_reachable(*id));
+    let last = group.handle.metrics().last_log_index;
+    let has_it = |metrics: &RaftMetrics<Types>, id: &NodeId| {
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(id)?);
+        matched.map(|at| at.index) >= last
+    };
+    let all_have_it = |metrics: &_| members.iter().all(|id| has_it(metrics, id));
+    let _late = group.handle.0.wait(Some(NEAR)).metrics(all_have_it, "members keep up").await;
+    let metrics = group.handle.metrics();
+    members.retain(|id| has_it(&metrics, id));
+    members
+}
+
+/// Has one of these voters lead the group, if it will.
+pub(crate) async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<NodeId>) {
+    // Not all groups to one of them.
+    let turn = group.gid.0 as usize % candidates.len().max(1);
+    if let Some(candidate) = candidates.iter().nth(turn) {
+        tell(group, cluster, *candidate).await;
+        let _late = tokio::time::timeout(HANDOVER_PATIENCE, taken_over(group, cluster.me)).await;
+    }
+}
+
+async fn taken_over(group: &Group, me: NodeId) {
+    let mut leadership = group.leadership.clone();
+    let _stopped = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != me)).await;
+}
+
 /// Has other nodes lead the groups that this one leads, as far as they will.
 pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
     let me = cluster.me;
-    let led = cluster.view().led_by(me);
+    let mut led = cluster.view().led_by(me);
+    led.retain(|group| !followers(group, cluster).is_empty());
     for group in &led {
         let followers = followers(group, cluster);
         // The one with the longest log takes over soonest, but a full disk soon ends it.
@@ -39,11 +81,7 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
             tell(group, cluster, *candidate).await;
         }
     }
-    let handed_over = futures::future::join_all(led.iter().map(|group| async {
-        let mut leadership = group.leadership.clone();
-        let other = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != me));
-        let _stopped = other.await;
-    }));
+    let handed_over = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
     if tokio::time::timeout(HANDOVER_PATIENCE, handed_over).await.is_err() {
         tracing::warn!("nobody took over some groups in time; they will elect a leader");
     }
@@ -84,7 +122,7 @@ fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
     let voters = majority::ids(cluster.view().voters(group.gid));
     let followers = followers
         .filter(|(id, _)| voters.contains(id))
-        .filter(|(id, _)| cluster.peer(**id).is_some_and(|peer| peer.is_reachable()))
+        .filter(|(id, _)| **id != cluster.me && cluster.is_reachable(**id))
         .map(|(id, matched)| (*id, last.saturating_sub(matched.map_or(0, |at| at.index))));
     followers.collect()
 }

@@ -33,6 +33,7 @@ use api::wire::peer::campaign_client::CampaignClient;
 use api::wire::peer::campaign_server::Campaign;
 
 use crate::node::binding::Types;
+use crate::node::group::Group;
 use crate::transport::message;
 use crate::transport::network::{Link, unreachable};
 use crate::transport::switchboard::{Switchboard, peer_name, refuse};
@@ -75,7 +76,7 @@ impl Campaign for Campaigning {
         &self,
         request: Request<peer::VoteRequest>,
     ) -> Result<Response<peer::VoteResponse>, Status> {
-        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let group = caught_up(self.0.group(&request, |message| message.route.as_ref())?)?;
         let message = request.into_inner();
         let pre_vote = message.pre_vote;
         let request = message::read_vote_request(message).map_err(|bad| refuse(&bad))?;
@@ -107,10 +108,15 @@ impl Campaign for Campaigning {
         &self,
         request: Request<peer::TransferRequest>,
     ) -> Result<Response<peer::TransferResponse>, Status> {
-        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let group = caught_up(self.0.group(&request, |message| message.route.as_ref())?)?;
         let request = message::read_transfer(request.into_inner()).map_err(|bad| refuse(&bad))?;
         let response = group.handle.hear_transfer(request).await;
         let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
         Ok(Response::new(message::transfer_refusal(response.as_ref().err())))
     }
+}
+
+/// A replica that is still copying takes no part in elections (C5).
+fn caught_up(group: Arc<Group>) -> Result<Arc<Group>, Status> {
+    group.has_caught_up().then_some(group).ok_or(Status::failed_precondition("it is still copying"))
 }

@@ -11,11 +11,10 @@
 //!
 //! * I5: a generation is persisted before anybody is told it, and by whoever is told
 //!   before it answers.
-//! * I6: Raft does not start on a directory before half of the other members know
-//!   its generation, and it stops when one of them has met a newer copy.
+//! * I6: Raft does not start on a directory before a majority of some group's voters knows
+//!   its generation, and it stops when a member has met a newer copy.
 //!
-//! Half of the others and the node itself are a majority, and without one nothing
-//! works anyway, so nobody waits longer for it than for a leader.
+//! Without a majority no group works anyway, so nobody waits longer for it than for a leader.
 //!
 //! # Not found
 //!
@@ -104,6 +103,12 @@ impl Generations {
     #[must_use]
     pub fn own(&self, incarnation: Incarnation) -> Generation {
         Generation { incarnation, number: self.stored.own, process: self.process }
+    }
+
+    /// The newest that it has met of each other member.
+    #[must_use]
+    pub fn met(&self) -> &[Generation] {
+        &self.stored.met
     }
 
     /// Gives this directory its next generation, durably.

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use failpoints::InjectedBug;
 use serde::{Deserialize, Serialize};
 
+use api::topology::Topology;
 use api::{ClusterId, Incarnation, Member, NodeId};
 use disk::Fault;
 use disk::fault::OrFault;
@@ -28,7 +29,9 @@ use disk::sealed;
 
 use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
 
+/// Without a topology, as release 0.1.0 reads it.
 const FORMAT: u32 = 1;
+const FORMAT_WITH_TOPOLOGY: u32 = 2;
 const FILE: &str = "identity";
 
 /// What a new file system has in it.
@@ -61,12 +64,15 @@ pub struct Adopted {
     pub node_id: NodeId,
     /// Data groups the cluster was founded with.
     pub groups: u32,
-    /// The founding members.
+    /// The founding members; none if this node joined later.
     pub members: Vec<Founder>,
     /// Raft has run here: a log must exist from now on.
     pub started: bool,
     /// The cluster is known to be founded: nobody may initialise it again.
     pub founded: bool,
+    /// The newest topology that this node has heard of, from level 1 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topology: Option<Topology>,
 }
 
 /// One founding member.
@@ -137,8 +143,8 @@ impl Identity {
         let identity: Self = serde_json::from_slice(&text).map_err(|error| {
             Fault::corrupt("read identity", &path, error.to_string()).advise(ADVICE)
         })?;
-        if identity.format != FORMAT {
-            let what = format!("format {} is not {FORMAT}", identity.format);
+        if identity.format != identity.form() {
+            let what = format!("format {} is not {}", identity.format, identity.form());
             return Err(Fault::corrupt("read identity", &path, what).into());
         }
         if identity.name != name {
@@ -176,6 +182,12 @@ impl Identity {
         sealed::write(&data.join(FILE), &text)
     }
 
+    /// The lowest format that can hold it.
+    pub(super) fn form(&self) -> u32 {
+        let has_topology = self.adopted.as_ref().is_some_and(|adopted| adopted.topology.is_some());
+        if has_topology { FORMAT_WITH_TOPOLOGY } else { FORMAT }
+    }
+
     fn check_log(&self, data: &Path) -> Result<(), IdentityError> {
         let Some(adopted) = self.adopted.as_ref().filter(|adopted| adopted.has_log()) else {
             return Ok(());
@@ -199,6 +211,13 @@ impl Adopted {
     #[must_use]
     pub fn has_log(&self) -> bool {
         self.started && !InjectedBug::LostLogStarts.is_active()
+    }
+
+    /// The newest topology that this node has heard of, or the founders'.
+    #[must_use]
+    pub fn topology(&self) -> Topology {
+        let founded = || Topology::default().founded(self.founders(), self.groups);
+        self.topology.clone().unwrap_or_else(founded)
     }
 
     /// The founding members by id.
@@ -230,6 +249,7 @@ mod tests {
             members: vec![Founder { node_id: NodeId(1), member }],
             started,
             founded: false,
+            topology: None,
         }
     }
 

@@ -30,13 +30,16 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use api::limits::{REQUEST_TIMEOUT_DEFAULT, ROWS_PER_STEP, SHARDS};
-use api::service::{Call, Failure};
+use api::cluster::{Setting, Settings};
+use api::limits::{ROWS_PER_STEP, SHARDS};
+use api::service::Failure;
+use api::topology::Change;
 use api::{CollectionId, ConfigVersion, Content, GroupId, MetaOperation, Payload, Refusal};
 
 use crate::membership::identity::Adopted;
 use crate::membership::view::Cluster;
 use crate::node::group::Group;
+use crate::placement::OWN_CALL;
 use crate::request::router::Router;
 
 /// How often a reconciler looks when nothing calls it.
@@ -131,9 +134,20 @@ impl Reconciler {
     }
 
     async fn found(&self) -> Result<bool, Failure> {
-        let founded = self.group.store.meta().is_none_or(|view| view.borrow().cluster().is_some());
-        if founded {
+        if self.cluster.meta()?.cluster().is_some() {
             return Ok(false);
+        }
+        // The state may only be behind its log, and settings must not be set a second time.
+        self.router.catch_up_with_meta(&self.cluster, OWN_CALL).await?;
+        if self.cluster.meta()?.cluster().is_some() {
+            return Ok(false);
+        }
+        // First, or a crash in between would leave a cluster that looks like an older release's.
+        if self.cluster.outdated().is_empty() {
+            let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
+            let settings = replicas.map(Setting::Replicas).into_iter();
+            let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
+            self.tell_meta(MetaOperation::Change(Change::Set(settings))).await?;
         }
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
         let operation = MetaOperation::Found {
@@ -280,19 +294,20 @@ impl Reconciler {
         let told = join_all(done.into_iter().map(|operation| self.tell_meta(operation)));
         told.await.into_iter().collect::<Result<(), _>>()?;
         // As above.
-        self.router.catch_up_with_meta(&self.cluster).await?;
+        self.router.catch_up_with_meta(&self.cluster, OWN_CALL).await?;
         Ok(true)
     }
 
     async fn tell_meta(&self, operation: MetaOperation) -> Result<(), Failure> {
-        let call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
-        self.router.meta_write(&self.cluster, call, operation).await?;
+        self.router.meta_write(&self.cluster, OWN_CALL, operation).await?;
         Ok(())
     }
 
     /// The store stops the process by itself; this step just ends.
     fn broken(&self, fault: &disk::Fault) -> Failure {
-        tracing::error!(group = %self.group.gid, %fault, "cannot read the group's state");
+        if !self.group.is_closed() {
+            tracing::error!(group = %self.group.gid, %fault, "cannot read the group's state");
+        }
         Refusal::Stopping.into()
     }
 }

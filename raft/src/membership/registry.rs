@@ -3,7 +3,6 @@
 //! Whatever changes is on the disk before anybody hears of it. A disk that fails
 //! here is a fault of the node; one that stands still blocks writers, never readers.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use api::{Incarnation, Member, NodeId};
+use api::Incarnation;
 use disk::Fault;
 
 use crate::membership::generations::{Generation, Generations, Judgement};
@@ -61,12 +60,6 @@ impl Registry {
         self.identity.lock().clone()
     }
 
-    /// This node's place in its cluster, if it has one. Never waits for the disk.
-    #[must_use]
-    pub fn membership(&self) -> Option<Adopted> {
-        self.adopted.borrow().clone()
-    }
-
     /// Waits until this node belongs to a cluster.
     pub async fn adopted(&self) -> Adopted {
         let mut adopted = self.adopted.subscribe();
@@ -78,12 +71,10 @@ impl Registry {
     pub(crate) fn adopt(&self, new: Adopted) -> Result<(), String> {
         let _alone = self.writing.lock();
         let mut identity = self.identity();
-        let me = new.members.iter().find(|founder| founder.node_id == new.node_id);
-        match me {
-            Some(me)
-                if me.member.name == identity.name
-                    && is_same_life(me.member.incarnation, identity.incarnation) => {}
-            _ => return Err("the invitation is for another life of this node".to_owned()),
+        let me = new.topology().nodes.remove(&new.node_id).map(|node| node.member);
+        let me = me.filter(|me| me.name == identity.name);
+        if !me.is_some_and(|me| is_same_life(me.incarnation, identity.incarnation)) {
+            return Err("the invitation is for another life of this node".to_owned());
         }
         match &identity.adopted {
             Some(old) if old.cluster_id == new.cluster_id && old.node_id == new.node_id => Ok(()),
@@ -101,7 +92,7 @@ impl Registry {
         }
     }
 
-    /// Notes durably that Raft runs here (I3), or that the cluster is founded.
+    /// Notes durably that Raft runs here (I3), that the cluster is founded, or a topology.
     pub fn note(&self, change: impl FnOnce(&mut Adopted)) -> Result<(), String> {
         let _alone = self.writing.lock();
         let mut identity = self.identity();
@@ -129,23 +120,27 @@ impl Registry {
         Ok(())
     }
 
-    /// Judges the generation that another node shows. `None` if it is not one of `nodes`, or of
-    /// the founders while there is no view.
-    pub(crate) fn judge(
-        &self,
-        name: &str,
-        shown: Generation,
-        nodes: Option<BTreeMap<NodeId, Member>>,
-    ) -> Result<Option<Judgement>, String> {
-        let is_it = |node: &Member| node.name == name && node.incarnation == shown.incarnation;
-        let nodes = nodes.or_else(|| Some(self.membership()?.founders())).unwrap_or_default();
-        if shown.number == 0 || !nodes.values().any(is_it) {
-            return Ok(None);
-        }
-        self.or_report(self.generations.lock().meet(shown)).map(Some)
+    /// Judges the generation that another member shows, and remembers it durably.
+    pub(crate) fn judge(&self, shown: Generation) -> Result<Judgement, String> {
+        self.or_report(self.generations.lock().meet(shown))
     }
 
-    fn replace(&self, identity: Identity) -> Result<(), String> {
+    /// The generations of all members that it knows, its own included.
+    pub(crate) fn generations(&self) -> Vec<Generation> {
+        [self.generations.lock().met(), &[self.generation()]].concat()
+    }
+
+    /// Does what may wait for the disk, on a thread for that.
+    pub(crate) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let registry = Arc::clone(self);
+        disk::blocking::run(move || work(&registry)).await.map_err(|error| error.to_string())?
+    }
+
+    fn replace(&self, mut identity: Identity) -> Result<(), String> {
+        identity.format = identity.form();
         self.or_report(identity.store(&self.data))?;
         *self.identity.lock() = identity;
         Ok(())

@@ -1,25 +1,29 @@
 //! View: which nodes and groups does the cluster have, as far as this node knows?
 //!
-//! The meta group says which nodes there are; until it has applied its first entry, the
-//! founders stand in. Each open group says who its members are. Every change publishes a new
-//! [`View`]. Take one for a step or an attempt, and let go of it: it keeps its groups' files
-//! from being opened again.
+//! The topology says which nodes there are: the newest that this node has on its disk, from
+//! the meta group or a hello. Each open group says who its members are.
+//! Every change publishes a new [`View`]. Take one for a step or an attempt, and let go of it:
+//! it keeps its groups' files from being opened again.
 //!
 //! A view may lag, so read quorums do not use it: they ask openraft's core.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
 use api::majority::Voters;
+use api::topology::{LEVEL, Phase, State, Topology};
 use api::wire::peer;
-use api::{ClusterId, GroupId, Member, NodeId, Refusal};
+use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Refusal};
 use state::MetaView;
 
 use crate::membership::identity::Adopted;
+use crate::membership::registry::is_same_life;
 use crate::node::binding::StoredMembership;
 use crate::node::group::Group;
+use crate::request::access::Access;
+use crate::request::remote::Remote;
 use crate::transport::peers::{Peer, Peers};
 
 /// This node's place in its cluster, and the newest view.
@@ -35,25 +39,28 @@ pub struct Cluster {
 /// The cluster at one moment.
 #[derive(Clone, Default)]
 pub struct View {
-    /// The nodes that the meta group knows.
-    pub registered: Arc<BTreeMap<NodeId, Member>>,
+    /// What the meta group has decided of nodes and replicas.
+    pub topology: Arc<Topology>,
+    /// The ways to data groups that do not depend on a replica here.
+    pub(crate) remotes: BTreeMap<GroupId, Arc<Remote>>,
     /// The groups that are open here.
     pub groups: BTreeMap<GroupId, Arc<Group>>,
     /// Their effective memberships.
     pub memberships: BTreeMap<GroupId, Arc<StoredMembership>>,
-    /// Derived: the nodes that are registered or in a membership.
+    /// Derived: the nodes of the topology and of the memberships, but removed ones. A group
+    /// may have a new member before this node's topology has.
     pub nodes: BTreeMap<NodeId, Member>,
-    /// Derived: the connections to all of them but this one.
+    /// Derived: the connections to all of them that have another name than this one.
     pub peers: BTreeMap<NodeId, Arc<Peer>>,
 }
 
 impl Cluster {
-    /// The cluster as it was founded, with no group open.
+    /// The cluster as the identity knows it, with no group open.
     #[must_use]
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
         let (id, me) = (adopted.cluster_id, adopted.node_id);
         let cluster = Self { id, me, peers, view: watch::Sender::default() };
-        cluster.update(|view| view.registered = Arc::new(adopted.founders()));
+        cluster.update(|view| view.topology = Arc::new(adopted.topology()));
         cluster
     }
 
@@ -75,25 +82,59 @@ impl Cluster {
             let view = Arc::make_mut(view);
             change(view);
             let members = view.memberships.values().flat_map(|membership| membership.nodes());
-            let nodes = members.chain(&*view.registered);
-            view.nodes = nodes.map(|(id, node)| (*id, node.clone())).collect();
-            let others = view.nodes.iter().filter(|(id, _)| **id != self.me);
+            let nodes = members.map(|(id, node)| (*id, node)).chain(view.topology.members());
+            let nodes = nodes.filter(|(id, _)| view.topology.state(*id) != Some(State::Removed));
+            view.nodes = nodes.map(|(id, node)| (id, node.clone())).collect();
+            let others = view.nodes.iter().filter(|(_, node)| node.name != self.peers.own_name());
             let peers = others.map(|(id, node)| {
+                let peer = self.peers.register(&node.name);
                 // Never from a membership, where an address cannot change safely.
-                let address = view.registered.get(id).map(|node| node.peer.clone());
-                (*id, self.peers.register(&node.name, address))
+                if let Some((_, newest)) = view.topology.named(&node.name) {
+                    peer.set_registered(&newest.member.peer);
+                }
+                (*id, peer)
             });
             view.peers = peers.collect();
         });
     }
 
-    /// Feeds the view from the meta group, until that closes.
-    pub(crate) async fn follow(self: Arc<Self>, mut meta: watch::Receiver<MetaView>) {
-        let has_news =
-            |meta: &MetaView| meta.cluster().is_some() && meta.nodes != self.view().registered;
-        while let Ok(nodes) = meta.wait_for(has_news).await.map(|meta| Arc::clone(&meta.nodes)) {
-            self.update(|view| view.registered = nodes);
-        }
+    /// The newest topology.
+    #[must_use]
+    pub fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.view.borrow().topology)
+    }
+
+    /// Whether that is this node, or one that answered its last hello.
+    #[must_use]
+    pub fn is_reachable(&self, id: NodeId) -> bool {
+        id == self.me || self.view().answer(id).is_some()
+    }
+
+    /// The nodes that keep the level from rising: whoever answers under their names has not
+    /// said that it reads this build's.
+    pub(crate) fn outdated(&self) -> Vec<String> {
+        let view = self.view();
+        let is_old = |peer: &&Arc<Peer>| {
+            view.topology.level < LEVEL && peer.contact.answer().is_none_or(|it| it.level < LEVEL)
+        };
+        view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
+    }
+
+    /// Whether there are other nodes, and this one's seeds name none of them.
+    pub(crate) fn has_lone_seeds(&self) -> bool {
+        let (view, seeds) = (self.view(), self.peers.seeds());
+        !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
+    }
+
+    /// The way to a group for one attempt of a request.
+    pub(crate) fn access(&self, group: GroupId) -> Result<Access, Refusal> {
+        let view = self.view.borrow();
+        let remote = || view.remotes.get(&group).cloned().map(Access::Remote);
+        view.serving(group)
+            .cloned()
+            .map(Access::Local)
+            .or_else(remote)
+            .ok_or(Refusal::NoLeader { group })
     }
 
     /// The group's replica, if it is open here.
@@ -126,7 +167,14 @@ impl Cluster {
     /// A node's name, or its number if it is not known.
     #[must_use]
     pub fn name(&self, id: NodeId) -> String {
-        self.view().nodes.get(&id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
+        let view = self.view.borrow();
+        let node = view.nodes.get(&id).or_else(|| Some(&view.topology.nodes.get(&id)?.member));
+        node.map_or_else(|| format!("node {id}"), |node| node.name.clone())
+    }
+
+    /// The names of several, for people.
+    pub(crate) fn names(&self, ids: &BTreeSet<NodeId>) -> String {
+        ids.iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(", ")
     }
 
     /// The route of a message from this node.
@@ -143,9 +191,22 @@ impl View {
         self.memberships.get(&group).map_or(&[], |membership| membership.get_joint_config())
     }
 
-    /// The open groups that hold rows.
-    pub fn data_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
-        self.groups.values().filter(|group| group.gid != GroupId::META)
+    /// What another node answered to its last hello, if that came from its own directory.
+    pub(crate) fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
+        let hello = self.peers.get(&id)?.contact.answer()?;
+        let life = Incarnation::try_from(&*hello.incarnation).ok()?;
+        is_same_life(life, self.nodes.get(&id)?.incarnation).then_some(hello)
+    }
+
+    /// The group's replica here, if requests go through it.
+    pub(crate) fn serving(&self, group: GroupId) -> Option<&Arc<Group>> {
+        self.groups.get(&group).filter(|it| group == GroupId::META || it.has_caught_up())
+    }
+
+    /// The nodes that have the group's data.
+    pub(crate) fn holders(&self, group: GroupId) -> BTreeSet<NodeId> {
+        let placement = self.topology.groups.get(&group).into_iter();
+        placement.flat_map(|it| it.nodes(|phase| phase == Phase::Ready)).collect()
     }
 
     /// The open groups that this node takes `leader` to lead.
@@ -160,9 +221,7 @@ mod tests {
     use std::io;
     use std::time::Duration;
 
-    use api::Incarnation;
     use parking_lot::Mutex;
-    use state::meta::{Founding, MetaState};
 
     use super::*;
     use crate::node::binding::Membership;
@@ -196,24 +255,19 @@ mod tests {
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
         let cluster =
             Arc::new(Cluster { id, me: NodeId(1), peers, view: watch::Sender::default() });
-        let meta = MetaState {
-            founding: Some(Founding { cluster: id, shards: 1, groups: 1 }),
-            nodes: Arc::new(nodes(&[1, 2, 3], "meta")),
-            ..MetaState::default()
-        };
-        let (_, meta) = watch::channel(Arc::new(meta));
-        Arc::clone(&cluster).follow(meta).await;
+        let topology = Topology::default().founded(nodes(&[1, 2, 3], "meta"), 1);
+        cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));
         let members = Arc::new(StoredMembership::new(None, members.unwrap()));
         cluster.update(|view| drop(view.memberships.insert(GroupId(1), members)));
         let cases =
-            [(2, Some("settings"), "settings"), (3, Some("meta"), "hello"), (4, None, "hello")];
+            [(2, Some("settings"), "hello"), (3, Some("meta"), "hello"), (4, None, "hello")];
         for (id, before, after) in cases {
             let peer = cluster.peer(NodeId(id)).unwrap();
             for address in [before, Some(after)] {
                 assert!(peer.is_gone(Duration::from_secs(1)).await);
                 assert_eq!(dialled.0.lock().take().as_deref(), address, "node {id}");
-                peer.set_address("hello".to_owned());
+                peer.set_address("hello");
             }
         }
     }

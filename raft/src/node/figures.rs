@@ -1,5 +1,7 @@
 //! Figures: what the groups of a node measure of themselves.
 
+use std::collections::BTreeMap;
+
 use api::figures::{Figures, GroupFigures, RaftFigures};
 
 use crate::membership::view::Cluster;
@@ -11,13 +13,15 @@ impl Node {
     #[must_use]
     pub fn figures(&self) -> Figures {
         let cluster = self.switchboard.cluster();
-        let peers = self.peers.all();
+        let others = self.nodes().into_iter().filter(|node| node.name != self.options.name);
+        // Of two ids under one name, the newer one.
+        let peers: BTreeMap<_, _> = others.map(|node| (node.name, node.reachable)).collect();
         Figures {
             groups: cluster.as_deref().map(of_groups).unwrap_or_default(),
             log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.figures()),
             space: Some(self.space.figures()),
             scrub: cluster.map(|_| *self.scrubbed.lock()),
-            peers: peers.iter().map(|peer| (peer.name.clone(), peer.is_reachable())).collect(),
+            peers: peers.into_iter().collect(),
         }
     }
 }
@@ -52,7 +56,7 @@ fn of_raft(cluster: &Cluster, group: &Group) -> RaftFigures {
         leader_changes: group.leader_changes.get(),
         committed,
         applied: group.applied_index(),
-        lags: lags.collect(),
+        lags: BTreeMap::from_iter(lags).into_iter().collect(),
         pending: group.writer.pending(),
         failed: group.writer.failed.get(),
         forwarded: group.forwarded(),

@@ -93,6 +93,7 @@ pub struct Group {
     snapshot_at_bytes: AtomicU64,
     /// Set before it is closed on a node that goes on.
     pub(super) closed: AtomicBool,
+    caught_up: AtomicBool,
 }
 
 impl Group {
@@ -146,7 +147,20 @@ impl Group {
             log,
             snapshot_at_bytes,
             closed: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
         })
+    }
+
+    /// Whether it has all that its group committed before this stay, and so may vote (C5).
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::SeqCst)
+    }
+
+    /// From here on it votes, stands, and serves this node's requests.
+    pub(crate) fn set_caught_up(&self) {
+        self.caught_up.store(true, Ordering::SeqCst);
+        self.handle.0.runtime_config().elect(true);
     }
 
     /// Whether it has left the view while the node goes on: its requests are routed anew.

@@ -14,8 +14,8 @@ use openraft::errors::{
 };
 use openraft::metrics::RaftMetrics;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, Precondition, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::oneshot;
@@ -25,7 +25,8 @@ use api::meter::Durations;
 use api::{Answers, GroupId, Member, NodeId, Payload, Refusal};
 
 use crate::node::binding::{
-    AppendResult, Callback, LogId, ProposalResult, Snapshot, StoredMembership, Types, Vote,
+    AppendResult, Callback, EntryContent, LeaderId, LogId, Membership, ProposalResult, Snapshot,
+    StoredMembership, Types, Vote,
 };
 
 /// A stream of append results, boxed.
@@ -88,6 +89,40 @@ impl Handle {
     /// The membership in force, from the core: openraft's metrics may lag. `None`: stopped.
     pub async fn effective_membership(&self) -> Option<Arc<StoredMembership>> {
         self.0.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await.ok()
+    }
+
+    /// As whom `me` leads, and the membership, if that is committed.
+    pub async fn committed_membership(
+        &self,
+        me: NodeId,
+    ) -> Option<(LeaderId, Arc<StoredMembership>)> {
+        let look = self.0.with_raft_state(move |state| {
+            let (vote, memberships) = (state.vote_ref(), &state.membership_state);
+            let leads = vote.committed && vote.leader_id.node_id == me;
+            let is_committed = memberships.committed().log_id() == memberships.effective().log_id();
+            (leads && is_committed).then(|| (vote.leader_id, Arc::clone(memberships.effective())))
+        });
+        look.await.ok()?
+    }
+
+    /// Appends the `next` membership if `leader` still leads under the `last` one, and waits
+    /// until it is applied.
+    pub async fn append_membership(
+        &self,
+        group: GroupId,
+        leader: LeaderId,
+        last: &StoredMembership,
+        next: Membership,
+    ) -> Result<(), Refusal> {
+        let conditions = [
+            Precondition::CommittedLeaderId { committed_leader_id: leader },
+            Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() },
+        ];
+        let appended = self.0.append_membership(next, EntryContent::Blank, conditions).await;
+        appended.map(drop).map_err(|error| {
+            tracing::debug!(%group, %error, "a change of the membership got no answer");
+            Refusal::Unknown { group, waited: std::time::Duration::ZERO }
+        })
     }
 
     /// Answers a vote or a pre-vote.

@@ -29,13 +29,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use api::cluster::Settings;
 use api::figures::ScrubFigures;
 use api::service::Check;
 use api::snapshot::Noted;
+use api::topology::State;
 use api::{GroupId, Refusal};
 use disk::{DirectoryLock, Fault};
 
@@ -63,10 +65,14 @@ pub struct Options {
     pub name: String,
     /// Where its data lies.
     pub data: PathBuf,
-    /// Every expected node's name and peer address, this one included.
+    /// Names and peer addresses of this node and others: of all founders, or of any member.
     pub seeds: BTreeMap<String, String>,
     /// Data groups, if this node founds the cluster.
     pub groups: u32,
+    /// The cluster's first settings, if this node founds it.
+    pub settings: Settings,
+    /// How long it listens for members of a cluster before it founds one, or starts alone.
+    pub founding_delay: Duration,
     /// Timers of elections and heartbeats.
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.
@@ -121,13 +127,17 @@ pub enum Fatal {
 
 /// One node.
 pub struct Node {
-    options: Options,
-    world: World,
-    registry: Arc<Registry>,
+    pub(crate) options: Options,
+    pub(crate) world: World,
+    /// The boot id of its machine.
+    pub(crate) machine: String,
+    /// Its cluster, from when it has an id. The switchboard has it while the groups are open.
+    pub(crate) member: SetOnce<Arc<Cluster>>,
+    pub(crate) registry: Arc<Registry>,
     pub(crate) peers: Arc<Peers>,
-    clock: Arc<ClusterClock>,
-    space: Arc<Space>,
-    sizes: Mutex<sizes::Sizes>,
+    pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) sizes: Mutex<sizes::Sizes>,
     asked: Arc<Asked>,
     scrubbed: Mutex<ScrubFigures>,
     pub(crate) switchboard: Arc<Switchboard>,
@@ -137,11 +147,11 @@ pub struct Node {
     draining: AtomicBool,
     /// Scans at once: each holds a thread and a page of rows.
     pub(crate) scans: Arc<Semaphore>,
+    /// The same for other nodes, which wait for their turn.
+    pub(crate) scans_for_peers: Arc<Semaphore>,
     stop: CancellationToken,
     tasks: TaskTracker,
     opened: OnceLock<Opened>,
-    /// One group opens or closes at a time.
-    opening: Semaphore,
     _lock: DirectoryLock,
 }
 
@@ -158,6 +168,8 @@ impl Node {
         let registry = Registry::new(data, identity, generations, world.on_fault());
         Ok(Arc::new(Self {
             clock: Arc::new(ClusterClock::new(Arc::clone(&world.clock))),
+            machine: world.disk.boot_id()?,
+            member: SetOnce::new(),
             options,
             world,
             registry,
@@ -171,21 +183,61 @@ impl Node {
             behind: Mutex::default(),
             draining: AtomicBool::new(false),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            scans_for_peers: Arc::new(Semaphore::new(SCANS_MAX)),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             opened: OnceLock::new(),
-            opening: Semaphore::new(1),
             _lock: lock,
         }))
     }
 
     /// The cluster, or why this node serves none.
     pub fn cluster(&self) -> Result<Arc<Cluster>, Refusal> {
+        if let Some(reason) = self.farewell() {
+            return Err(Refusal::NotReady { reason });
+        }
         if self.stop.is_cancelled() {
             return Err(Refusal::Stopping);
         }
         let reason = || Refusal::NotReady { reason: self.reason.borrow().clone() };
         self.switchboard.cluster().ok_or_else(reason)
+    }
+
+    /// Waits until this node knows that it was removed, and says so in words. It is to be
+    /// stopped then.
+    pub async fn removed(&self) -> String {
+        let cluster = self.member.wait().await;
+        let mut views = cluster.subscribe();
+        drop(views.wait_for(|view| view.topology.state(cluster.me) == Some(State::Removed)).await);
+        self.farewell().unwrap_or_default()
+    }
+
+    /// Why it serves no more, if its id ends.
+    fn farewell(&self) -> Option<String> {
+        let cluster = self.member.get()?;
+        let verb = match cluster.topology().state(cluster.me)? {
+            State::Active | State::Draining => return None,
+            State::Leaving => "is being removed",
+            State::Removed => "was removed",
+        };
+        Some(format!(
+            "{} (node {}) {verb} from cluster {}. Its data directory is left as it is; to join \
+             again, start it on an empty one",
+            self.options.name, cluster.me, cluster.id
+        ))
+    }
+
+    /// Takes other seeds than it started with.
+    pub fn set_seeds(&self, seeds: BTreeMap<String, String>) {
+        self.peers.set_seeds(seeds);
+    }
+
+    /// Says in its status why it is not ready, and in the log if that is news.
+    pub(crate) fn waits_for(&self, why: String) {
+        if *self.reason.borrow() != why {
+            tracing::info!("{why}");
+            self.reason.send_replace(why);
+        }
     }
 
     /// Storage is broken: ends the process, and returns what the request is told. A node that
@@ -202,8 +254,9 @@ impl Node {
     #[must_use]
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
-        let has_cluster = self.switchboard.cluster().is_some();
-        let reason = self.reason.borrow().clone();
+        let farewell = self.farewell();
+        let has_cluster = self.switchboard.cluster().is_some() && farewell.is_none();
+        let reason = farewell.unwrap_or_else(|| self.reason.borrow().clone());
         let behind = self.behind.lock();
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())

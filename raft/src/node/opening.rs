@@ -11,6 +11,7 @@ use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
 
 use api::limits::APPEND_ENTRIES_MAX;
+use api::topology::Phase;
 use api::{ClusterId, GroupId};
 use disk::Fault;
 
@@ -72,7 +73,7 @@ impl From<OpenError> for Fatal {
 }
 
 impl Node {
-    /// Opens the log, the meta group, and the data groups that it knows.
+    /// Opens the log, the meta group, and the replicas that this node has.
     pub(crate) async fn open_all(
         &self,
         cluster: &Arc<Cluster>,
@@ -84,12 +85,13 @@ impl Node {
         let wal = self.open_log(adopted, map_bytes).await?;
         self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes });
         self.open_group(GroupId::META).await?;
-        let groups = match cluster.meta() {
-            Ok(meta) if meta.cluster().is_some() => Arc::clone(&meta.groups),
-            _ => Arc::new((1..=adopted.groups).map(GroupId).collect()),
-        };
-        for gid in &*groups {
-            self.open_group(*gid).await?;
+        self.behind.lock().insert(GroupId::META);
+        // New replicas are the keepers' to open, and do not count for readiness.
+        let topology = cluster.topology();
+        for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
+        {
+            self.open_group(gid).await?.set_caught_up();
+            self.behind.lock().insert(gid);
         }
         self.switchboard.0.store(Some(Arc::clone(cluster)));
         Ok(())
@@ -129,18 +131,12 @@ impl Node {
     /// # Panics
     ///
     /// If the node has not opened its log yet.
-    pub async fn open_group(&self, gid: GroupId) -> Result<(), OpenError> {
+    pub(crate) async fn open_group(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
         let Opened { cluster, wal, map_bytes } = self.opened.get().expect("the log is open");
-        let _alone = self.opening.acquire().await;
-        if cluster.group(gid).is_ok() {
-            return Ok(());
+        if let Ok(group) = cluster.group(gid) {
+            return Ok(group);
         }
-        // Requests may still hold the replica that was closed.
-        while wal.is_open(gid) {
-            let wal = wal.clone();
-            blocking(move || wal.drain(gid)).await;
-            tokio::time::sleep(self.options.timers.heartbeat).await;
-        }
+        self.released(wal, gid).await;
         let (disk, flushed, wal) = (&self.world.disk, wal.flushed(gid), wal.clone());
         let log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
         let watermark = Arc::new(Watermark { flushed, log: log.reader() });
@@ -163,11 +159,32 @@ impl Node {
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
         let group = Group::new(network, Handle(raft), store, Arc::clone(&self.clock));
-        // Only groups that open with the node count for its readiness.
-        if self.switchboard.cluster().is_none() {
-            self.behind.lock().insert(gid);
+        cluster.update(|view| drop(view.groups.insert(gid, Arc::clone(&group))));
+        Ok(group)
+    }
+
+    /// Waits for requests that still hold a replica which was closed.
+    async fn released(&self, wal: &wal::Wal, gid: GroupId) {
+        while wal.is_open(gid) {
+            let wal = wal.clone();
+            blocking(move || wal.drain(gid)).await;
+            tokio::time::sleep(self.options.timers.heartbeat).await;
         }
-        cluster.update(|view| drop(view.groups.insert(gid, group)));
+    }
+
+    /// Deletes the state and the log of a closed group, durably. Its vote stays.
+    pub(crate) async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
+        let wal = self.opened.get().expect("the log is open").wal.clone();
+        self.released(&wal, gid).await;
+        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
+        blocking(move || {
+            disk::file::remove_folder(&folder)?;
+            CrashPoint::ReplicaStateDeleted.reached();
+            wal.forget(gid)
+        })
+        .await?;
+        tracing::info!(group = %gid, "deleted a replica that has left its group");
+        CrashPoint::ReplicaDeleted.reached();
         Ok(())
     }
 
@@ -176,10 +193,9 @@ impl Node {
     /// # Panics
     ///
     /// For the meta group, which is open as long as the node runs.
-    pub async fn close_group(&self, gid: GroupId) {
+    pub(crate) async fn close_group(&self, gid: GroupId) {
         assert_ne!(gid, GroupId::META, "the view needs the meta group");
-        let _alone = self.opening.acquire().await;
-        let Ok(cluster) = self.cluster() else { return };
+        let Some(cluster) = self.switchboard.cluster() else { return };
         let Ok(group) = cluster.group(gid) else { return };
         cluster.update(|view| drop(view.groups.remove(&gid)));
         group.closed.store(true, Ordering::SeqCst);
@@ -212,7 +228,10 @@ impl Opened {
 impl Drop for Opened {
     /// The view holds the groups, and they hold the cluster.
     fn drop(&mut self) {
-        self.cluster.update(|view| view.groups.clear());
+        self.cluster.update(|view| {
+            view.groups.clear();
+            view.remotes.clear();
+        });
     }
 }
 
@@ -234,6 +253,8 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
         heartbeat_min_interval: Some(ms(timers.heartbeat)),
         election_timeout_min: ms(timers.election_min),
         election_timeout_max: ms(timers.election_max),
+        // Until the replica has caught up (C5).
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // A restarted leader stands again instead of resuming its old term.
         enable_leader_restore: Some(false),
@@ -255,8 +276,9 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
 
 /// Writes the first membership, unless some member has by now. Every member
 /// writes the same one, so it does not matter who is first.
-pub(super) async fn initialize(group: &Group, adopted: &Adopted) {
-    if adopted.founded {
+pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
+    let replica = cluster.topology().replica(group.gid, cluster.me);
+    if adopted.founded || replica.is_none_or(|replica| replica.stay > 0) {
         return;
     }
     let members = adopted.founders();

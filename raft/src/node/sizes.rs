@@ -14,9 +14,9 @@ use crate::node::Node;
 
 /// One measurement. What could not be measured is absent.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sizes {
+pub(crate) struct Sizes {
     pub(super) log: Option<u64>,
-    pub(super) states: BTreeMap<GroupId, u64>,
+    pub(crate) states: BTreeMap<GroupId, u64>,
 }
 
 /// Measures again and again.

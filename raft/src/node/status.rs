@@ -15,6 +15,7 @@ use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::sizes::Sizes;
+use crate::placement::overview;
 
 impl Node {
     /// What this node knows of the cluster.
@@ -22,31 +23,39 @@ impl Node {
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
         let SpaceFigures { free_bytes, reserve_bytes } = self.space.figures();
-        let (sizes, adopted) = (self.sizes.lock().clone(), self.registry.membership());
-        let of_node = |name: &String, id: Option<NodeId>| NodeStatus {
-            name: name.clone(),
-            node_id: id.map_or(0, |id| id.0),
-            reachable: self.peers.named(name).is_none_or(|peer| peer.is_reachable()),
-        };
-        let (nodes, groups) = if let Some(cluster) = self.switchboard.cluster() {
-            let view = cluster.view();
-            let nodes = view.nodes.iter().map(|(id, node)| of_node(&node.name, Some(*id)));
-            let groups = view.groups.values().map(|group| of_group(&sizes, &cluster, group));
-            (nodes.collect(), groups.collect())
-        } else {
-            let id = |name| Some(adopted.as_ref()?.members().find(|(_, it)| &it.name == name)?.0);
-            (self.peers.seeds.keys().map(|name| of_node(name, id(name))).collect(), Vec::new())
-        };
+        let (sizes, member) = (self.sizes.lock().clone(), self.member.get());
+        let groups = self.switchboard.cluster().map_or_else(Vec::new, |cluster| {
+            cluster.view().groups.values().map(|group| of_group(&sizes, &cluster, group)).collect()
+        });
         Status {
-            cluster_id: adopted.as_ref().map(|it| it.cluster_id.to_string()).unwrap_or_default(),
+            cluster_id: member.map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             node: self.options.name.clone(),
-            node_id: adopted.map_or(0, |adopted| adopted.node_id.0),
+            node_id: member.map_or(0, |cluster| cluster.me.0),
             ready: reason.is_none() && !groups.is_empty(),
             reason,
             storage: Some(StorageStatus { log_bytes: sizes.log, free_bytes, reserve_bytes }),
-            nodes,
+            nodes: self.nodes(),
             groups,
+            cluster: member.map(|cluster| overview::of(self, cluster)),
         }
+    }
+
+    /// The nodes of its cluster, or its seeds while it has none.
+    pub(super) fn nodes(&self) -> Vec<NodeStatus> {
+        let Some(cluster) = self.member.get() else {
+            let seed = |name: String| {
+                let reachable =
+                    self.peers.named(&name).is_none_or(|it| it.contact.answer().is_some());
+                NodeStatus { name, node_id: 0, reachable }
+            };
+            return self.peers.seeds().into_keys().map(seed).collect();
+        };
+        let node = |id: &NodeId| NodeStatus {
+            name: cluster.name(*id),
+            node_id: id.0,
+            reachable: cluster.is_reachable(*id),
+        };
+        cluster.view().nodes.keys().map(node).collect()
     }
 }
 
@@ -68,6 +77,9 @@ fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
             state: match metrics.state {
                 state if here => state_of(state),
                 _ if metrics.current_leader == Some(*id) => ReplicaState::Leader,
+                _ if !metrics.membership_config.voter_ids().any(|it| it == *id) => {
+                    ReplicaState::Learner
+                }
                 _ if metrics.current_leader.is_some() => ReplicaState::Follower,
                 _ => ReplicaState::Unknown,
             },

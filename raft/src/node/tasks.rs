@@ -7,16 +7,20 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use api::majority;
+use api::GroupId;
 use state::MetaView;
 
 use crate::campaign::{failover, handover};
-use crate::membership::founding::{self, Greeting};
 use crate::membership::identity::Adopted;
 use crate::membership::reconciler::Reconciler;
 use crate::membership::view::{Cluster, View};
+use crate::membership::{founding, gossip};
 use crate::node::group::Group;
 use crate::node::{Fatal, Node, opening, scrubber, sizes};
+use crate::placement::driver::Driver;
+use crate::placement::keeper::Keeper;
+use crate::placement::{overview, planner};
+use crate::request::remote;
 use crate::request::router::Router;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
@@ -27,18 +31,10 @@ const SPACE_EVERY: Duration = Duration::from_secs(1);
 impl Node {
     /// Starts the node's tasks. They run until [`Node::stop`].
     pub fn start(self: &Arc<Self>, router: Arc<Router>) {
-        let greeting = Greeting {
-            registry: Arc::clone(&self.registry),
-            clock: Arc::clone(&self.clock),
-            space: Arc::clone(&self.space),
-            peers: Arc::clone(&self.peers),
-            switchboard: Arc::clone(&self.switchboard),
-            log: Arc::default(),
-        };
         let transport = Arc::clone(&self.world.transport);
-        self.tasks.spawn(listener::serve(transport, greeting.clone(), self.stop.clone()));
+        self.tasks.spawn(listener::serve(transport, Arc::clone(&router), self.stop.clone()));
         self.spawn(Arc::clone(self).watch_space());
-        self.spawn(Arc::clone(self).run(greeting, router));
+        self.spawn(Arc::clone(self).run(router));
     }
 
     fn spawn(
@@ -76,14 +72,13 @@ impl Node {
 
     /// Finds the cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
-    async fn run(self: Arc<Self>, greeting: Greeting, router: Arc<Router>) {
-        founding::search(&greeting, &*self.world.entropy, self.options.groups, &self.reason).await;
+    async fn run(self: Arc<Self>, router: Arc<Router>) {
+        founding::search(&self).await;
         let adopted = self.registry.adopted().await;
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
+        let _once = self.member.set(Arc::clone(&cluster));
         let (tell, mut known) = watch::channel(false);
         let serve = async {
-            let needed = majority::of(cluster.view().registered.len()) - 1;
-            self.reason.send_replace(format!("waiting for {needed} other nodes to note its start"));
             known.wait_for(|known| *known).await.expect("`tell` outlives this");
             self.reason.send_replace("opening its data".to_owned());
             if let Err(error) = self.open_all(&cluster, &adopted).await {
@@ -94,9 +89,10 @@ impl Node {
             self.look_after(&cluster, adopted.clone(), router);
             std::future::pending().await
         };
-        let greet = founding::keep_in_touch(&greeting, &cluster, &adopted, &tell);
+        let greet = gossip::run(&self, &cluster, &adopted, &tell);
         (self.world.on_fatal)(tokio::select! {
             biased;
+            _ = self.removed() => return,
             why = greet => Fatal::Refused(why),
             fatal = serve => fatal,
         });
@@ -105,14 +101,17 @@ impl Node {
     /// Starts what the groups need beside consensus.
     fn look_after(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted, router: Arc<Router>) {
         let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
+        self.place(cluster, &router);
         let groups = |view: &View| view.groups.values().cloned().collect();
         self.spawn_each(cluster, groups, move |node, cluster, group| {
             let (router, adopted) = (Arc::clone(&router), adopted.clone());
             let reconciler = Reconciler { group, cluster, router, adopted };
             async move {
-                let initialize = opening::initialize(&reconciler.group, &reconciler.adopted);
-                let catch_up = node.catch_up(&reconciler.group);
-                tokio::join!(biased; initialize, reconciler.run(), catch_up);
+                let Reconciler { group, cluster, router, adopted } = &reconciler;
+                let initialize = opening::initialize(group, cluster, adopted);
+                let driver = Box::pin(Driver { router, cluster, group }.run());
+                let catch_up = node.catch_up(cluster, group, adopted);
+                tokio::join!(biased; initialize, reconciler.run(), driver, catch_up);
             }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
@@ -120,7 +119,7 @@ impl Node {
             failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat).await;
         });
         let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
-        self.spawn(cluster().follow(meta.clone()));
+        self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().note_founded(meta));
         self.spawn(handover::make_way(cluster(), Arc::clone(&self.space)));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
@@ -129,8 +128,33 @@ impl Node {
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
     }
 
+    /// Starts the planner, and what each group needs whether it has a replica here or not.
+    fn place(&self, cluster: &Arc<Cluster>, router: &Arc<Router>) {
+        let shared = || (Arc::clone(cluster), Arc::clone(router));
+        for &gid in cluster.topology().groups.keys() {
+            let (cluster, router) = shared();
+            if gid != GroupId::META {
+                self.spawn(remote::follow(Arc::clone(&cluster), gid));
+            }
+            self.spawn(
+                async move { Keeper { router: &router, cluster: &cluster, gid }.run().await },
+            );
+        }
+        let (cluster, router) = shared();
+        self.spawn(async move { planner::run(&router, &cluster).await });
+    }
+
+    /// Feeds the view from the meta group.
+    async fn follow(self: Arc<Self>, cluster: Arc<Cluster>, mut meta: watch::Receiver<MetaView>) {
+        meta.mark_changed();
+        while meta.changed().await.is_ok() {
+            let state = Arc::clone(&meta.borrow());
+            let _not_founded_yet = self.learn_from(&cluster, &state).await;
+        }
+    }
+
     /// Waits until the group has applied what was committed when it first asked.
-    async fn catch_up(&self, group: &Group) {
+    async fn catch_up(&self, cluster: &Cluster, group: &Group, adopted: &Adopted) {
         const PATIENCE: Duration = Duration::from_secs(5);
         const PAUSE: Duration = Duration::from_millis(50);
         loop {
@@ -143,7 +167,14 @@ impl Node {
         }
         // Before the founding is applied, nobody knows who owns a shard.
         if let Some(mut meta) = group.store.meta() {
-            let _closed = meta.wait_for(|meta| meta.cluster().is_some()).await;
+            drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
+            // All founders vote at first; `cluster.replicas` may ask for fewer.
+            let (state, until) = (Arc::clone(&meta.borrow()), Instant::now() + PATIENCE);
+            let is_new = !adopted.founded && self.learn_from(cluster, &state).await.is_ok();
+            while is_new && Instant::now() < until && !overview::of(self, cluster).steps.is_empty()
+            {
+                sleep(PAUSE).await;
+            }
         }
         let mut behind = self.behind.lock();
         if behind.remove(&group.gid) && behind.is_empty() {

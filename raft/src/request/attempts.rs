@@ -27,7 +27,8 @@ use api::{
     RequestClass, RequestId, ShardId,
 };
 
-use crate::node::group::{Group, Leadership};
+use crate::node::group::Leadership;
+use crate::request::access::Access;
 use crate::request::group_time::UNKNOWN_MS;
 use crate::request::upgrade::Upgrade;
 use crate::request::writer::Origin;
@@ -172,16 +173,16 @@ impl Attempts {
 
     /// Waits before the next attempt: for a change of leader, or a moment. Fails if the
     /// group has stopped with its node.
-    pub(super) async fn pause(&self, group: &Group) -> Result<(), Failure> {
+    pub(super) async fn pause(&self, group: &Access) -> Result<(), Failure> {
         if self.left() <= RETRY_PAUSE {
-            return Err(self.out_of_time(group.gid));
+            return Err(self.out_of_time(group.gid()));
         }
-        let mut leadership = group.leadership.clone();
+        let mut leadership = group.leadership().clone();
         leadership.mark_unchanged();
         if change_or_pause(&mut leadership).await || group.is_closed() {
             return Ok(());
         }
-        Err(if self.ambiguous { self.unknown(group.gid) } else { Refusal::Stopping.into() })
+        Err(if self.ambiguous { self.unknown(group.gid()) } else { Refusal::Stopping.into() })
     }
 }
 
@@ -213,21 +214,21 @@ pub(super) enum Tried {
 /// Tries once a command that was issued at `issued_at_ms` by the group's time;
 /// `wall_ms` was read after that.
 pub(super) async fn attempt(
-    group: &Arc<Group>,
+    group: &Access,
     command: Bytes,
     (issued_at_ms, wall_ms): (u64, u64),
     attempts: &mut Attempts,
 ) -> Result<Tried, Failure> {
-    attempts.in_time(group.gid, wall_ms)?;
+    attempts.in_time(group.gid(), wall_ms)?;
     // One without an issue time is too old everywhere: it asks for the time, and runs nowhere.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
-    let result = group.writer.write(vec![command], Origin::Here, attempts.left()).await;
+    let result = group.writer().write(vec![command], Origin::Here, attempts.left()).await;
     let answer = match result {
         Ok(answers) => answers.into_iter().next(),
         Err(Refusal::Stopping) if group.is_closed() => return Ok(Tried::Again),
         Err(refusal) => {
             let was_ambiguous = attempts.ambiguous;
-            attempts.refused(group.gid, refusal)?;
+            attempts.refused(group.gid(), refusal)?;
             attempts.ambiguous &= may_run || was_ambiguous;
             return Ok(Tried::Again);
         }
@@ -238,7 +239,7 @@ pub(super) async fn attempt(
             if let Rejection::Stale { group_time_ms } | Rejection::FromFuture { group_time_ms } =
                 rejection
             {
-                group.time.told(group_time_ms);
+                group.time().told(group_time_ms);
                 if attempts.alias.take().is_some() {
                     return Ok(Tried::New);
                 }

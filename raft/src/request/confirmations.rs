@@ -16,12 +16,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use failpoints::InjectedBug;
+use futures::StreamExt;
+use futures::future::ready;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tonic::Status;
 
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, majority};
 
 use super::quorum::Quorum;
 use crate::membership::view::Cluster;
@@ -63,6 +67,13 @@ impl Confirmations {
         let ask = async |member| self.ask(member, vote).await.is_ok_and(|answer| answer.follows);
         let membership = handle.effective_membership().await?;
         self.questions.lock().retain(|id, _| membership.get_node(id).is_some());
+        if InjectedBug::LearnerCounted.is_active() {
+            let others = membership.nodes().filter(|(id, _)| **id != self.cluster.me);
+            let answers: FuturesUnordered<_> = others.map(|(id, _)| ask(*id)).collect();
+            let needed = majority::of(membership.voter_ids().count()) - 1;
+            let agreed = answers.filter(|agrees| ready(*agrees)).take(needed).count().await;
+            return (agreed == needed).then_some(mine.leader_id);
+        }
         self.quorum
             .agrees(self.cluster.me, membership.get_joint_config(), ask)
             .await

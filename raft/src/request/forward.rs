@@ -20,6 +20,7 @@ use state::membership::decode_log_id;
 
 use crate::membership::view::Cluster;
 use crate::node::group::Leadership;
+use crate::request::query::{self, Query, Reply};
 use crate::request::read_index::ReadIndex;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
@@ -90,6 +91,24 @@ pub async fn read_index(
         }
         None => Err(no_leader),
     }
+}
+
+/// Has another node read its replica.
+pub(super) async fn read(
+    cluster: &Cluster,
+    group: GroupId,
+    replica: NodeId,
+    query: &Query,
+    timeout: Duration,
+) -> Result<Reply, Refusal> {
+    let no_leader = || Refusal::NoLeader { group };
+    let peer = cluster.peer(replica).ok_or_else(no_leader)?;
+    let mut client =
+        RequestClient::new(peer.read.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let call = client.read(query.encode(cluster.route(group, replica), millis(timeout)));
+    let response = tokio::time::timeout(timeout, call).await.ok().and_then(Result::ok);
+    let reply = response.and_then(|response| query::decode_reply(response.into_inner()));
+    reply.ok_or_else(no_leader)?.map_err(|refusal| refused_there(group, refusal))
 }
 
 /// What a refusal of the leader's means here: that *it* stops, or is not ready, is

@@ -7,17 +7,22 @@
 //!   [`quorum`] whom; [`read_index`] is what a read then waits for.
 //! * `group_commit`: how long a round of either kind waits for more requests.
 //! * [`forward`]: the one hop to the leader.
+//! * `access`: a group through its replica here, or as a `remote` one, whose replicas answer
+//!   a `query`.
 //! * [`Requesting`]: what other nodes forward to this one.
 
+pub(crate) mod access;
 mod attempts;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
 mod group_commit;
 pub mod group_time;
+pub(crate) mod query;
 pub mod quorum;
 pub mod read_index;
 pub mod reader;
+pub(crate) mod remote;
 pub mod router;
 pub mod scan;
 pub(crate) mod upgrade;
@@ -27,6 +32,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use api::codec::Malformed;
@@ -36,14 +43,15 @@ use api::wire::peer::request_server;
 use api::{Answers, Command, GroupId, MetaCommand};
 use state::membership::encode_log_id;
 
+use crate::node::Node;
+use crate::request::query::Query;
 use crate::request::writer::Origin;
-use crate::transport::switchboard::Switchboard;
 
 /// The longest command: an entry has a head as well.
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);
 
 /// Takes forwarded calls. They are served here or refused, never forwarded again.
-pub struct Requesting(pub Arc<Switchboard>);
+pub struct Requesting(pub Arc<Node>);
 
 #[tonic::async_trait]
 impl request_server::Request for Requesting {
@@ -52,7 +60,7 @@ impl request_server::Request for Requesting {
         request: Request<peer::ProposeRequest>,
     ) -> Result<Response<peer::ProposeResponse>, Status> {
         use peer::propose_response::Result as Outcome;
-        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
         let message = request.into_inner();
         // Refused before proposing, as every message that is not whole.
         admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
@@ -69,7 +77,7 @@ impl request_server::Request for Requesting {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Outcome;
-        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
         let timeout = timeout(request.into_inner().timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
             Ok(read) => (Outcome::Index(read.index), read.entry()),
@@ -77,6 +85,31 @@ impl request_server::Request for Requesting {
         };
         let entry = entry.as_ref().map(encode_log_id);
         Ok(Response::new(peer::ReadIndexResponse { result: Some(result), entry }))
+    }
+
+    async fn read(
+        &self,
+        request: Request<peer::ReadRequest>,
+    ) -> Result<Response<peer::ReadResponse>, Status> {
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        if group.gid == GroupId::META || !group.has_caught_up() {
+            return Err(Status::failed_precondition("this replica has no rows to read"));
+        }
+        let timeout = timeout(request.get_ref().timeout_ms);
+        let query = Query::decode(request.into_inner());
+        let query =
+            query.ok_or(Status::invalid_argument("read is not whole, or over its limits"))?;
+        Ok(Response::new(query::encode_reply(query.serve(&self.0, group, timeout).await)))
+    }
+
+    type WatchStream = BoxStream<'static, Result<peer::GroupNews, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<peer::Route>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let group = self.0.switchboard.group(&request, |route| Some(route))?;
+        Ok(Response::new(remote::news(Arc::clone(&self.0), &group).map(Ok).boxed()))
     }
 }
 

@@ -20,8 +20,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use api::cluster::{Order, Plan};
 use api::figures::Figures;
-use api::limits::REQUEST_TIMEOUT_DEFAULT;
 use api::service::{
     Call, Consistency, Failure, Found, Get, Page, Ran, Route, Scan, Service, Write, Written,
 };
@@ -31,30 +31,30 @@ use api::{
     CollectionId, Command, GroupId, MetaCommand, MetaOperation, Outcome, Refusal, ShardId, Verdict,
 };
 use state::MetaView;
+use state::read::ReadRejection;
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
-use crate::node::group::Group;
+use crate::request::access::Access;
 use crate::request::attempts::{Attempts, RequestIds, Tried, attempt, header};
-use crate::request::scan;
+use crate::request::query::{Query, Rows};
 
 /// Serves requests on one node.
 pub struct Router {
-    node: Arc<Node>,
+    pub(crate) node: Arc<Node>,
     ids: RequestIds,
 }
 
 /// Where a row lives now.
 struct Owner {
-    group: Arc<Group>,
+    group: Access,
     shard: ShardId,
 }
 
 impl Owner {
     fn route(&self, cluster: &Cluster) -> Route {
-        let leader = self.group.leadership.borrow().leader;
-        let leader = leader.map(|leader| cluster.name(leader));
-        Route { shard: self.shard, group: self.group.gid, leader }
+        let leader = self.group.leader().map(|leader| cluster.name(leader));
+        Route { shard: self.shard, group: self.group.gid(), leader }
     }
 }
 
@@ -75,20 +75,34 @@ impl Router {
         cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<MetaView, Failure> {
-        let meta = &cluster.group(GroupId::META)?;
+        let meta = &cluster.access(GroupId::META)?;
         self.linearize(meta, attempts).await?;
         Ok(cluster.meta()?)
     }
 
     /// Returns once this node's view has all that the meta group decided before the call.
-    pub async fn catch_up_with_meta(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
-        self.linearize(&*cluster.group(GroupId::META)?, &mut self.attempts(call)).await
+    pub async fn catch_up_with_meta(&self, cluster: &Cluster, call: Call) -> Result<(), Failure> {
+        self.linearize(&cluster.access(GroupId::META)?, &mut self.attempts(call)).await
     }
 
-    /// Returns once this replica has applied everything that was acknowledged before the
-    /// call, or is closed, so that it cannot be read.
-    async fn linearize(&self, group: &Group, attempts: &mut Attempts) -> Result<(), Failure> {
+    /// Brings this node's replica, if it has one, as far as a read of this consistency needs it.
+    pub(super) async fn prepare(
+        &self,
+        access: &Access,
+        stale: bool,
+        mut attempts: Attempts,
+    ) -> Result<(), Failure> {
+        match access {
+            Access::Local(group) if stale => group.fresh().await,
+            _ => self.linearize(access, &mut attempts).await?,
+        }
+        Ok(())
+    }
+
+    /// Returns once this node's replica, if it has one, has applied everything that was
+    /// acknowledged before the call, or is closed, so that it cannot be read.
+    async fn linearize(&self, access: &Access, attempts: &mut Attempts) -> Result<(), Failure> {
+        let Access::Local(group) = access else { return Ok(()) };
         while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
                 Ok(read) => match group.wait_applied(read, attempts.deadline).await {
@@ -98,23 +112,9 @@ impl Router {
                 Err(_) if group.is_closed() => break,
                 Err(refusal) => attempts.refused(group.gid, refusal)?,
             }
-            attempts.pause(group).await?;
+            attempts.pause(access).await?;
         }
         Ok(())
-    }
-
-    /// Brings the replica as far as a read of this consistency needs it.
-    async fn prepare(
-        &self,
-        group: &Group,
-        stale: bool,
-        mut attempts: Attempts,
-    ) -> Result<(), Failure> {
-        if stale {
-            group.fresh().await;
-            return Ok(());
-        }
-        self.linearize(group, &mut attempts).await
     }
 
     /// The collection's id, made if it must exist; `None` if there is none.
@@ -154,11 +154,11 @@ impl Router {
             if !view.is_dropping(name) {
                 return Ok(view.active(name));
             }
-            attempts.pause(&*cluster.group(GroupId::META)?).await?;
+            attempts.pause(&cluster.access(GroupId::META)?).await?;
         }
     }
 
-    /// Where `key` of the collection lives, by the newest view. Waits until that group is open.
+    /// Where `key` of the collection lives, by the newest view. Waits until that is known.
     async fn place(
         cluster: &Cluster,
         name: &str,
@@ -169,11 +169,11 @@ impl Router {
         loop {
             let owner =
                 cluster.meta()?.owner(shard).ok_or(Refusal::NoLeader { group: GroupId::META });
-            match owner.and_then(|owner| cluster.group(owner)) {
+            match owner.and_then(|owner| cluster.access(owner)) {
                 Ok(group) => return Ok(Owner { group, shard }),
                 Err(refusal) => attempts.refused(GroupId::META, refusal)?,
             }
-            attempts.pause(&*cluster.group(GroupId::META)?).await?;
+            attempts.pause(&cluster.access(GroupId::META)?).await?;
         }
     }
 
@@ -203,7 +203,7 @@ impl Router {
             let key = write.operation.key();
             let place = Self::place(cluster, &write.collection, key, attempts).await?;
             let issued = *issued_at_ms.get_or_insert_with(|| {
-                attempts.issue_time(place.group.time.now_ms(), self.node.wall_ms())
+                attempts.issue_time(place.group.time().now_ms(), self.node.wall_ms())
             });
             let wall_ms = self.node.wall_ms();
             let command = Command {
@@ -221,7 +221,7 @@ impl Router {
                     issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
                 }
                 Tried::Dropping if attempts.ambiguous => {
-                    return Err(attempts.unknown(place.group.gid));
+                    return Err(attempts.unknown(place.group.gid()));
                 }
                 Tried::Dropping => {}
             }
@@ -236,10 +236,10 @@ impl Router {
         call: Call,
         operation: MetaOperation,
     ) -> Result<(Outcome, bool), Failure> {
-        let meta = &cluster.group(GroupId::META)?;
+        let meta = &cluster.access(GroupId::META)?;
         let mut attempts = self.attempts(call);
         let fingerprint = operation.fingerprint();
-        let mut issued = attempts.issue_time(meta.time.now_ms(), self.node.wall_ms());
+        let mut issued = attempts.issue_time(meta.time().now_ms(), self.node.wall_ms());
         loop {
             let wall_ms = self.node.wall_ms();
             let command = MetaCommand {
@@ -276,28 +276,10 @@ impl Router {
         if outcome.verdict == Verdict::Done {
             tracing::info!(name, %collection, "searched by value from now on: indexing its values");
         }
-        self.linearize(&*cluster.group(GroupId::META)?, attempts).await
+        self.linearize(&cluster.access(GroupId::META)?, attempts).await
     }
 
-    /// Returns once the groups have indexed the collection, as far as this node knows. It
-    /// looks without read rounds: the work makes way for those.
-    async fn indexed(
-        &self,
-        cluster: &Cluster,
-        collection: CollectionId,
-        attempts: &Attempts,
-    ) -> Result<(), Failure> {
-        loop {
-            let pause = attempts.pause(&*cluster.group(GroupId::META)?).await;
-            pause.map_err(|_late| Failure::Indexing)?;
-            let indexed = scan::is_indexed(&cluster.view(), collection);
-            if indexed.map_err(|fault| self.node.fault(&fault))? {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn read_row(
+    pub(super) async fn read_row(
         &self,
         cluster: &Cluster,
         get: &Get,
@@ -312,18 +294,26 @@ impl Router {
             };
             let Some(collection) = collection else { return Ok(Found { row: None, route: None }) };
             let place = Self::place(cluster, &get.collection, &get.key, attempts).await?;
+            let rows = Rows::One { shard: place.shard, key: get.key.clone() };
+            let query = Query { collection, stale, rows };
             self.prepare(&place.group, stale, attempts.clone()).await?;
-            let state = place.group.state().map_err(|fault| self.node.fault(&fault))?;
-            let read = state.map(|state| state.get(place.shard, collection, &get.key));
-            let Some(read) = read else { continue };
-            match read.map_err(|fault| self.node.fault(&fault))? {
-                Ok(row) => {
-                    let route = place.route(cluster);
-                    return Ok(Found { row, route: Some(route) });
+            let reply = match &place.group {
+                Access::Local(group) => {
+                    query.run(group).map_err(|fault| self.node.fault(&fault))?
                 }
-                // The shard moved or the collection goes: look again.
-                Err(_) if stale => return Ok(Found { row: None, route: None }),
-                Err(_) => attempts.pause(&place.group).await?,
+                Access::Remote(remote) => {
+                    Box::pin(remote.try_read(cluster, &query, attempts)).await?
+                }
+            };
+            match reply {
+                Some(Ok(mut part)) => {
+                    return Ok(Found { row: part.rows.pop(), route: Some(place.route(cluster)) });
+                }
+                Some(Err(ReadRejection::Dropping)) if stale => {
+                    return Ok(Found { row: None, route: None });
+                }
+                // The replica or the shard moved, or the collection goes: look again.
+                _ => attempts.pause(&place.group).await?,
             }
         }
     }
@@ -354,28 +344,10 @@ impl Service for Router {
             if scan.range.is_by_value() {
                 self.index_values(&cluster, &scan.collection, collection, &mut attempts).await?;
             }
-            let page = async {
-                // One view for both, so that no group is read without its round.
-                let view = cluster.view();
-                let rounds = view.data_groups().map(|it| self.prepare(it, stale, attempts.clone()));
-                futures::future::try_join_all(rounds).await?;
-                scan::page(&self.node, &cluster, view, collection, &scan, attempts.left()).await
-            };
-            match page.await {
-                Ok(Some(page)) => return Ok(page),
-                Ok(None) => attempts.pause(&*cluster.group(GroupId::META)?).await?,
-                Err(Failure::Indexing) => self.indexed(&cluster, collection, &attempts).await?,
-                // Groups that have a leader are slow because they make the index.
-                Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
-                    if scan.range.is_by_value()
-                        && cluster.view().data_groups().all(|group| group.leader().is_some())
-                        && scan::is_indexed(&cluster.view(), collection)
-                            .is_ok_and(|done| !done) =>
-                {
-                    return Err(Failure::Indexing);
-                }
-                Err(failure) => return Err(failure),
+            if let Some(page) = self.page(&cluster, collection, &scan, &mut attempts).await? {
+                return Ok(page);
             }
+            attempts.pause(&cluster.access(GroupId::META)?).await?;
         }
     }
 
@@ -403,8 +375,9 @@ impl Service for Router {
         let left = call.timeout.saturating_sub(started.elapsed());
         let mut attempts = self.attempts(Call { request_id: None, timeout: left });
         // This node may not have seen the drop begin yet.
-        let meta = &cluster.group(GroupId::META)?;
+        let meta = &cluster.access(GroupId::META)?;
         self.linearize(meta, &mut attempts).await.map_err(|_| unknown())?;
+        let meta = cluster.group(GroupId::META).map_err(|_| unknown())?;
         let mut views = meta.store.meta().ok_or_else(unknown)?;
         let gone = views.wait_for(|view| !view.is_collection_dropping(dropping));
         let gone = tokio::time::timeout(attempts.left(), gone);
@@ -422,6 +395,10 @@ impl Service for Router {
         let cluster = self.node.cluster()?;
         let view = self.fresh_meta_view(&cluster, &mut self.attempts(call)).await?;
         Ok(view.collection_names())
+    }
+
+    async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
+        self.take_order(call, &order, dry_run).await
     }
 
     fn ask_snapshots(&self) -> Result<Noted, Failure> {

@@ -14,89 +14,146 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX, SHARDS};
-use api::service::{Failure, Page, Range, Row, Scan};
+use api::service::{Consistency, Failure, Get, Page, Range, Row, Scan};
 use api::{CollectionId, Epoch, GroupId, Refusal, ShardId};
 use bytes::Bytes;
 use disk::Fault;
+use futures::future::try_join_all;
 use state::read::ReadRejection;
-use state::scan::{Position, ScanPart, ScanRequest};
+use state::scan::{Position, ScanPart};
 
-use crate::membership::view::{Cluster, View};
-use crate::node::Node;
+use crate::membership::view::Cluster;
+use crate::request::access::Access;
+use crate::request::attempts::Attempts;
 use crate::request::cursor::{self, Place};
+use crate::request::query::{Query, Reply, Rows};
+use crate::request::router::Router;
 
-/// Reads one page from the groups of `view`. `None`: shards or groups changed, read again;
-/// [`Failure::Indexing`]: the same, once the groups have indexed the collection.
-pub async fn page(
-    node: &Node,
-    cluster: &Arc<Cluster>,
-    view: Arc<View>,
-    collection: CollectionId,
-    scan: &Scan,
-    timeout: Duration,
-) -> Result<Option<Page>, Failure> {
-    let group = GroupId::META;
-    let busy = Refusal::Busy { group };
-    let permit = Arc::clone(&node.scans).try_acquire_owned().map_err(|_| busy)?;
-    let (cluster, scan) = (Arc::clone(cluster), scan.clone());
-    let reading = disk::blocking::run(move || {
-        let _permit = permit;
-        read(&cluster, &view, collection, &scan)
-    });
-    let expired = Refusal::Expired { group, waited: timeout };
-    let read = tokio::time::timeout(timeout, reading).await.map_err(|_| expired)?;
-    read.map_err(|_| Refusal::Stopping)?.map_err(|fault| node.fault(&fault))?
-}
+impl Router {
+    /// Reads one page, once the groups have indexed what it needs. `None`: shards or replicas
+    /// changed, read again.
+    pub(super) async fn page(
+        &self,
+        cluster: &Cluster,
+        collection: CollectionId,
+        scan: &Scan,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Page>, Failure> {
+        let begin = self.begin(cluster, collection, scan, attempts).await?;
+        let rows =
+            Rows::Page { range: scan.range.clone(), after: begin.after.clone(), limit: scan.limit };
+        let query = Query { collection, stale: scan.consistency == Consistency::Stale, rows };
+        let Some(parts) = self.parts(cluster, &query, scan.range.is_by_value(), attempts).await?
+        else {
+            return Ok(None);
+        };
+        let map = cluster.meta()?;
+        if !covers_every_shard_once(&parts, |shard| map.shard(shard).map(|owner| owner.epoch)) {
+            return Ok(None);
+        }
+        let page = merge(parts, collection, scan);
+        if begin.is_certain(&page) { Ok(Some(page)) } else { Err(Failure::BadCursor) }
+    }
 
-type Read = Result<Option<Page>, Failure>;
+    async fn begin(
+        &self,
+        cluster: &Cluster,
+        collection: CollectionId,
+        scan: &Scan,
+        attempts: &mut Attempts,
+    ) -> Result<Begin, Failure> {
+        let Some(text) = &scan.cursor else { return Ok(Begin::default()) };
+        let place = cursor::read(text, collection, &scan.range).ok_or(Failure::BadCursor)?;
+        let mut now = None;
+        if place.version.is_some() {
+            let (collection, key) = (scan.collection.clone(), place.position.key.clone());
+            let get = Get { collection, key, consistency: scan.consistency };
+            now = self.read_row(cluster, &get, attempts).await?.row;
+        }
+        Ok(Begin::behind(place, now))
+    }
 
-fn read(
-    cluster: &Cluster,
-    view: &View,
-    collection: CollectionId,
-    scan: &Scan,
-) -> Result<Read, Fault> {
-    let begin = match &scan.cursor {
-        None => Begin::default(),
-        Some(text) => match cursor::read(text, collection, &scan.range) {
-            Some(place) => resume(view, collection, scan, place)?,
-            None => return Ok(Err(Failure::BadCursor)),
-        },
-    };
-    let request = ScanRequest {
-        collection,
-        range: &scan.range,
-        after: begin.after.as_ref(),
-        limit: scan.limit,
-        shards: None,
-    };
-    let mut parts = Vec::new();
-    for group in view.data_groups() {
-        let Some(state) = group.state()? else { return Ok(Ok(None)) };
-        match state.scan(&request)? {
-            Ok(part) => parts.push(part),
-            Err(ReadRejection::Unindexed) => return Ok(Err(Failure::Indexing)),
-            Err(ReadRejection::NotOwner { .. } | ReadRejection::Dropping) => return Ok(Ok(None)),
+    /// Every group's rows. Waits for the value index, if they are wanted `by_value`.
+    async fn parts(
+        &self,
+        cluster: &Cluster,
+        query: &Query,
+        by_value: bool,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Vec<ScanPart>>, Failure> {
+        let mut met_unindexed = false;
+        loop {
+            let groups = cluster.meta()?.groups.iter().map(|gid| cluster.access(*gid)).collect();
+            let Ok::<Vec<_>, _>(groups) = groups else { return Ok(None) };
+            let is_indexed =
+                || is_indexed(&groups, query.collection).map_err(|it| self.node.fault(&it));
+            // Without read rounds for as long as possible: the indexing makes way for those.
+            let read = match met_unindexed && !is_indexed()? {
+                true => Ok(vec![Err(ReadRejection::Unindexed)]),
+                false => self.read_all(cluster, &groups, query, attempts).await,
+            };
+            match read.map(Result::from_iter) {
+                Ok(Ok(parts)) => return Ok(Some(parts)),
+                Ok(Err(ReadRejection::Unindexed)) => met_unindexed = true,
+                Ok(Err(ReadRejection::NotOwner { .. } | ReadRejection::Dropping)) => {
+                    return Ok(None);
+                }
+                // Groups that have a leader are slow because they make the index.
+                Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
+                    if by_value
+                        && groups.iter().all(|group| group.leader().is_some())
+                        && (met_unindexed || !is_indexed()?) => {}
+                Err(Failure::Refused(refusal)) => {
+                    return attempts.refused(GroupId::META, refusal).map(|()| None);
+                }
+                Err(failure) => return Err(failure),
+            }
+            let pause = attempts.pause(&cluster.access(GroupId::META)?).await;
+            pause.map_err(|_late| Failure::Indexing)?;
         }
     }
-    let map = match cluster.meta() {
-        Ok(map) => map,
-        Err(refusal) => return Ok(Err(refusal.into())),
-    };
-    let known = |shard| map.shard(shard).map(|owner| owner.epoch);
-    if !covers_every_shard_once(&parts, known) {
-        return Ok(Ok(None));
+
+    /// Asks each group once. A replica that closes meanwhile gives no reply.
+    async fn read_all(
+        &self,
+        cluster: &Cluster,
+        groups: &[Access],
+        query: &Query,
+        attempts: &Attempts,
+    ) -> Result<Vec<Reply>, Failure> {
+        try_join_all(groups.iter().map(|it| self.prepare(it, query.stale, attempts.clone())))
+            .await?;
+        let (mut here, mut there) = (Vec::new(), Vec::new());
+        for group in groups {
+            match group {
+                Access::Local(group) => here.push(Arc::clone(group)),
+                Access::Remote(remote) => {
+                    there.push(remote.read(cluster, query, attempts.deadline))
+                }
+            }
+        }
+        let group = GroupId::META;
+        let permit = Arc::clone(&self.node.scans).try_acquire_owned();
+        let permit = permit.map_err(|_| Refusal::Busy { group })?;
+        let mut replies = try_join_all(there).await?;
+        let (waited, query) = (attempts.left(), query.clone());
+        let reading = disk::blocking::run(move || {
+            let _permit = permit;
+            here.iter().filter_map(|it| query.run(it).transpose()).collect::<Result<Vec<_>, _>>()
+        });
+        let read = tokio::time::timeout(waited, reading).await;
+        let read = read.map_err(|_| Refusal::Expired { group, waited })?;
+        replies.extend(read.map_err(|_| Refusal::Stopping)?.map_err(|it| self.node.fault(&it))?);
+        Ok(replies)
     }
-    let page = merge(parts, collection, scan);
-    Ok(if begin.is_certain(&page) { Ok(Some(page)) } else { Err(Failure::BadCursor) })
 }
 
-/// Whether no group has rows of the collection left to index, as far as this node knows.
-pub fn is_indexed(view: &View, collection: CollectionId) -> Result<bool, Fault> {
-    for group in view.data_groups() {
+/// Whether no replica here has rows of the collection left to index.
+fn is_indexed(groups: &[Access], collection: CollectionId) -> Result<bool, Fault> {
+    for group in groups {
+        let Access::Local(group) = group else { continue };
         group.freshen();
         let Some(state) = group.state()? else { continue };
         if !state.is_indexed(collection)? && state.fence(collection)?.is_none() {
@@ -137,25 +194,6 @@ impl Begin {
         let Some(beginning) = &self.doubtful else { return true };
         page.rows.first().is_none_or(|row| !row.value.starts_with(beginning))
     }
-}
-
-/// Where the page behind a place begins.
-fn resume(
-    view: &View,
-    collection: CollectionId,
-    scan: &Scan,
-    place: Place,
-) -> Result<Begin, Fault> {
-    let mut now = None;
-    if place.version.is_some() {
-        let shard = api::shard::of_key(&scan.collection, &place.position.key);
-        for group in view.data_groups() {
-            let Some(state) = group.state()? else { continue };
-            let found = state.get(shard, collection, &place.position.key)?;
-            now = now.or(found.ok().flatten());
-        }
-    }
-    Ok(Begin::behind(place, now))
 }
 
 fn covers_every_shard_once(parts: &[ScanPart], known: impl Fn(ShardId) -> Option<Epoch>) -> bool {

@@ -39,6 +39,12 @@ pub enum RebuildError {
         /// The last one there is.
         last: u32,
     },
+    /// The group is on other nodes.
+    #[error("this node has no replica of group {group}: there is nothing to rebuild")]
+    NoReplica {
+        /// The group that was asked for.
+        group: GroupId,
+    },
     /// No peer gave a snapshot that helps; the operator starts one, or has it take one.
     #[error(
         "no peer gave a snapshot of group {group}: {}; start other nodes, or have those that run \
@@ -70,12 +76,16 @@ pub async fn rebuild(
     if group.0 > adopted.groups {
         return Err(RebuildError::NoGroup { group, last: adopted.groups });
     }
+    if !adopted.topology().replica(group, adopted.node_id).is_some_and(|it| it.phase.is_member()) {
+        return Err(RebuildError::NoReplica { group });
+    }
     let at_least = if adopted.has_log() { purged(&options.data, group)? } else { 0 };
     let peers = Peers::new(transport, &options.name, options.seeds.clone());
     let cluster = Cluster::new(&adopted, Arc::new(peers));
     let folder = options.data.join(STATE_FOLDER).join(group.to_string());
     let mut answers = Vec::new();
-    for (id, peer) in &cluster.view().peers {
+    let view = cluster.view();
+    for (id, peer) in view.peers.iter().filter(|(id, _)| view.holders(group).contains(id)) {
         let mut client =
             SnapshotClient::new(peer.transfer.clone()).max_decoding_message_size(4 * CHUNK_BYTES);
         let route = Some(cluster.route(group, *id));

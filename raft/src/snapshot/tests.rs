@@ -93,6 +93,7 @@ impl Stand {
             members: founders.map(|(node_id, member)| Founder { node_id, member }).collect(),
             started: false,
             founded: false,
+            topology: None,
         };
         identity.adopted = Some(adopted.clone());
         identity.store(data.path()).unwrap();
@@ -101,6 +102,8 @@ impl Stand {
             data: data.path().to_owned(),
             seeds: BTreeMap::new(),
             groups: 1,
+            settings: api::cluster::Settings::default(),
+            founding_delay: Duration::ZERO,
             timers: TIMERS,
             storage: STORAGE,
         };

@@ -120,8 +120,7 @@ mod tests {
         let incoming = ReceiverStream::new(accepted);
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         let transport: Arc<dyn Transport> = Arc::new(Wires(wires));
-        let peer =
-            Peers::new(transport, "me", [].into()).register("n2", Some("n2:7402".to_owned()));
+        let peer = Peers::new(transport, "me", [].into()).stranger("n2", "there");
         let open =
             async |asked| ReplicationClient::new(peer.control.clone()).heartbeat(asked).await;
         let question =

@@ -282,6 +282,7 @@ fn adopted() -> Adopted {
         members: vec![Founder { node_id: NodeId(1), member }],
         started: false,
         founded: false,
+        topology: None,
     }
 }
 

@@ -24,11 +24,12 @@ use api::wire::peer::request_server::RequestServer;
 use api::wire::peer::snapshot_server::SnapshotServer;
 
 use crate::campaign::Campaigning;
-use crate::membership::founding::Greeting;
+use crate::membership::hello::Greeting;
 use crate::replication::Replicating;
 use crate::request::Requesting;
+use crate::request::router::Router;
 use crate::snapshot::{CHUNK_BYTES, Transferring};
-use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer, Peers};
+use crate::transport::peers::{MESSAGE_BYTES_MAX, Peers, READ_BYTES_MAX};
 use crate::transport::switchboard::PeerName;
 use crate::transport::{BoxStream, Incoming, Transport};
 
@@ -51,15 +52,15 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
-pub async fn serve(transport: Arc<dyn Transport>, greeting: Greeting, stop: CancellationToken) {
-    let switchboard = Arc::clone(&greeting.switchboard);
+pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: CancellationToken) {
+    let (node, switchboard) = (Arc::clone(&router.node), Arc::clone(&router.node.switchboard));
     let (sender, connections) = mpsc::channel::<io::Result<PeerStream>>(HANDSHAKES_MAX);
-    tokio::spawn(accept(transport, (sender, Arc::clone(&greeting.peers)), stop.clone()));
+    tokio::spawn(accept(transport, (sender, Arc::clone(&node.peers)), stop.clone()));
     let replicating = ReplicationServer::new(Replicating(Arc::clone(&switchboard)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let requesting = RequestServer::new(Requesting(Arc::clone(&switchboard)))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+    let requesting = RequestServer::new(Requesting(node))
+        .max_decoding_message_size(READ_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let transferring = SnapshotServer::new(Transferring(Arc::clone(&switchboard)))
         .max_decoding_message_size(4 * CHUNK_BYTES)
@@ -75,7 +76,7 @@ pub async fn serve(transport: Arc<dyn Transport>, greeting: Greeting, stop: Canc
         .add_service(replicating)
         .add_service(requesting)
         .add_service(transferring)
-        .add_service(FoundingServer::new(greeting))
+        .add_service(FoundingServer::new(Greeting { router, log: Throttle::default() }))
         .serve_with_incoming_shutdown(
             ReceiverStream::new(connections),
             stop.clone().cancelled_owned(),
@@ -119,7 +120,7 @@ async fn accept(
         };
         let (connections, peers, log) = (connections.clone(), Arc::clone(&peers), Arc::clone(&log));
         tokio::spawn(async move {
-            admit(incoming, (&connections, &peers), &log).await;
+            admit(incoming, (&connections, peers), &log).await;
             drop(permit);
         });
     }
@@ -127,15 +128,14 @@ async fn accept(
 
 async fn admit(
     incoming: Box<dyn Incoming>,
-    (connections, peers): (&mpsc::Sender<io::Result<PeerStream>>, &Peers),
+    (connections, peers): (&mpsc::Sender<io::Result<PeerStream>>, Arc<Peers>),
     log: &Throttle,
 ) {
     let remote = incoming.remote();
     match incoming.handshake().await {
         Ok(accepted) => {
-            let peer = peers.named(&accepted.name);
             let stream =
-                PeerStream { stream: accepted.stream, name: PeerName(accepted.name), peer };
+                PeerStream { stream: accepted.stream, name: PeerName(accepted.name), peers };
             let _closing = connections.send(Ok(stream)).await;
         }
         Err(error) => {
@@ -151,13 +151,13 @@ async fn admit(
 struct PeerStream {
     stream: BoxStream,
     name: PeerName,
-    /// Who that is, if it is expected: told when the connection has ended.
-    peer: Option<Arc<Peer>>,
+    /// Told when the connection has ended.
+    peers: Arc<Peers>,
 }
 
 impl Drop for PeerStream {
     fn drop(&mut self) {
-        if let Some(peer) = &self.peer {
+        if let Some(peer) = self.peers.named(&self.name.0) {
             peer.note_hung_up();
         }
     }

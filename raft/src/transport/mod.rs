@@ -10,6 +10,7 @@
 //! * T1: whoever is on the other end of a connection has shown a certificate of
 //!   our CA with the node role. Its name is known before a byte of gRPC is read.
 
+mod contact;
 pub mod exchange;
 #[cfg(test)]
 mod hostile;

@@ -67,10 +67,16 @@ pub struct Link {
 }
 
 impl Link {
-    /// The member, if the view knows it.
+    /// The member, if the view knows it and it can read what the cluster writes.
     pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
         let unknown = || Unreachable::from_string(format!("node {} is no member", self.to));
-        self.network.cluster.peer(self.to).ok_or_else(unknown)
+        let cluster = &self.network.cluster;
+        let peer = cluster.peer(self.to).ok_or_else(unknown)?;
+        if peer.contact.answer().is_some_and(|hello| hello.level < cluster.topology().level) {
+            let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);
+            return Err(Unreachable::from_string(why));
+        }
+        Ok(peer)
     }
 
     /// Whether a leader of this node's that leads by `vote` still does, as far as its log

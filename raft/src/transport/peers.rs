@@ -1,13 +1,12 @@
 //! Peers: the other nodes, how to reach them, and whether they answer.
 //!
-//! Each peer has four connections, so that one conversation never waits behind
+//! Each peer has five connections, so that one conversation never waits behind
 //! another: control (votes, heartbeats, read rounds, hello), bulk (entries),
-//! request (forwarded writes), transfer (snapshots).
+//! request (forwarded writes), read (rows of groups that are not here), transfer (snapshots).
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -19,6 +18,7 @@ use tower::service_fn;
 use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
 
 use crate::request::upgrade::Upgrade;
+use crate::transport::contact::Contact;
 use crate::transport::{BoxStream, Transport, is_refusal};
 
 /// The largest message a node takes from a peer: a full append message whose
@@ -29,6 +29,9 @@ const _: () = assert!(
     MESSAGE_BYTES_MAX > ANSWER_VALUES_BYTES_MAX + (1 << 20),
     "the answers to one forwarded batch fit a message"
 );
+
+/// The largest read: three bounds and a place, each as long as a value.
+pub const READ_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 
 /// HTTP/2 windows: enough for a pipelined stream of append messages.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -55,10 +58,13 @@ pub struct Peer {
     pub bulk: Channel,
     /// Forwarded writes.
     pub request: Channel,
+    /// Reads of groups that are not here.
+    pub read: Channel,
     /// Snapshots.
     pub transfer: Channel,
+    /// What was heard of it.
+    pub(crate) contact: Contact,
     dialer: Dialer,
-    reachable: AtomicBool,
     hung_up: Notify,
 }
 
@@ -71,27 +77,24 @@ impl Peer {
             control: dialer.channel(),
             bulk: dialer.channel(),
             request: dialer.channel(),
+            read: dialer.channel(),
             transfer: dialer.channel(),
             dialer,
-            reachable: AtomicBool::new(false),
+            contact: Contact::new(),
             hung_up: Notify::new(),
         }
     }
 
-    /// Whether it answered its last hello as the node it should be.
-    #[must_use]
-    pub fn is_reachable(&self) -> bool {
-        self.reachable.load(Ordering::Relaxed)
+    /// Its hello named this address; release 0.1.0 names none.
+    pub(crate) fn set_address(&self, address: &str) {
+        if !address.is_empty() {
+            self.dialer.addresses.lock().greeted = Some(address.to_owned());
+        }
     }
 
-    /// Notes whether it answered. Returns whether that is news.
-    pub fn set_reachable(&self, reachable: bool) -> bool {
-        self.reachable.swap(reachable, Ordering::Relaxed) != reachable
-    }
-
-    /// Its hello named this address.
-    pub(crate) fn set_address(&self, address: String) {
-        self.dialer.addresses.lock().greeted = Some(address);
+    /// The meta group has this address of it.
+    pub(crate) fn set_registered(&self, address: &str) {
+        self.dialer.addresses.lock().registered = Some(address.to_owned());
     }
 
     /// A connection that it had made to this node has ended.
@@ -123,7 +126,8 @@ struct Dialer {
 }
 
 /// Where a node listens, by the settings, by its own hello, and by the meta group. The first
-/// that is known counts.
+/// two are tried together, since a node may be back on another machine. The last counts only
+/// without them: a copy of a cluster must not call the original.
 #[derive(Clone, Default)]
 struct Addresses {
     configured: Option<String>,
@@ -134,8 +138,13 @@ struct Addresses {
 impl Dialer {
     async fn dial(&self) -> io::Result<BoxStream> {
         let Addresses { configured, greeted, registered } = self.addresses.lock().clone();
-        let address = configured.or(greeted).or(registered).ok_or(io::ErrorKind::NotFound)?;
-        self.transport.dial(&self.name, &address).await
+        let mut addresses = Vec::from_iter(configured.into_iter().chain(greeted));
+        addresses.dedup();
+        if addresses.is_empty() {
+            addresses.push(registered.ok_or(io::ErrorKind::NotFound)?);
+        }
+        let dials = addresses.iter().map(|address| self.transport.dial(&self.name, address));
+        Ok(futures::future::select_ok(dials).await?.0)
     }
 
     fn channel(&self) -> Channel {
@@ -156,12 +165,12 @@ impl Dialer {
     }
 }
 
-/// The other nodes by name: the seeds, and every node that was in the view.
+/// The other nodes by name: the seeds, every node that was in the view, and members that called.
 pub struct Peers {
     transport: Arc<dyn Transport>,
+    me: String,
     known: Mutex<BTreeMap<String, Arc<Peer>>>,
-    /// The configured nodes and their addresses, this one included.
-    pub seeds: BTreeMap<String, String>,
+    seeds: Mutex<BTreeMap<String, String>>,
     /// Whether one of them runs an older release.
     pub(crate) upgrade: Arc<Upgrade>,
 }
@@ -170,20 +179,51 @@ impl Peers {
     /// Knows the seeds, of which `me` is one.
     #[must_use]
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
-        let upgrade = Arc::new(Upgrade::new());
-        let peers = Self { transport, known: Mutex::default(), seeds, upgrade };
-        for (name, address) in peers.seeds.iter().filter(|(name, _)| *name != me) {
-            peers.register(name, None).dialer.addresses.lock().configured = Some(address.clone());
-        }
+        let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
+        let peers =
+            Self { transport, me, known: Mutex::default(), seeds: Mutex::default(), upgrade };
+        peers.set_seeds(seeds);
         peers
     }
 
-    /// The node of that name, with the address that the meta group has of it.
-    pub(crate) fn register(&self, name: &str, address: Option<String>) -> Arc<Peer> {
+    /// The configured nodes and their addresses, this one included.
+    pub(crate) fn seeds(&self) -> BTreeMap<String, String> {
+        self.seeds.lock().clone()
+    }
+
+    pub(crate) fn set_seeds(&self, seeds: BTreeMap<String, String>) {
+        for (name, address) in seeds.iter().filter(|(name, _)| **name != self.me) {
+            self.register(name).dialer.addresses.lock().configured = Some(address.clone());
+        }
+        *self.seeds.lock() = seeds;
+    }
+
+    /// This node's name.
+    pub(crate) fn own_name(&self) -> &str {
+        &self.me
+    }
+
+    /// Where others reach this node.
+    pub(crate) fn own_address(&self) -> String {
+        self.seeds.lock().get(&self.me).cloned().unwrap_or_default()
+    }
+
+    /// The node of that name, which is known from here on.
+    pub(crate) fn register(&self, name: &str) -> Arc<Peer> {
         let new = || Arc::new(Peer::new(&self.transport, name));
-        let peer = Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new));
-        peer.dialer.addresses.lock().registered = address;
+        Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new))
+    }
+
+    /// Whoever has that name at that address. It is not remembered.
+    pub(crate) fn stranger(&self, name: &str, address: &str) -> Peer {
+        let peer = Peer::new(&self.transport, name);
+        peer.set_address(address);
         peer
+    }
+
+    /// Whether one of them has called as a member of a cluster, and was not found empty since.
+    pub(crate) fn knows_member(&self) -> bool {
+        self.known.lock().values().any(|peer| peer.contact.version().is_some())
     }
 
     /// All of them.

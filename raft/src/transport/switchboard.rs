@@ -1,7 +1,7 @@
 //! Switchboard: finds the group a peer's message is for, once there is one.
 //!
 //! The peer door opens before the node belongs to a cluster, so that nodes can
-//! find each other. Until then every message but hello and adopt is refused.
+//! find each other. Until then every message but hello, adopt and join is refused.
 
 use std::sync::Arc;
 
@@ -64,8 +64,8 @@ fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<
         return Err(format!("message is for node {}", route.to));
     }
     let (view, gid, from) = (cluster.view(), GroupId(route.group), NodeId(route.from));
-    // A group may have a new member before this node's meta group has heard of it.
-    match view.registered.get(&from).or_else(|| view.memberships.get(&gid)?.get_node(&from)) {
+    // openraft would give its vote to a node that was removed.
+    match view.nodes.get(&from) {
         None => Err(format!("message is from node {from}, which is no member")),
         Some(Member { name, .. }) if name != shown => {
             Err(format!("message says it is from {name}, but the certificate says {shown}"))

@@ -24,6 +24,8 @@ pub(super) struct Step {
 pub(super) enum Change {
     /// The cluster, its nodes, groups and shards.
     Founding,
+    /// The topology, from level 1 on.
+    Topology,
     /// Config number and next collection id.
     Counters,
     /// The catalogue's row of this name.
@@ -43,7 +45,8 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::BeginDrop { .. }
         | MetaOperation::AckFence { .. }
         | MetaOperation::AckSwept { .. }
-        | MetaOperation::IndexValues { .. } => false,
+        | MetaOperation::IndexValues { .. }
+        | MetaOperation::Change(_) => false,
     }
 }
 
@@ -60,6 +63,11 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation) -> Step {
         MetaOperation::AckFence { collection, group } => ack_fence(state, *collection, *group),
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
+        MetaOperation::Change(change) => {
+            let verdict = Arc::make_mut(&mut state.topology).apply(change);
+            let changes = Vec::from_iter((verdict == Verdict::Done).then_some(Change::Topology));
+            Step { outcome: Outcome::bare(verdict, state.topology.version), changes }
+        }
     };
     let moved = step.changes.contains(&Change::Counters);
     let expected = config.0 + u64::from(moved);
@@ -81,10 +89,12 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     let epoch = Epoch(state.config.0);
     let owner = |id| ShardOwner { group: api::shard::founding_owner(ShardId(id), groups), epoch };
     state.founding = Some(founding);
-    state.nodes = Arc::new(members.iter().cloned().collect());
+    // Settings may have come before.
+    let topology = Arc::unwrap_or_clone(std::mem::take(&mut state.topology));
+    state.topology = Arc::new(topology.founded(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
-    done(0, vec![Change::Counters, Change::Founding])
+    done(0, vec![Change::Counters, Change::Founding, Change::Topology])
 }
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);

@@ -4,12 +4,13 @@
 //!
 //! * `1` -> `cluster:16 | shards:2 | groups:4`
 //! * `2` -> `config:8 | next collection:4`
-//! * `3 | node:8` -> `name | peer | incarnation:16`
+//! * `3 | node:8` -> `name | peer | incarnation:16`, for each founder
 //! * `4 | group:4` -> `state:1`, 1 for active
 //! * `5 | shard:2` -> `owner:4 | epoch:8 | move:1`, 0 for no move
 //! * `6 | collection name` -> `cid:4 | state:1`, 1 for active, 2 for dropping,
 //!   3 for active and searched by value
 //! * `7 | cid:4` -> `config:8 | fenced | swept`, each `count:4 | group:4...`
+//! * `8` -> the topology as a text, from level 1 on; without it, all founders vote everywhere
 //!
 //! Texts carry a 32-bit length. Kinds, states and moves that are not listed
 //! are of a later release and stop this one.
@@ -19,6 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::codec::{Malformed, Reader, put_bytes};
+use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
 };
@@ -39,6 +41,7 @@ const KIND_GROUP: u8 = 4;
 const KIND_SHARD: u8 = 5;
 const KIND_COLLECTION: u8 = 6;
 const KIND_DROP: u8 = 7;
+const KIND_TOPOLOGY: u8 = 8;
 
 const GROUP_ACTIVE: u8 = 1;
 const MOVE_NONE: u8 = 0;
@@ -79,7 +82,7 @@ pub(super) fn write(
         match change {
             Change::Founding => {
                 set(key(KIND_FOUNDING, &[]), state.founding.as_ref().map(founding_body))?;
-                for (id, member) in state.nodes.iter() {
+                for (id, member) in state.topology.members() {
                     set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
                 for id in state.groups.iter() {
@@ -88,6 +91,12 @@ pub(super) fn write(
                 for (id, owner) in (0_u16..).zip(state.shards.iter()) {
                     set(key(KIND_SHARD, &id.to_be_bytes()), Some(owner_body(owner)))?;
                 }
+            }
+            Change::Topology if state.topology.level == 0 => {}
+            Change::Topology => {
+                let mut body = BytesMut::new();
+                put_bytes(&mut body, &topology::encode(&*state.topology));
+                set(key(KIND_TOPOLOGY, &[]), Some(body.into()))?;
             }
             Change::Counters => {
                 let mut body = state.config.0.to_be_bytes().to_vec();
@@ -111,6 +120,7 @@ struct Loading {
     founding: Option<Founding>,
     counters: Option<(ConfigVersion, CollectionId)>,
     nodes: BTreeMap<NodeId, Member>,
+    topology: Option<Topology>,
     groups: BTreeSet<GroupId>,
     shards: BTreeMap<ShardId, ShardOwner>,
     collections: BTreeMap<Arc<str>, Collection>,
@@ -147,6 +157,7 @@ impl Loading {
             KIND_DROP => {
                 self.drops.insert(CollectionId(key.u32("collection")?), read_drop(&mut body)?);
             }
+            KIND_TOPOLOGY => self.topology = Some(topology::decode(&body.bytes("topology")?)?),
             tag => return Err(Malformed::UnknownTag { field: "row kind", tag: tag.into() }),
         }
         key.end()?;
@@ -154,9 +165,12 @@ impl Loading {
     }
 
     fn finish(self) -> Result<MetaState, String> {
+        let founded = self.founding.map(|it| Topology::default().founded(self.nodes, it.groups));
+        let topology = Arc::new(self.topology.or(founded).unwrap_or_default());
         let Some((config, next_collection)) = self.counters else {
             let empty = self.founding.is_none() && self.collections.is_empty();
-            return if empty { Ok(MetaState::default()) } else { Err("no counters".to_owned()) };
+            let state = MetaState { topology, ..MetaState::default() };
+            return if empty { Ok(state) } else { Err("no counters".to_owned()) };
         };
         let numbers = self.shards.keys().map(|shard| shard.0);
         if !numbers.eq(0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX)) {
@@ -165,7 +179,7 @@ impl Loading {
         Ok(MetaState {
             config,
             founding: self.founding,
-            nodes: Arc::new(self.nodes),
+            topology,
             groups: Arc::new(self.groups),
             shards: Arc::new(self.shards.into_values().collect()),
             collections: Arc::new(self.collections),

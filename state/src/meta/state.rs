@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, NodeId, ShardId};
+use api::topology::Topology;
+use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId};
 
 /// What the meta group knows, as of one log position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,8 +16,8 @@ pub struct MetaState {
     pub config: ConfigVersion,
     /// How the cluster was founded; `None` before.
     pub founding: Option<Founding>,
-    /// All nodes.
-    pub nodes: Arc<BTreeMap<NodeId, Member>>,
+    /// The nodes, and which of them hold each group.
+    pub topology: Arc<Topology>,
     /// All data groups.
     pub groups: Arc<BTreeSet<GroupId>>,
     /// Who owns each shard, by its number. Empty before the founding.
@@ -77,7 +78,7 @@ impl Default for MetaState {
         Self {
             config: ConfigVersion(0),
             founding: None,
-            nodes: Arc::default(),
+            topology: Arc::default(),
             groups: Arc::default(),
             shards: Arc::default(),
             collections: Arc::default(),

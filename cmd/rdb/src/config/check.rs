@@ -10,12 +10,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::cluster::Settings;
 use api::limits;
 use certificates::Files;
 use tracing_subscriber::EnvFilter;
 
+use crate::config::merge::Origin;
+use crate::config::seeds::{SeedSources, Seeds};
 use crate::config::setting::{self, Setting};
-use crate::config::value::Value;
+use crate::config::value::{self, Value};
 use crate::config::{Config, Https, Log, LogFormat, Merged, Peer, Problems, suggestion};
 
 // Draining must end before a service manager gives up and sends SIGKILL.
@@ -38,12 +41,13 @@ const VALUE_BYTES_MIN: u64 = 1 << 10;
 const EPHEMERAL_PORTS_START: u16 = 32_768;
 
 /// Builds the config, with warnings about what is allowed but likely a mistake.
+/// With `peer.seeds_file` it has no seeds yet: [`SeedSources::read`] gives them.
 pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let check = &mut Checker { merged, problems: Vec::new() };
     let name = name(check);
     let data = check.required(&setting::NODE_DATA_DIR, path).unwrap_or_default();
-    let mut peer = peer(check);
-    let seeds = seeds(check);
+    let peer = peer(check, &name);
+    let seeds = seeds(check, &peer.seeds);
     let groups = check.within(&setting::CLUSTER_GROUPS, 1..=u64::from(limits::GROUPS_MAX));
     let groups = u32::try_from(groups).unwrap_or(1);
     let (drain_notice, allowed_origins) = (drain_notice(check), origins(check));
@@ -51,20 +55,13 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let (timers, storage) = (timers(check), storage(check, groups));
     let server = server::Options { drain_notice, allowed_origins, ..request_limits(check, &name) };
     let (workers, log) = (workers(check), log(check));
-    match seeds.iter().find(|(seed, _)| *seed == name) {
-        Some((_, address)) if peer.advertise.is_empty() => peer.advertise.clone_from(address),
-        None if !name.is_empty() && !seeds.is_empty() => {
-            let names: Vec<_> = seeds.iter().map(|(name, _)| name.as_str()).collect();
-            let reason = format!("`{name}` is not in peer.seeds ({})", names.join(", "));
-            check.refuse(&setting::NODE_NAME, &reason);
-        }
-        _ => {}
-    }
+    let settings = cluster_settings(check);
+    let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
-    let seeds = seeds.into_iter().collect();
-    let node = raft::Options { name, data, seeds, groups, timers, storage };
+    let node =
+        raft::Options { name, data, seeds, groups, settings, founding_delay, timers, storage };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
     let config = Config { node, server, stay_down, https, peer, workers, log };
     let warnings = warnings(&config, merged);
@@ -143,17 +140,27 @@ fn is_origin(text: &str) -> bool {
     text == "*" || host.is_some_and(|host| !host.is_empty() && !host.contains('/'))
 }
 
-fn peer(check: &mut Checker<'_>) -> Peer {
+fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
     let tls = Files {
         authorities: check.required(&setting::PEER_CA, path),
         chain: check.required(&setting::PEER_CERT, path).unwrap_or_default(),
         key: check.required(&setting::PEER_KEY, path).unwrap_or_default(),
     };
-    let advertise = check.optional(&setting::PEER_ADVERTISE, text).unwrap_or_default();
-    if !advertise.is_empty() && !is_host_and_port(&advertise) {
+    let advertise = check.optional(&setting::PEER_ADVERTISE, text).filter(|it| !it.is_empty());
+    if let Some(advertise) = advertise.as_ref().filter(|address| !is_host_and_port(address)) {
         check.refuse(&setting::PEER_ADVERTISE, &format!("`{advertise}` is not host:port"));
     }
-    Peer { listen: check.address(&setting::PEER_LISTEN), advertise, tls }
+    let seeds = SeedSources {
+        name: name.to_owned(),
+        listed: check.optional(&setting::PEER_SEEDS, list).unwrap_or_default(),
+        listed_in: match check.merged.origin(&setting::PEER_SEEDS) {
+            Some(Origin::File(path)) => Some(path.clone()),
+            _ => None,
+        },
+        file: check.optional(&setting::PEER_SEEDS_FILE, path),
+        advertise,
+    };
+    Peer { listen: check.address(&setting::PEER_LISTEN), seeds, tls }
 }
 
 /// The name and the address in `name=host:port`.
@@ -161,24 +168,30 @@ pub(crate) fn named_address(text: &str) -> Option<(&str, &str)> {
     text.split_once('=').filter(|(name, address)| is_name(name) && is_host_and_port(address))
 }
 
-/// Names and addresses, in the order given.
-fn seeds(check: &mut Checker<'_>) -> Vec<(String, String)> {
-    let mut seeds: Vec<(String, String)> = Vec::new();
-    for item in check.required(&setting::PEER_SEEDS, list).unwrap_or_default() {
-        let Some((name, address)) = named_address(&item) else {
-            check.refuse(&setting::PEER_SEEDS, &format!("`{item}` is not name=host:port"));
-            continue;
-        };
-        if seeds.iter().any(|earlier| earlier.0 == name || earlier.1 == address) {
-            check.refuse(&setting::PEER_SEEDS, &format!("`{item}` repeats a name or an address"));
-        }
-        seeds.push((name.to_owned(), address.to_owned()));
+fn seeds(check: &mut Checker<'_>, sources: &SeedSources) -> Seeds {
+    if sources.file.is_some() || check.required(&setting::PEER_SEEDS, list).is_none() {
+        return Seeds::new();
     }
-    if seeds.len() > limits::NODES_MAX {
-        let reason = format!("{} nodes are more than {}", seeds.len(), limits::NODES_MAX);
-        check.refuse(&setting::PEER_SEEDS, &reason);
+    sources.merge(&sources.listed, "").unwrap_or_else(|Problems(problems)| {
+        check.problems.extend(problems);
+        Seeds::new()
+    })
+}
+
+fn cluster_settings(check: &mut Checker<'_>) -> Settings {
+    let replicas = check.within(&setting::CLUSTER_REPLICAS, 1..=limits::NODES_MAX as u64);
+    let after = check.optional(&setting::CLUSTER_REPLACE_AFTER, text).unwrap_or_default();
+    let least = Duration::from_millis(limits::REPLACE_AFTER_MIN_MS);
+    let duration = value::duration(&after).ok().filter(|duration| *duration >= least);
+    if duration.is_none() && after != "never" {
+        let reason =
+            format!("`{after}` is neither `never` nor a duration of {least:?} or more, as 10m");
+        check.refuse(&setting::CLUSTER_REPLACE_AFTER, &reason);
     }
-    seeds
+    Settings {
+        replicas: usize::try_from(replicas).ok(),
+        replace_after_ms: duration.and_then(|duration| duration.as_millis().try_into().ok()),
+    }
 }
 
 fn timers(check: &mut Checker<'_>) -> raft::Timers {
@@ -310,9 +323,6 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     }
     if config.https.tls.is_none() && merged.value(&setting::HTTPS_CERT).is_some() {
         warnings.push("https.cert: not used, because https.plain is true".to_owned());
-    }
-    if config.node.seeds.get(&config.node.name).is_some_and(|own| *own != config.peer.advertise) {
-        warnings.push("peer.advertise: differs from this node's entry in peer.seeds".to_owned());
     }
     warnings
 }

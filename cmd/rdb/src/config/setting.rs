@@ -50,7 +50,7 @@ settings! {
     NODE_DATA_DIR: "node" "data_dir", Kind::Path, Some("rdb-data"), "",
         "Where log, state and snapshots are kept. One node per directory.";
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
-        "In place of an end with exit code 20, 21 or 22, stay without serving until told to stop. \
+        "In place of an end with exit code 20 to 23, stay without serving until told to stop. \
          For containers, which are started again whatever the code.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
@@ -77,7 +77,8 @@ settings! {
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
         "Where the other nodes connect, always with mutual TLS.";
     PEER_ADVERTISE: "peer" "advertise", Kind::Text, None, "node0.example:7402",
-        "Only compared with this node's entry in peer.seeds, which is the address that peers use.";
+        "Where the other nodes reach this one, as host:port. Takes the place of its own entry in \
+         the seeds.";
     PEER_CA: "peer" "ca", Kind::Path, None, "certs/ca.crt",
         "The authority that signs the nodes' certificates, PEM.";
     PEER_CERT: "peer" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
@@ -87,11 +88,23 @@ settings! {
     PEER_SEEDS: "peer" "seeds", Kind::List, None,
         "rdb_replica_0=node0.example:7402,rdb_replica_1=node1.example:7402,\
          rdb_replica_2=node2.example:7402",
-        "The nodes that found the cluster, this one included, as name=host:port. The same on \
-         all of them.";
+        "Nodes as name=host:port, this one included. To found a cluster: all founders, the same on \
+         each. To join one: any of its nodes. Read again when the configuration file changes.";
+    PEER_SEEDS_FILE: "peer" "seeds_file", Kind::Path, None, "seeds.txt",
+        "A file with seeds, instead of or beside peer.seeds: separated by commas or lines, with # \
+         for comments. Read again when it changes.";
 
     CLUSTER_GROUPS: "cluster" "groups", Kind::Count, Some("2"), "",
         "Data groups of a new cluster. Read at founding only, the same on all nodes.";
+    CLUSTER_REPLICAS: "cluster" "replicas", Kind::Count, Some("5"), "",
+        "Replicas of each group, if there are so many nodes; 1 to 9. Read at founding only; \
+         `rdbctl cluster set` changes it.";
+    CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
+        "How long a node may be silent before others take its replicas: 1s or more, or never. Read \
+         at founding only; `rdbctl cluster set` changes it.";
+    CLUSTER_FOUNDING_DELAY: "cluster" "founding_delay", Kind::Duration, Some("3s"), "",
+        "How long an empty node waits for a member's greeting before it founds a cluster. With \
+         less, a wiped node may found a second one.";
 
     RAFT_HEARTBEAT: "raft" "heartbeat", Kind::Duration, Some("100ms"), "",
         "How often a leader tells its followers that it is there.";

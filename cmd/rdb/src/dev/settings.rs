@@ -124,7 +124,7 @@ mod tests {
         let (config, warnings) = config::check::config(&merged).unwrap();
         assert_eq!(warnings, Vec::<String>::new());
         assert_eq!(config.node.data, node.data);
-        assert_eq!(config.peer.advertise, "localhost:7421");
+        assert_eq!(config.node.seeds[&node.name], "localhost:7421");
         assert_eq!(config.node.seeds.len(), 5);
         assert_eq!(config.node.groups, 3);
         assert_eq!(config.node.timers.heartbeat, Duration::from_millis(50));

@@ -89,6 +89,7 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
     if group == GroupId::META {
         let command = MetaCommand::decode(form.clone())?;
         return Ok(match command.operation {
+            MetaOperation::Change(change) => format!("{change:?}"),
             MetaOperation::Found { cluster, groups, members, .. } => {
                 format!("found {cluster}, {groups} groups, {} members", members.len())
             }

@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::membership::generations::Generations;
-use peer::hello_response::State;
+use std::sync::Arc;
+
+use crate::membership::gossip::{doubt, outvoted};
+use crate::membership::hello::hello_of;
+use crate::membership::registry::Registry;
 
 const NAMES: [&str; 3] = ["n0", "n1", "n2"];
 
@@ -41,6 +45,7 @@ fn member_of_cluster(name: &str, state: State) -> (String, Option<peer::HelloRes
         members: (1..).zip(NAMES).map(member).collect(),
         started: true,
         founded: state == State::Founded,
+        topology: None,
     });
     (name.to_owned(), Some(hello_of(&identity, 0)))
 }
@@ -48,7 +53,7 @@ fn member_of_cluster(name: &str, state: State) -> (String, Option<peer::HelloRes
 fn wait_of(next: Next) -> String {
     match next {
         Next::Wait(why) => why,
-        Next::Found(members) => panic!("founded with {members:?}"),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -77,20 +82,43 @@ fn nobody_founds_while_one_is_silent() {
 
 #[test]
 fn nobody_founds_beside_a_node_that_has_a_cluster() {
-    for state in [State::Adopted, State::Founded] {
-        let heard = [empty("n1"), member_of_cluster("n2", state)].into();
-        assert!(wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("waiting for n2"));
-    }
+    let heard = [empty("n1"), member_of_cluster("n2", State::Adopted)].into();
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("waiting for n2"));
+    let heard = [empty("n1"), member_of_cluster("n2", State::Founded)].into();
+    assert!(matches!(decide(&identity("n0"), &addresses(), &heard), Next::Join(_)));
 }
 
 #[test]
-fn a_wiped_node_waits_and_says_what_to_do() {
+fn nobody_founds_after_a_member_beyond_the_seeds_has_called() {
+    let called = [empty("n1"), empty("n2"), ("n3".to_owned(), None)].into();
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &called)).starts_with("n3 belongs"));
+    let mut other = empty("n2");
+    other.1.as_mut().unwrap().knows_member = true;
+    let heard = [empty("n1"), other].into();
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &heard)).starts_with("n2 belongs"));
+}
+
+#[test]
+fn a_wiped_node_joins_the_cluster_that_most_members_have() {
     let mut wiped = identity("n0");
     wiped.incarnation = Incarnation([200; 16]);
-    let heard =
-        [member_of_cluster("n1", State::Founded), member_of_cluster("n2", State::Founded)].into();
-    let why = wait_of(decide(&wiped, &addresses(), &heard));
-    assert!(why.contains("wiped") && why.contains("restore"), "{why}");
+    let mut stray = member_of_cluster("n1", State::Founded);
+    stray.1.as_mut().unwrap().cluster = vec![7; 16].into();
+    let mut heard: Answers = [stray, member_of_cluster("n2", State::Founded)].into();
+    assert!(wait_of(decide(&wiped, &addresses(), &heard)).contains("different clusters"));
+    heard.extend([member_of_cluster("n3", State::Founded)]);
+    let Next::Join(members) = decide(&wiped, &addresses(), &heard) else { panic!() };
+    assert!(members.iter().map(|hello| &hello.name).eq(["n2", "n3"]));
+}
+
+#[test]
+fn a_directory_that_is_a_majority_alone_first_listens_for_a_grown_cluster() {
+    let (alone, me) = (invitation(1, incarnation_of("n1")).topology(), NodeId(2));
+    assert!(doubt(&alone, me, &Answers::new(), false).is_some());
+    assert_eq!(doubt(&alone, me, &Answers::new(), true), None);
+    assert_eq!(doubt(&alone, me, &[empty("n2")].into(), true), None);
+    let silent = [("n2".to_owned(), None)].into();
+    assert!(doubt(&alone, me, &silent, true).unwrap().contains("Start n2"));
 }
 
 fn registry(name: &str) -> (tempfile::TempDir, Arc<Registry>) {
@@ -111,6 +139,7 @@ fn invitation(cluster: u8, incarnation: Incarnation) -> Adopted {
         members: vec![Founder { node_id: NodeId(2), member }],
         started: false,
         founded: false,
+        topology: None,
     }
 }
 

@@ -78,7 +78,7 @@ impl Run {
         let cluster = state.cluster().map_or("none".to_owned(), |id| id.0[0].to_string());
         let (config, next) = (state.config, state.next_collection);
         writeln!(answered, "cluster {cluster} config {config} next {next}").unwrap();
-        for (id, member) in state.nodes.iter() {
+        for (id, member) in state.topology.members() {
             writeln!(answered, "node {id} {} {}", member.name, member.peer).unwrap();
         }
         for group in state.groups.iter() {

@@ -37,7 +37,9 @@ fn defaults_fill_what_the_file_leaves_out() {
     let (config, warnings) = checked(GOOD).unwrap();
     assert_eq!(warnings, Vec::<String>::new());
     assert_eq!(config.node.data, std::env::current_dir().unwrap().join("rdb-data"));
-    assert_eq!(config.peer.advertise, "localhost:7420");
+    assert_eq!(config.node.seeds["a"], "localhost:7420");
+    assert_eq!(config.node.settings, Settings::default());
+    assert_eq!(config.node.founding_delay, Duration::from_secs(3));
     assert_eq!(config.peer.tls.key, Path::new("/etc/rdb/a.key"));
     assert_eq!(config.node.groups, 2);
     assert_eq!(config.node.timers.election_max, Duration::from_millis(800));
@@ -80,6 +82,16 @@ fn limits_stay_in_their_bounds() {
     with("[storage]\nmap_size = \"16MiB\"\nsnapshot_log_bytes = \"1MiB\"").unwrap();
     assert!(refusal("[log]\nlevel = \"a=b=c\"").contains("log.level"));
     with("[storage]\nsnapshot_log_bytes = \"4KiB\"\nlog_keep_entries = 0").unwrap();
+}
+
+#[test]
+fn the_settings_of_a_new_cluster_stay_in_their_bounds() {
+    let (config, _) = with("[cluster]\nreplicas = 3\nreplace_after = 'never'").unwrap();
+    assert_eq!(config.node.settings, Settings { replicas: Some(3), replace_after_ms: None });
+    assert!(refusal("[cluster]\nreplicas = 10").contains("10 is not in 1 to 9"));
+    for wrong in ["999ms", "0s", "soon", ""] {
+        assert!(refusal(&format!("[cluster]\nreplace_after = '{wrong}'")).contains("1s or more"));
+    }
 }
 
 #[test]

@@ -1,0 +1,227 @@
+//! Change: what can happen to the topology, and under which conditions. Pure.
+//!
+//! These rules are part of the log's format: replicas of the meta group must agree on them.
+//! Which changes are worth making is policy, and the proposer's to decide.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
+use crate::cluster::{Setting, Settings};
+use crate::limits::NODES_MAX;
+use crate::{GroupId, Member, NodeId, Verdict};
+
+/// One change of the topology. Each one raises the level to 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Nothing else.
+    Raise,
+    /// Changes settings.
+    Set(Vec<Setting>),
+    /// Gives a node the next id, unless its incarnation has one.
+    Register {
+        /// The node.
+        member: Member,
+        /// The newest node of its name, whose id ends and whose replicas it takes.
+        replaces: Option<NodeId>,
+    },
+    /// Drains a node, takes that back, or has it leave.
+    Mark {
+        /// The node.
+        node: NodeId,
+        /// Its new state.
+        state: State,
+    },
+    /// Changes where a group shall be.
+    Place(Move),
+    /// A group's committed membership is what its placement of this version wants.
+    Settled {
+        /// The group.
+        group: GroupId,
+        /// Of the placement.
+        version: u64,
+    },
+    /// A replica gets its turn, gives it back, has caught up, or is deleted.
+    Advance {
+        /// Its group.
+        group: GroupId,
+        /// Its node.
+        node: NodeId,
+        /// Which stay is meant.
+        stay: u64,
+        /// Its new phase; `None`: deleted.
+        to: Option<Phase>,
+    },
+}
+
+/// One step from a placement to the next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The group.
+    pub group: GroupId,
+    /// The version of the placement that it was computed from.
+    pub version: u64,
+    /// Who shall vote.
+    pub voters: BTreeSet<NodeId>,
+    /// Who gets a replica.
+    pub add: BTreeSet<NodeId>,
+    /// Who loses one.
+    pub drop: BTreeSet<NodeId>,
+}
+
+type Checked = Result<(), Verdict>;
+
+/// What the change was computed from must still hold.
+fn require(holds: bool) -> Checked {
+    holds.then_some(()).ok_or(Verdict::Mismatch)
+}
+
+impl Topology {
+    /// Makes the change (`Done`), or nothing: it is made already (`Already`), it is out of date
+    /// (`Mismatch`, `NotFound`), it would leave too few voters (`Conflict`) or too many nodes
+    /// (`TooLarge`).
+    pub fn apply(&mut self, change: &Change) -> Verdict {
+        let mut next = Self { level: self.level.max(1), version: self.version + 1, ..self.clone() };
+        let checked = match change {
+            Change::Raise => Ok(()),
+            Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),
+            Change::Register { member, replaces } => next.register(member, *replaces),
+            Change::Mark { node, state } => next.mark(*node, *state),
+            Change::Place(step) => next.place(step),
+            Change::Settled { group, version } => next.settle(*group, *version),
+            Change::Advance { group, node, stay, to } => next.advance(*group, *node, *stay, *to),
+        };
+        if let Err(verdict) = checked {
+            return verdict;
+        }
+        next.end_ids();
+        if next.nodes != self.nodes {
+            next.settings.replicas = next.settings.replicas.or(Settings::default().replicas);
+        }
+        next.version = self.version;
+        if next == *self {
+            return Verdict::Already;
+        }
+        *self = Self { version: self.version + 1, ..next };
+        Verdict::Done
+    }
+
+    fn set(&mut self, setting: Setting) -> Checked {
+        match setting {
+            Setting::Replicas(replicas) => self.settings.replicas = Some(replicas),
+            Setting::ReplaceAfterMs(after) => self.settings.replace_after_ms = after,
+        }
+        require(self.settings.replicas != Some(0))
+    }
+
+    fn register(&mut self, member: &Member, replaces: Option<NodeId>) -> Checked {
+        if self.nodes.values().any(|node| node.member.is_same(member)) {
+            return Ok(());
+        }
+        require(self.named(&member.name).map(|(id, _)| id) == replaces)?;
+        let id = NodeId(self.nodes.last_key_value().ok_or(Verdict::NotFound)?.0.0 + 1);
+        let old = replaces.and_then(|old| self.nodes.get_mut(&old));
+        let old = old.filter(|old| old.state < State::Leaving);
+        let inherited = old.map(|old| std::mem::replace(&mut old.state, State::Leaving));
+        let state = inherited.unwrap_or(State::Active);
+        self.nodes.insert(id, Node { member: member.clone(), state });
+        if self.nodes.values().filter(|node| node.state < State::Leaving).count() > NODES_MAX {
+            return Err(Verdict::TooLarge);
+        }
+        let (stay, replaces) =
+            (self.version, replaces.filter(|_| inherited == Some(State::Active)));
+        for (gid, placement) in &mut self.groups {
+            let held = replaces.and_then(|old| placement.phase(old));
+            let phase = match *gid {
+                GroupId::META => Phase::Copying,
+                _ if held.is_some_and(|phase| phase <= Phase::Ready) => Phase::Waiting,
+                _ => continue,
+            };
+            placement.replicas.insert(id, Replica { stay, phase });
+            placement.unsettle(stay);
+        }
+        Ok(())
+    }
+
+    fn mark(&mut self, id: NodeId, state: State) -> Checked {
+        let others = self.active().filter(|other| *other != id).count();
+        let has_enough = self.groups.values().any(|group| group.voters.len() >= VOTERS_MIN);
+        let node = self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?;
+        if node.state >= State::Leaving {
+            return require(state == State::Leaving);
+        }
+        let goes = node.state == State::Active && state != State::Active;
+        if goes && others < if has_enough { VOTERS_MIN } else { 1 } {
+            return Err(Verdict::Conflict);
+        }
+        node.state = state;
+        require(state != State::Removed)
+    }
+
+    fn place(&mut self, Move { group, version, voters, add, drop }: &Move) -> Checked {
+        require(add.iter().all(|id| self.state(*id) == Some(State::Active)))?;
+        let leaves = |id: &NodeId| self.state(*id) == Some(State::Leaving);
+        require(*group != GroupId::META || drop.iter().all(leaves))?;
+        let placement = self.groups.get_mut(group).ok_or(Verdict::NotFound)?;
+        require(placement.version == *version)?;
+        for id in drop {
+            require(placement.settled && !placement.voters.contains(id))?;
+            let replica = placement.replicas.get_mut(id).ok_or(Verdict::NotFound)?;
+            replica.phase = replica.phase.max(Phase::Leaving);
+        }
+        for id in add {
+            let replica = Replica { stay: self.version, phase: Phase::Waiting };
+            require(placement.replicas.insert(*id, replica).is_none())?;
+        }
+        let is_ready = |id: &NodeId| placement.phase(*id) == Some(Phase::Ready);
+        require(!voters.is_empty() && voters.iter().all(is_ready))?;
+        placement.voters.clone_from(voters);
+        placement.unsettle(self.version);
+        Ok(())
+    }
+
+    fn settle(&mut self, group: GroupId, version: u64) -> Checked {
+        let placement = self.groups.get_mut(&group).ok_or(Verdict::NotFound)?;
+        require(placement.version == version)?;
+        placement.settled = true;
+        placement.settled_voters.clone_from(&placement.voters);
+        for replica in placement.replicas.values_mut().filter(|it| it.phase == Phase::Leaving) {
+            replica.phase = Phase::Left;
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, group: GroupId, node: NodeId, stay: u64, to: Option<Phase>) -> Checked {
+        let is_busy = self.is_copying(node);
+        let placement = self.groups.get_mut(&group).ok_or(Verdict::NotFound)?;
+        let replica = placement.replicas.remove(&node).filter(|replica| replica.stay == stay);
+        match (replica.ok_or(Verdict::NotFound)?.phase, to) {
+            (Phase::Waiting, Some(Phase::Copying)) if !is_busy => placement.unsettle(self.version),
+            (Phase::Copying, Some(Phase::Waiting)) => placement.unsettle(self.version),
+            (Phase::Copying, Some(Phase::Ready)) | (Phase::Left, None) => {}
+            _ => return Err(Verdict::Mismatch),
+        }
+        placement.replicas.extend(to.map(|phase| (node, Replica { stay, phase })));
+        Ok(())
+    }
+
+    /// A node that leaves deletes nothing, so nobody waits for that (M5).
+    fn end_ids(&mut self) {
+        for (id, node) in self.nodes.iter_mut().filter(|(_, node)| node.state == State::Leaving) {
+            for placement in self.groups.values_mut() {
+                placement.replicas.retain(|of, replica| of != id || replica.phase != Phase::Left);
+            }
+            if self.groups.values().all(|placement| !placement.replicas.contains_key(id)) {
+                node.state = State::Removed;
+            }
+        }
+    }
+}
+
+impl Placement {
+    fn unsettle(&mut self, version: u64) {
+        (self.version, self.settled) = (version, false);
+    }
+}

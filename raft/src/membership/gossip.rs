@@ -1,0 +1,209 @@
+//! Gossip: a member greets every member that it knows, once a second, and takes in the answers.
+//!
+//! They show who is reachable, whether this directory may be used, and newer topologies. A
+//! topology is on the disk before it is in the view, so that a restart never takes back what
+//! the node did about it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use api::figures::SpaceFigures;
+use api::topology::{self, State, Topology};
+use api::wire::peer::{HelloResponse, hello_response};
+use api::{ClusterId, NodeId, Refusal, majority};
+use state::MetaView;
+
+use crate::membership::founding::{self, SEARCH_EVERY};
+use crate::membership::generations::RAISE_EVERY;
+use crate::membership::hello::Answers;
+use crate::membership::identity::Adopted;
+use crate::membership::registry::Registry;
+use crate::membership::view::Cluster;
+use crate::node::Node;
+
+/// How often members greet each other.
+const HELLO_EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps in touch with the members, and tells `may_start` when Raft may (I6). Ends, with the
+/// reason, only if this directory must not be used: it turns out to belong to another cluster
+/// than the one that runs here, or to be an old copy.
+pub(crate) async fn run(
+    node: &Node,
+    cluster: &Cluster,
+    adopted: &Adopted,
+    may_start: &watch::Sender<bool>,
+) -> String {
+    let (mut raise_at, mut views) = (Instant::now(), cluster.subscribe());
+    let alone_from = raise_at + node.options.founding_delay * u32::from(adopted.started);
+    let (mut reachable, mut had_lone_seeds) = (BTreeSet::new(), false);
+    loop {
+        let (begun, nodes) = (Instant::now(), cluster.view().nodes.clone());
+        if begun >= raise_at {
+            raise_at = begun + RAISE_EVERY;
+            if let Err(why) = node.registry.write(Registry::raise_generation).await {
+                tracing::error!(why, "cannot note a new generation of the data directory");
+            }
+        }
+        let heard = node.greet_all().await;
+        let ours = heard.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
+        let told = ours.filter_map(|hello| topology::decode::<Topology>(&hello.topology).ok());
+        if let Some(newest) = told.max_by_key(|topology| topology.version) {
+            let _fault_is_reported = node.learn(cluster, Arc::new(newest)).await;
+        }
+        if cluster.topology().state(cluster.me) == Some(State::Removed) {
+            return std::future::pending().await;
+        }
+        let foreign = outvoted(cluster.id, heard.len() + 1, &heard);
+        if let Some(why) = foreign.or_else(|| outlived(node.registry.generation().number, &heard)) {
+            return why;
+        }
+        for id in nodes.keys() {
+            meet(node, cluster, adopted, *id, &mut reachable).await;
+        }
+        if !std::mem::replace(&mut had_lone_seeds, cluster.has_lone_seeds()) && had_lone_seeds {
+            tracing::warn!("peer.seeds names no other node of the cluster; add some");
+        }
+        // Last, so that the groups start with the clocks of a majority known.
+        if !*may_start.borrow() {
+            match doubt(&cluster.topology(), cluster.me, &heard, begun >= alone_from) {
+                Some(why) => node.waits_for(why),
+                None => drop(may_start.send_replace(true)),
+            }
+        }
+        let pause = if *may_start.borrow() { HELLO_EVERY } else { SEARCH_EVERY };
+        let others = views.wait_for(|view| view.nodes != nodes);
+        drop(tokio::time::timeout_at(begun + pause, others).await);
+    }
+}
+
+impl Node {
+    /// Takes the topology of the meta group's state, once that has nodes.
+    pub(crate) async fn learn_from(
+        &self,
+        cluster: &Cluster,
+        meta: &MetaView,
+    ) -> Result<(), Refusal> {
+        if meta.cluster().is_none() {
+            return Err(Refusal::NotReady { reason: "the cluster is being founded".to_owned() });
+        }
+        self.learn(cluster, Arc::clone(&meta.topology)).await
+    }
+
+    /// Takes a committed topology, if it is news.
+    async fn learn(&self, cluster: &Cluster, topology: Arc<Topology>) -> Result<(), Refusal> {
+        if topology.version <= cluster.topology().version {
+            return Ok(());
+        }
+        let new = Topology::clone(&topology);
+        let keep = move |adopted: &mut Adopted| {
+            adopted.topology.take_if(|old| old.version < new.version);
+            adopted.topology.get_or_insert(new);
+        };
+        self.registry.write(|registry| registry.note(keep)).await.map_err(|_| Refusal::Stopping)?;
+        CrashPoint::TopologySaved.reached();
+        cluster.update(|view| {
+            if topology.version > view.topology.version {
+                view.topology = topology;
+            }
+        });
+        Ok(())
+    }
+}
+
+/// Takes in what a member answered.
+async fn meet(
+    node: &Node,
+    cluster: &Cluster,
+    adopted: &Adopted,
+    id: NodeId,
+    reachable: &mut BTreeSet<NodeId>,
+) {
+    let Some(peer) = cluster.peer(id) else { return };
+    let (name, hello) = (&peer.name, cluster.view().answer(id));
+    let Some(hello) = hello else {
+        if reachable.remove(&id) {
+            tracing::info!(peer = name, "{name} cannot be reached");
+        }
+        return;
+    };
+    if reachable.insert(id) {
+        tracing::info!(peer = name, "{name} is reachable");
+    }
+    let HelloResponse { free_bytes, reserve_bytes, wall_ms, .. } = *hello;
+    // Release 0.1.0 says nothing of its disk.
+    let disk = (reserve_bytes > 0).then_some(SpaceFigures { free_bytes, reserve_bytes });
+    node.clock.heard(id, wall_ms);
+    node.space.disks.heard(id, disk);
+    if disk.is_none() {
+        node.peers.upgrade.heard();
+    }
+    if hello.state() == hello_response::State::Empty && adopted.founders().contains_key(&id) {
+        founding::invite(adopted, id, &peer).await;
+    }
+}
+
+/// Why this directory may be an old copy, if it may (I6). Pure.
+///
+/// One that is a majority by itself may be from before the cluster grew. Unless a member vouches
+/// for it, it must have `listened` for members, and heard the nodes that its topology lacks.
+pub(super) fn doubt(
+    topology: &Topology,
+    me: NodeId,
+    heard: &Answers,
+    listened: bool,
+) -> Option<String> {
+    let vouched = || heard.values().flatten().filter(|hello| hello.remembered);
+    let knows = |id: NodeId| id == me || vouched().any(|hello| hello.node == id.0);
+    let mut voters = topology.groups.values().flat_map(|it| [&it.voters, &it.settled_voters]);
+    if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
+        return Some("waiting for a majority of the voters to note its start".to_owned());
+    }
+    if vouched().next().is_some() {
+        return None;
+    }
+    match heard.iter().find(|(name, hello)| hello.is_none() && topology.named(name).is_none()) {
+        Some((name, _)) => Some(format!(
+            "waiting for {name}, which this directory does not know: it may be a copy from before \
+             the cluster grew. Start {name}, or take it out of peer.seeds"
+        )),
+        None => (!listened).then(|| "listening for members that know a newer copy".to_owned()),
+    }
+}
+
+/// Whether somebody has met a newer copy of this directory. Pure.
+fn outlived(own: u64, heard: &Answers) -> Option<String> {
+    let newer = heard.values().flatten().max_by_key(|hello| hello.newest);
+    let newer = newer.filter(|hello| hello.newest > 0)?;
+    Some(format!(
+        "this data directory is an old copy: it is generation {own}, and {} has met another copy \
+         of it with generation {}. This one may lack what this node acknowledged since, so it \
+         must not vote; put the newest copy back, or move this one away and start with an empty \
+         one",
+        newer.name, newer.newest,
+    ))
+}
+
+/// Whether more than half of the expected nodes belong to one other cluster:
+/// then this node's directory is the stray one. Pure.
+pub(super) fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Option<String> {
+    let mut others = BTreeMap::<&[u8], Vec<&str>>::new();
+    for hello in heard.values().flatten() {
+        if !hello.cluster.is_empty() && hello.cluster != own.0.as_slice() {
+            others.entry(&hello.cluster).or_default().push(&hello.name);
+        }
+    }
+    let (cluster, names) =
+        others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
+    Some(format!(
+        "this data directory belongs to cluster {own}, but {} belong to cluster {}; name the \
+         right directory, or move this one away and start with an empty one",
+        names.join(", "),
+        hex::encode(cluster),
+    ))
+}

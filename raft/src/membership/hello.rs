@@ -1,0 +1,219 @@
+//! Hello: how nodes ask each other who they are.
+//!
+//! A hello carries the clock, the free space, the level that a build reads and the generation
+//! of a directory. Its answer carries the topology if the caller's is older, so that a node
+//! learns of new nodes, and of its own removal, without the meta group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tonic::{Request, Response, Status};
+
+use api::Incarnation;
+use api::figures::SpaceFigures;
+use api::throttle::Throttle;
+use api::topology::{self, LEVEL};
+use api::wire::peer;
+use api::wire::peer::founding_client::FoundingClient;
+use api::wire::peer::founding_server::Founding;
+use api::wire::peer::hello_response::State;
+
+use crate::membership::generations::{Generation, Judgement};
+use crate::membership::identity::Identity;
+use crate::membership::registry::is_same_life;
+use crate::membership::view::Cluster;
+use crate::membership::{founding, joining};
+use crate::node::Node;
+use crate::request::router::Router;
+use crate::transport::peers::Peer;
+use crate::transport::switchboard::peer_name;
+
+/// How long a hello may take.
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What other nodes answered, by name.
+pub type Answers = BTreeMap<String, Option<peer::HelloResponse>>;
+
+/// Answers hello, adopt and join.
+pub(crate) struct Greeting {
+    pub(crate) router: Arc<Router>,
+    /// Lines about callers that are turned away.
+    pub(crate) log: Throttle,
+}
+
+#[tonic::async_trait]
+impl Founding for Greeting {
+    async fn hello(
+        &self,
+        request: Request<peer::HelloRequest>,
+    ) -> Result<Response<peer::HelloResponse>, Status> {
+        let (node, shown, caller) = (&self.router.node, peer_name(&request)?.0, request.get_ref());
+        if caller.name != shown {
+            if let Some(left_out) = self.log.pass(Instant::now()) {
+                let claimed = &caller.name;
+                tracing::warn!(claimed, shown, left_out, "turned away a node in another's name");
+            }
+            return Err(Status::permission_denied("hello names another node than the certificate"));
+        }
+        let incarnation = read_incarnation(&caller.incarnation)?;
+        let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
+        let SpaceFigures { free_bytes, reserve_bytes } = node.space.figures();
+        (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
+        hello.machine.clone_from(&node.machine);
+        // Only members have a generation. Release 0.1.0 does not name its cluster.
+        let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
+        let is_member = caller.generation > 0 && shown != hello.name;
+        match node.member.get() {
+            Some(cluster) if is_member && is_ours => {
+                self.meet(cluster, caller, incarnation, &mut hello).await?;
+            }
+            Some(_) => {}
+            None => {
+                if is_member {
+                    let peer = node.peers.register(&shown);
+                    peer.contact.called(incarnation, caller.topology_version);
+                    peer.set_address(&caller.address);
+                }
+                hello.knows_member = node.peers.knows_member();
+            }
+        }
+        Ok(Response::new(hello))
+    }
+
+    async fn adopt(
+        &self,
+        request: Request<peer::AdoptRequest>,
+    ) -> Result<Response<peer::AdoptResponse>, Status> {
+        let (node, shown) = (&self.router.node, peer_name(&request)?.0);
+        if !node.peers.seeds().contains_key(&shown) {
+            return Err(Status::permission_denied(format!("{shown} is no node this one expects")));
+        }
+        let adopted = founding::read_adopt(request.into_inner())?;
+        let done = node.registry.write(move |registry| registry.adopt(adopted)).await;
+        let why_not = done.err().unwrap_or_default();
+        Ok(Response::new(peer::AdoptResponse { adopted: why_not.is_empty(), why_not }))
+    }
+
+    async fn join(
+        &self,
+        request: Request<peer::JoinRequest>,
+    ) -> Result<Response<peer::JoinResponse>, Status> {
+        let name = peer_name(&request)?.0;
+        let peer::JoinRequest { cluster, incarnation, address } = request.into_inner();
+        let member =
+            api::Member { name, peer: address, incarnation: read_incarnation(&incarnation)? };
+        let admitted = joining::admit(&self.router, &cluster, member).await;
+        admitted.map(Response::new).map_err(Status::failed_precondition)
+    }
+}
+
+impl Greeting {
+    /// Tells a caller from this cluster what is known of it. Remembering waits for the disk.
+    async fn meet(
+        &self,
+        cluster: &Cluster,
+        caller: &peer::HelloRequest,
+        incarnation: Incarnation,
+        hello: &mut peer::HelloResponse,
+    ) -> Result<(), Status> {
+        let (node, view) = (&self.router.node, cluster.view());
+        if caller.level < view.topology.level {
+            if let Some(left_out) = self.log.pass(Instant::now()) {
+                let peer = &caller.name;
+                tracing::warn!(
+                    peer,
+                    left_out,
+                    "turned away a node of an older release; upgrade it"
+                );
+            }
+            return Ok(());
+        }
+        hello.lone_seeds = cluster.has_lone_seeds();
+        if caller.topology_version < view.topology.version {
+            hello.topology = topology::encode(&*view.topology);
+        }
+        let mut nodes = view.nodes.values();
+        if nodes.any(|it| it.name == caller.name && is_same_life(it.incarnation, incarnation)) {
+            let shown =
+                Generation { incarnation, number: caller.generation, process: caller.process };
+            let judged = node.registry.write(move |registry| registry.judge(shown)).await;
+            match judged.map_err(Status::unavailable)? {
+                Judgement::Newest => hello.remembered = true,
+                Judgement::Old { newest } => hello.newest = newest,
+            }
+        }
+        // One that knows more is greeted in turn, though it may be a stranger here.
+        if hello.remembered || caller.topology_version > view.topology.version {
+            let peer = node.peers.register(&caller.name);
+            peer.contact.called(incarnation, caller.topology_version);
+            peer.set_address(&caller.address);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn read_incarnation(bytes: &[u8]) -> Result<Incarnation, Status> {
+    Incarnation::try_from(bytes).map_err(|_| Status::invalid_argument("no valid incarnation"))
+}
+
+pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse {
+    let mut hello = peer::HelloResponse {
+        name: identity.name.clone(),
+        incarnation: Bytes::copy_from_slice(&identity.incarnation.0),
+        wall_ms,
+        level: LEVEL,
+        ..peer::HelloResponse::default()
+    };
+    hello.set_state(State::Empty);
+    if let Some(adopted) = &identity.adopted {
+        hello.set_state(if adopted.founded { State::Founded } else { State::Adopted });
+        hello.cluster = Bytes::copy_from_slice(&adopted.cluster_id.0);
+        hello.node = adopted.node_id.0;
+        hello.members = adopted.members().map(peer::Member::from).collect();
+        hello.groups = adopted.groups;
+    }
+    hello
+}
+
+impl Node {
+    /// Says hello to the seeds, the members, and callers that know more, all at once.
+    pub(crate) async fn greet_all(&self) -> Answers {
+        let (seeds, view) = (self.peers.seeds(), self.member.get().map(|it| it.view()));
+        let version = view.as_ref().map(|view| view.topology.version);
+        let mut peers = self.peers.all();
+        peers.retain(|peer| {
+            let mut members = view.iter().flat_map(|view| view.nodes.values());
+            seeds.contains_key(&peer.name)
+                || members.any(|member| member.name == peer.name)
+                || peer.contact.version() > version
+        });
+        drop(view);
+        let greet = |peer: Arc<Peer>| async move { (peer.name.clone(), self.greet(&peer).await) };
+        futures::future::join_all(peers.into_iter().map(greet)).await.into_iter().collect()
+    }
+
+    /// Says hello to one node, and notes what it answers. An answer in another name is none.
+    pub(super) async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
+        let Generation { incarnation, number, process } = self.registry.generation();
+        let cluster = self.member.get();
+        let request = peer::HelloRequest {
+            name: self.options.name.clone(),
+            address: self.peers.own_address(),
+            incarnation: Bytes::copy_from_slice(&incarnation.0),
+            wall_ms: self.wall_ms(),
+            generation: number,
+            process,
+            cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
+            topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
+            level: LEVEL,
+        };
+        let mut client = FoundingClient::new(peer.control.clone());
+        let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
+        let hello = answer.ok().and_then(Result::ok).map(Response::into_inner);
+        let hello = hello.filter(|hello| hello.name == peer.name);
+        peer.contact.answered(hello.as_ref());
+        hello
+    }
+}

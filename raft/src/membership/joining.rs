@@ -1,0 +1,154 @@
+//! Joining: how an empty node gets an id from a running cluster.
+//!
+//! It asks any member, which has the meta group register it. Asking twice is asking once: an
+//! incarnation has one id.
+//!
+//! # Invariants
+//!
+//! * F4: a node whose name is known under another incarnation was wiped. It gets a new id, and
+//!   never votes under the old one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use failpoints::CrashPoint;
+
+use api::limits::NODES_MAX;
+use api::service::Failure;
+use api::topology::{self, Change, State, Topology};
+use api::wire::peer;
+use api::wire::peer::founding_client::FoundingClient;
+use api::{ClusterId, Member, NodeId, Verdict};
+
+use crate::membership::generations::Generation;
+use crate::membership::hello::read_incarnation;
+use crate::membership::identity::Adopted;
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::placement::OWN_CALL;
+use crate::request::router::Router;
+
+/// How long a name stays with a directory that is silent. Two processes of one name would
+/// otherwise take it from each other.
+const NAME_KEPT: Duration = Duration::from_secs(10);
+
+/// Asks the member that answered `hello` for an id, and keeps it. `Err`: why it has none.
+pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(), String> {
+    if hello.level == 0 {
+        return Err(Failure::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
+    }
+    let request = peer::JoinRequest {
+        cluster: hello.cluster.clone(),
+        incarnation: Bytes::copy_from_slice(&node.registry.generation().incarnation.0),
+        address: node.peers.own_address(),
+    };
+    let mut client = FoundingClient::new(node.peers.register(&hello.name).control.clone());
+    let answer = tokio::time::timeout(2 * OWN_CALL.timeout, client.join(request)).await;
+    let answer = answer.map_err(|_| format!("{} does not answer", hello.name))?;
+    let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
+    let unreadable = || format!("the answer of {} cannot be read", hello.name);
+    let (adopted, generations) = read(hello, &answer).ok_or_else(unreadable)?;
+    CrashPoint::NodeJoining.reached();
+    let adopting = node.registry.write(move |registry| {
+        // It has met nobody, and must still tell old copies of the others (I6).
+        generations.into_iter().try_for_each(|met| registry.judge(met).map(drop))?;
+        registry.adopt(adopted)
+    });
+    adopting.await
+}
+
+fn read(
+    hello: &peer::HelloResponse,
+    answer: &peer::JoinResponse,
+) -> Option<(Adopted, Vec<Generation>)> {
+    let adopted = Adopted {
+        cluster_id: ClusterId::try_from(&*hello.cluster).ok()?,
+        node_id: NodeId(answer.node),
+        groups: hello.groups,
+        members: Vec::new(),
+        started: false,
+        founded: true,
+        topology: Some(topology::decode(&answer.topology).ok()?),
+    };
+    let generations = answer.generations.iter().map(|met| {
+        let incarnation = read_incarnation(&met.incarnation).ok()?;
+        Some(Generation { incarnation, number: met.number, process: met.process })
+    });
+    Some((adopted, generations.collect::<Option<_>>()?))
+}
+
+/// Gives a node its id in the cluster that it `asked` for. `Err`: why it has to wait.
+pub(super) async fn admit(
+    router: &Router,
+    asked: &[u8],
+    member: Member,
+) -> Result<peer::JoinResponse, String> {
+    let cluster = router.node.cluster().map_err(no_majority)?;
+    if asked != cluster.id.0 {
+        return Err(format!("it asked a node of cluster {}", cluster.id));
+    }
+    // Before anything is proposed: an entry that waited in a log for a majority would end the
+    // id of the very directory that is put back to make one.
+    router.topology(&cluster, OWN_CALL).await.map_err(no_majority)?;
+    let id_in = |topology: &Topology| {
+        topology.nodes.iter().find(|(_, node)| node.member.is_same(&member)).map(|(id, _)| *id)
+    };
+    if id_in(&cluster.topology()).is_none() {
+        register(router, &cluster, &member).await?;
+    }
+    let topology = cluster.topology();
+    let met = router.node.registry.write(|registry| Ok(registry.generations())).await?;
+    let met = met.into_iter().map(|Generation { incarnation, number, process }| peer::Generation {
+        incarnation: Bytes::copy_from_slice(&incarnation.0),
+        number,
+        process,
+    });
+    Ok(peer::JoinResponse {
+        node: id_in(&topology).ok_or("the cluster changed meanwhile")?.0,
+        topology: topology::encode(&*topology),
+        generations: met.collect(),
+    })
+}
+
+async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result<(), String> {
+    let (node, topology, name) = (&router.node, cluster.topology(), &member.name);
+    let mut nodes = cluster.outdated();
+    nodes.retain(|other| other != name);
+    if !nodes.is_empty() {
+        return Err(Failure::UpgradePending { nodes }.to_string());
+    }
+    let known = topology.named(name);
+    if let Some((id, old)) = known.filter(|(_, old)| old.state < State::Leaving) {
+        let peer = cluster.peer(id).ok_or_else(|| format!("{name} is the name of node {id}"))?;
+        node.greet(&peer).await;
+        if peer.contact.absence(old.member.incarnation) < NAME_KEPT {
+            return Err(format!(
+                "{name} is node {id}, with other data. If that was wiped, this node replaces it \
+                 once it has been silent for {NAME_KEPT:?}; if it runs, give this node another name"
+            ));
+        }
+    }
+    let change = Change::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
+    if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
+        return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
+    }
+    let hello = node.greet(&node.peers.stranger(name, &member.peer)).await;
+    if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
+        return Err(format!(
+            "the cluster cannot reach this node at {}; correct its own entry in peer.seeds",
+            member.peer
+        ));
+    }
+    if router.change(cluster, change).await.map_err(no_majority)? {
+        tracing::info!(name, address = member.peer, "registered a node");
+        CrashPoint::NodeRegistered.reached();
+    }
+    Ok(())
+}
+
+fn no_majority(why: impl std::fmt::Display) -> String {
+    format!(
+        "that takes a majority of the meta group ({why}). If most nodes were wiped, restore \
+         their data directories and start them again"
+    )
+}

@@ -1,0 +1,153 @@
+//! Driver: a group's leader changes its membership to what the placement wants.
+//!
+//! One step is one entry: learners come and go, a joint membership begins, or it ends. Entries
+//! are appended with `append_membership`, which waits until the leader has committed an entry
+//! of its own term.
+//!
+//! # Invariants
+//!
+//! * C4: only voters stand or are handed leadership, and no leader takes its own vote away.
+//! * M8: a leader acts only on a placement that it read in its own term, and reports one only
+//!   if it still led after that. So no later membership follows an earlier placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use failpoints::CrashPoint;
+
+use api::service::Failure;
+use api::topology::{Change, Phase, Placement, Topology};
+use api::{NodeId, majority};
+
+use super::OWN_CALL;
+use crate::campaign::handover;
+use crate::membership::view::Cluster;
+use crate::node::binding::Membership;
+use crate::node::group::Group;
+use crate::request::router::Router;
+
+/// One group's driver on one node.
+pub(crate) struct Driver<'a> {
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) group: &'a Group,
+}
+
+/// What a membership needs next.
+#[derive(Debug, PartialEq)]
+pub(super) enum Next {
+    /// An entry with these voters and members, after which this point is reached.
+    Append(Vec<BTreeSet<NodeId>>, BTreeSet<NodeId>, CrashPoint),
+    /// One of these must lead.
+    HandOver(BTreeSet<NodeId>),
+    /// Too few of the new voters keep up: with them the group would stand still.
+    Wait,
+    /// It is as wanted.
+    Report,
+}
+
+impl Driver<'_> {
+    /// Acts whenever this node leads the group.
+    pub(crate) async fn run(self) {
+        super::repeat(self.cluster, || self.step()).await;
+    }
+
+    async fn step(&self) -> Result<bool, Failure> {
+        let Self { router, cluster, group } = *self;
+        let topology = cluster.topology();
+        let placement = topology.groups.get(&group.gid);
+        let Some(placement) = placement.filter(|_| group.leader() == Some(cluster.me)) else {
+            return Ok(false);
+        };
+        if let Some(turn) = self.next_turn(&topology, placement) {
+            // A group without a majority must not take the node's turn from others.
+            group.reader.read_index(false, OWN_CALL.timeout).await?;
+            return router.change(cluster, turn).await;
+        }
+        if placement.settled { Ok(false) } else { self.settle().await }
+    }
+
+    /// Lets a waiting replica begin, if its node is free (M7).
+    fn next_turn(&self, topology: &Topology, placement: &Placement) -> Option<Change> {
+        let (&node, replica) = placement.replicas.iter().find(|(node, replica)| {
+            replica.phase == Phase::Waiting
+                && !topology.is_copying(**node)
+                && self.cluster.is_reachable(**node)
+        })?;
+        let (group, to) = (self.group.gid, Some(Phase::Copying));
+        Some(Change::Advance { group, node, stay: replica.stay, to })
+    }
+
+    async fn settle(&self) -> Result<bool, Failure> {
+        let Self { router, cluster, group } = *self;
+        let Some((leader, now)) = group.handle.committed_membership(cluster.me).await else {
+            return Ok(false);
+        };
+        let topology = router.topology(cluster, OWN_CALL).await?;
+        let Some(placement) = topology.groups.get(&group.gid) else { return Ok(false) };
+        let members = now.nodes().map(|(id, _)| *id).collect();
+        let near = handover::near(
+            group,
+            cluster,
+            now.voter_ids().chain(placement.voters.clone()).collect(),
+        )
+        .await;
+        match next(cluster.me, (now.get_joint_config(), &members), placement, &near) {
+            Next::Append(voters, members, point) => {
+                let names: Vec<_> = voters.iter().map(|set| cluster.names(set)).collect();
+                let record = |id: &NodeId| Some((*id, topology.nodes.get(id)?.member.clone()));
+                let nodes: BTreeMap<_, _> = members.iter().filter_map(record).collect();
+                let next = Membership::new(voters, nodes).expect("M5: all voters are on record");
+                group.handle.append_membership(group.gid, leader, &now, next).await?;
+                let (voters, members) = (names.join(" and "), cluster.names(&members));
+                tracing::info!(group = %group.gid, voters, members, "changed the membership");
+                point.reached();
+                Ok(true)
+            }
+            Next::HandOver(candidates) => {
+                handover::to_one_of(group, cluster, &candidates).await;
+                Ok(false)
+            }
+            Next::Wait => Ok(false),
+            Next::Report => {
+                let confirmed = group.reader.read_index(false, OWN_CALL.timeout).await?;
+                let report = Change::Settled { group: group.gid, version: placement.version };
+                Ok(confirmed.leader == Some(leader) && router.change(cluster, report).await?)
+            }
+        }
+    }
+}
+
+/// The next step of `leader`. `near` are the other members that keep up. Pure.
+pub(super) fn next(
+    leader: NodeId,
+    (voters, members): (&majority::Voters, &BTreeSet<NodeId>),
+    placement: &Placement,
+    near: &BTreeSet<NodeId>,
+) -> Next {
+    let (voting, wanted) = (majority::ids(voters), &placement.voters);
+    let all: BTreeSet<_> = placement.nodes(Phase::is_member).chain(voting.clone()).collect();
+    if all != *members {
+        let dropped = all.is_subset(members);
+        let point = if dropped { CrashPoint::LearnerDropped } else { CrashPoint::LearnerAdded };
+        return Next::Append(voters.to_vec(), all, point);
+    }
+    // A joint membership ends before the next one begins.
+    let goal = match voters {
+        [now] if now == wanted => return Next::Report,
+        [old, new] if old != wanted => new,
+        _ => wanted,
+    };
+    let candidates = &(goal & &voting) & near;
+    let is_safe =
+        majority::agrees(std::slice::from_ref(goal), |id| id == leader || near.contains(&id));
+    match voters {
+        _ if !goal.contains(&leader) && !candidates.is_empty() => Next::HandOver(candidates),
+        [old] if is_safe => {
+            Next::Append(vec![old.clone(), goal.clone()], all, CrashPoint::JointEntered)
+        }
+        [_, _] if goal.contains(&leader) => {
+            Next::Append(vec![goal.clone()], all, CrashPoint::JointLeft)
+        }
+        _ => Next::Wait,
+    }
+}

@@ -1,0 +1,110 @@
+//! Keeper: a node opens, closes and deletes its replica of a group as the topology says.
+//!
+//! # Invariants
+//!
+//! * C5: a new replica neither stands nor votes before it has caught up. It may have been a
+//!   voter in the old memberships that it reads, and has forgotten what it acknowledged then.
+//! * M9: a replica is deleted only while the meta group says that this very stay has left. Its
+//!   vote is kept.
+
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use tokio::time::Instant;
+
+use api::service::Failure;
+use api::topology::{Change, Phase, Replica};
+use api::{GroupId, Refusal};
+
+use super::{LOOK_EVERY, OWN_CALL};
+use crate::membership::view::Cluster;
+use crate::node::group::Group;
+use crate::node::opening::OpenError;
+use crate::request::router::Router;
+
+/// A replica has caught up when it gets within this time what was committed before.
+const GAP_MAX: Duration = Duration::from_secs(1);
+
+/// How long a group without a leader may keep the node from copying another.
+const TURN_KEPT: Duration = Duration::from_secs(10);
+
+/// The keeper of one group on one node.
+pub(crate) struct Keeper<'a> {
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) gid: GroupId,
+}
+
+impl Keeper<'_> {
+    /// Acts whenever the replica's phase changes.
+    pub(crate) async fn run(self) {
+        super::repeat(self.cluster, || self.step()).await;
+    }
+
+    fn replica(&self) -> Option<Replica> {
+        self.cluster.topology().replica(self.gid, self.cluster.me)
+    }
+
+    async fn step(&self) -> Result<bool, Failure> {
+        let (node, replica) = (&self.router.node, self.replica());
+        if replica.is_some_and(|replica| replica.phase.is_member()) {
+            node.open_group(self.gid).await.map_err(|error| self.broken(error))?;
+        } else if self.gid != GroupId::META {
+            node.close_group(self.gid).await;
+        }
+        let Some(replica) = replica else { return Ok(false) };
+        let to = match replica.phase {
+            Phase::Copying => Some(self.copy(&*self.cluster.group(self.gid)?, replica).await),
+            Phase::Ready => {
+                self.cluster.group(self.gid)?.set_caught_up();
+                return Ok(false);
+            }
+            Phase::Left => {
+                self.router.topology(self.cluster, OWN_CALL).await?;
+                if self.replica() != Some(replica) {
+                    return Ok(true);
+                }
+                node.delete_group(self.gid).await.map_err(|error| self.broken(error))?;
+                None
+            }
+            Phase::Waiting | Phase::Leaving => return Ok(false),
+        };
+        if self.replica() != Some(replica) {
+            return Ok(true);
+        }
+        let (group, node, stay) = (self.gid, self.cluster.me, replica.stay);
+        self.router.change(self.cluster, Change::Advance { group, node, stay, to }).await
+    }
+
+    /// Waits while the replica copies. Returns its next phase.
+    async fn copy(&self, group: &Group, replica: Replica) -> Phase {
+        let mut led_at = Instant::now();
+        let has_turn = |since: Instant| self.gid == GroupId::META || since.elapsed() < TURN_KEPT;
+        while self.replica() == Some(replica) && has_turn(led_at) {
+            let mut leadership = group.leadership.clone();
+            leadership.mark_unchanged();
+            if let Ok(read) = group.reader.read_index(false, GAP_MAX).await {
+                if group.wait_applied(read, Instant::now() + GAP_MAX).await.is_ok() {
+                    group.set_caught_up();
+                    tracing::info!(group = %self.gid, "a new replica has caught up");
+                    CrashPoint::ReplicaCaughtUp.reached();
+                    return Phase::Ready;
+                }
+                led_at = Instant::now();
+            } else if group.arrival.available_permits() == 0 {
+                led_at = Instant::now();
+            }
+            tokio::select! {
+                biased;
+                Ok(()) = leadership.changed() => {}
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+        }
+        Phase::Waiting
+    }
+
+    fn broken(&self, error: OpenError) -> Refusal {
+        (self.router.node.world.on_fatal)(error.into());
+        Refusal::Stopping
+    }
+}

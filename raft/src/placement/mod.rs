@@ -1,0 +1,77 @@
+//! Placement: which nodes hold a group, and how do replicas get there?
+//!
+//! The meta group keeps the [`Topology`](api::topology::Topology). Three loops act on it. Each
+//! looks at replicated state, takes the one step that is missing, and looks again, so whoever
+//! takes over after a crash goes on from there.
+//!
+//! * `planner`, on the meta group's leader, says where replicas shall be, by the rules of
+//!   `policy`.
+//! * `driver`, on each group's leader, changes the group's membership to that.
+//! * `keeper`, on every node, opens, closes and deletes that node's replicas.
+//!
+//! `orders` are what operators ask for, and `overview` is what they see.
+
+pub(crate) mod driver;
+pub(crate) mod keeper;
+mod orders;
+pub(crate) mod overview;
+pub(crate) mod planner;
+mod policy;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::limits::REQUEST_TIMEOUT_DEFAULT;
+use api::service::{Call, Failure};
+use api::topology::{Change, Topology};
+use api::{MetaOperation, Verdict};
+
+use crate::membership::view::Cluster;
+use crate::request::router::Router;
+
+/// How often a loop looks although the view is the same: leaders change, nodes fall silent.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// A call of the node's own.
+pub(crate) const OWN_CALL: Call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
+
+/// Takes steps for ever. A step returns whether there may be another.
+async fn repeat<F: Future<Output = Result<bool, Failure>>>(
+    cluster: &Cluster,
+    step: impl Fn() -> F,
+) {
+    let mut views = cluster.subscribe();
+    loop {
+        views.mark_unchanged();
+        match step().await {
+            Ok(true) => continue,
+            Ok(false) => {}
+            Err(failure) => tracing::debug!(%failure, "a step has to wait"),
+        }
+        let _news = tokio::time::timeout(LOOK_EVERY, views.changed()).await;
+    }
+}
+
+impl Router {
+    /// The topology with all that was decided before the call. It is in the view, too.
+    pub(crate) async fn topology(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+    ) -> Result<Arc<Topology>, Failure> {
+        self.catch_up_with_meta(cluster, call).await?;
+        self.node.learn_from(cluster, &cluster.meta()?).await?;
+        Ok(cluster.topology())
+    }
+
+    /// Proposes a change of the node's own, and waits until the view shows what came of it.
+    /// Returns whether it was made.
+    pub(crate) async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, Failure> {
+        let (outcome, _) =
+            self.meta_write(cluster, OWN_CALL, MetaOperation::Change(change)).await?;
+        self.topology(cluster, OWN_CALL).await?;
+        Ok(outcome.verdict == Verdict::Done)
+    }
+}

@@ -1,0 +1,62 @@
+//! Planner: the meta group's leader raises the level, and proposes what the policy asks for.
+
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+
+use api::GroupId;
+use api::service::Failure;
+use api::topology::{Change, LEVEL, Topology};
+
+use super::policy::{self, Health};
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::request::router::Router;
+
+/// Acts whenever this node leads the meta group.
+pub(crate) async fn run(router: &Router, cluster: &Cluster) {
+    super::repeat(cluster, || step(router, cluster)).await;
+}
+
+async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
+    let leads = cluster.group(GroupId::META)?.leader() == Some(cluster.me);
+    if !leads || cluster.meta()?.cluster().is_none() {
+        return Ok(false);
+    }
+    let topology = cluster.topology();
+    if topology.level < LEVEL {
+        return Ok(cluster.outdated().is_empty() && router.change(cluster, Change::Raise).await?);
+    }
+    let health = router.node.health(cluster, &topology);
+    let Some(step) = policy::next(&topology, &health) else { return Ok(false) };
+    let [voters, add, drop] = [&step.voters, &step.add, &step.drop].map(|ids| cluster.names(ids));
+    let group = step.group;
+    let placed = router.change(cluster, Change::Place(step)).await?;
+    if placed {
+        tracing::info!(%group, voters, add, drop, "changed where a group shall be");
+        CrashPoint::PlacementChanged.reached();
+    }
+    Ok(placed)
+}
+
+impl Node {
+    /// What this node has heard of the nodes and groups of `topology`.
+    pub(super) fn health(&self, cluster: &Cluster, topology: &Topology) -> Health {
+        let view = cluster.view();
+        let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
+        let mut health = Health { bytes: bytes.collect(), ..Health::default() };
+        health.bytes.extend(self.sizes.lock().states.clone());
+        let own = self.space.figures();
+        health.room.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
+        let patience = topology.settings.replace_after_ms.map(Duration::from_millis);
+        for (id, member) in topology.members() {
+            let Some(peer) = view.peers.get(&id) else { continue };
+            if let Some(hello) = view.answer(id) {
+                health.room.insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
+            } else if patience.is_some_and(|it| peer.contact.silence(member.incarnation) >= it) {
+                health.dead.insert(id);
+            }
+        }
+        health
+    }
+}

@@ -1,0 +1,161 @@
+//! Query: what one replica is asked to read, and its form between nodes.
+//!
+//! The read round, the wait and the read all happen on the replica that answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use disk::Fault;
+use tokio::time::{Instant, timeout_at};
+
+use api::limits::{RANGE_ROWS_MAX, SHARDS};
+use api::service::{Bounds, Range, Row};
+use api::wire::peer;
+use api::wire::peer::read_request::{self, scan};
+use api::wire::peer::read_response::{self, Result as Outcome};
+use api::{CollectionId, Epoch, Refusal, ShardId};
+use state::read::ReadRejection;
+use state::scan::{Position, ScanPart, ScanRequest};
+
+use crate::node::Node;
+use crate::node::group::Group;
+
+/// A read of one group.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Query {
+    pub(super) collection: CollectionId,
+    /// It needs no read round.
+    pub(super) stale: bool,
+    pub(super) rows: Rows,
+}
+
+/// Which rows it reads.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Rows {
+    One { shard: ShardId, key: Bytes },
+    Page { range: Range, after: Option<Position>, limit: usize },
+}
+
+/// The rows that a replica has, or why it does not answer for them.
+pub(crate) type Reply = Result<ScanPart, ReadRejection>;
+
+impl Query {
+    /// Reads the replica as it is; `None` if it is closed. A page blocks on the disk.
+    pub(super) fn run(&self, group: &Group) -> Result<Option<Reply>, Fault> {
+        let Some(state) = group.state()? else { return Ok(None) };
+        let collection = self.collection;
+        Ok(Some(match &self.rows {
+            Rows::One { shard, key } => state
+                .get(*shard, collection, key)?
+                .map(|row| ScanPart { rows: Vec::from_iter(row), ..ScanPart::default() }),
+            Rows::Page { range, after, limit } => {
+                let (after, limit) = (after.as_ref(), *limit);
+                state.scan(&ScanRequest { collection, range, after, limit, shards: None })?
+            }
+        }))
+    }
+
+    /// Answers another node from this node's replica.
+    pub(super) async fn serve(
+        self,
+        node: &Node,
+        group: Arc<Group>,
+        timeout: Duration,
+    ) -> Result<Reply, Refusal> {
+        let (deadline, gid) = (Instant::now() + timeout, group.gid);
+        if self.stale {
+            group.fresh().await;
+        } else {
+            group.wait_applied(group.reader.read_index(false, timeout).await?, deadline).await?;
+        }
+        let read = if matches!(self.rows, Rows::One { .. }) {
+            self.run(&group)
+        } else {
+            let permit = timeout_at(deadline, Arc::clone(&node.scans_for_peers).acquire_owned());
+            let permit = permit.await.map_err(|_| Refusal::Busy { group: gid })?;
+            let reading = disk::blocking::run(move || (self.run(&group), permit).0);
+            reading.await.map_err(|_| Refusal::Stopping)?
+        };
+        read.map_err(|fault| node.fault(&fault))?.ok_or(Refusal::NoLeader { group: gid })
+    }
+
+    pub(super) fn encode(&self, route: peer::Route, timeout_ms: u32) -> peer::ReadRequest {
+        let bounds = |Bounds { start, end, prefix }| peer::Bounds { start, end, prefix };
+        let rows = match self.rows.clone() {
+            Rows::One { shard, key } => {
+                read_request::Rows::One(read_request::Get { shard: shard.0.into(), key })
+            }
+            Rows::Page { range, after, limit } => read_request::Rows::Page(read_request::Scan {
+                range: Some(match range {
+                    Range::Values(values) => scan::Range::Values(bounds(values)),
+                    Range::Keys(keys) => scan::Range::Keys(bounds(keys)),
+                    Range::Value(value) => scan::Range::Value(value),
+                }),
+                after: after.map(|Position { value, key }| peer::Row { key, value, version: 0 }),
+                limit: limit as u64,
+            }),
+        };
+        let (collection, stale) = (self.collection.0, self.stale);
+        peer::ReadRequest { route: Some(route), timeout_ms, collection, stale, rows: Some(rows) }
+    }
+
+    /// `None` if it is not whole, or beyond the limits.
+    pub(crate) fn decode(message: peer::ReadRequest) -> Option<Self> {
+        let bounds = |peer::Bounds { start, end, prefix }| Bounds { start, end, prefix };
+        let rows = match message.rows? {
+            read_request::Rows::One(get) => Rows::One { shard: shard(get.shard)?, key: get.key },
+            read_request::Rows::Page(page) => Rows::Page {
+                range: match page.range? {
+                    scan::Range::Values(values) => Range::Values(bounds(values)),
+                    scan::Range::Keys(keys) => Range::Keys(bounds(keys)),
+                    scan::Range::Value(value) => Range::Value(value),
+                },
+                after: page.after.map(|row| Position { value: row.value, key: row.key }),
+                limit: page.limit.try_into().ok().filter(|it| (1..=RANGE_ROWS_MAX).contains(it))?,
+            },
+        };
+        Some(Self { collection: CollectionId(message.collection), stale: message.stale, rows })
+    }
+}
+
+fn shard(number: u32) -> Option<ShardId> {
+    u16::try_from(number).ok().filter(|number| *number < SHARDS).map(ShardId)
+}
+
+pub(super) fn encode_reply(reply: Result<Reply, Refusal>) -> peer::ReadResponse {
+    let row = |Row { key, value, version }| peer::Row { key, value, version };
+    let served = |(shard, epoch): (ShardId, Epoch)| read_response::Served {
+        shard: shard.0.into(),
+        epoch: epoch.0,
+    };
+    let result = match reply {
+        Ok(Ok(part)) => Outcome::Found(read_response::Part {
+            rows: part.rows.into_iter().map(row).collect(),
+            served: part.served.into_iter().map(served).collect(),
+            more: part.more,
+        }),
+        Ok(Err(ReadRejection::NotOwner { epoch })) => Outcome::NotOwnerSince(epoch.0),
+        Ok(Err(ReadRejection::Dropping)) => Outcome::Dropping(peer::Blank {}),
+        Ok(Err(ReadRejection::Unindexed)) => Outcome::Unindexed(peer::Blank {}),
+        Err(refusal) => Outcome::Refused((&refusal).into()),
+    };
+    peer::ReadResponse { result: Some(result) }
+}
+
+/// `None` if it is not whole.
+pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, Refusal>> {
+    let row = |peer::Row { key, value, version }| Row { key, value, version };
+    let served = |it: read_response::Served| Some((shard(it.shard)?, Epoch(it.epoch)));
+    Some(match message.result? {
+        Outcome::Found(part) => Ok(Ok(ScanPart {
+            rows: part.rows.into_iter().map(row).collect(),
+            served: part.served.into_iter().map(served).collect::<Option<_>>()?,
+            more: part.more,
+        })),
+        Outcome::NotOwnerSince(epoch) => Ok(Err(ReadRejection::NotOwner { epoch: Epoch(epoch) })),
+        Outcome::Dropping(_) => Ok(Err(ReadRejection::Dropping)),
+        Outcome::Unindexed(_) => Ok(Err(ReadRejection::Unindexed)),
+        Outcome::Refused(refused) => Err(refused.into()),
+    })
+}

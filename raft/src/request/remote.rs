@@ -1,0 +1,198 @@
+//! Remote: a data group of which this node has no replica.
+//!
+//! The group's voters tell this node who leads, and what time the group has. Writes are batched
+//! and forwarded as a follower's are. Reads go to the leader, stale ones to any voter.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::stream::{self, Stream};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use api::service::Failure;
+use api::wire::peer;
+use api::wire::peer::request_client::RequestClient;
+use api::{Answer, Command, GroupId, NodeId, Refusal};
+
+use crate::membership::view::{Cluster, View};
+use crate::node::Node;
+use crate::node::group::{Group, Leadership};
+use crate::request::attempts::Attempts;
+use crate::request::forward;
+use crate::request::group_time::GroupTime;
+use crate::request::query::{Query, Reply};
+use crate::request::writer::{Propose, Writer};
+use crate::transport::BoxFuture;
+
+/// How often a voter tells the group's time although its leader is the same.
+const TELL_EVERY: Duration = Duration::from_secs(1);
+
+/// How soon a voter that does not answer is asked again.
+const ASK_EVERY: Duration = Duration::from_millis(200);
+
+/// How long a stale read waits for one voter before it asks the next.
+const STALE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// A group elsewhere.
+pub(crate) struct Remote {
+    pub(super) gid: GroupId,
+    pub(super) leadership: watch::Receiver<Leadership>,
+    pub(super) writer: Arc<Writer>,
+    pub(super) time: GroupTime,
+    state_bytes: AtomicU64,
+}
+
+/// Puts the group's [`Remote`] into the view, and feeds it whenever no replica is here.
+pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
+    let (leaders, leadership) = watch::channel(Leadership::default());
+    let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
+    let (writer, time) = (Writer::new(gid, Arc::new(path)), GroupTime::default());
+    let remote = Arc::new(Remote { gid, leadership, writer, time, state_bytes: 0.into() });
+    cluster.update(|view| drop(view.remotes.insert(gid, Arc::clone(&remote))));
+    let sources = |view: &View| match view.serving(gid) {
+        Some(_) => BTreeSet::new(),
+        None => view.holders(gid),
+    };
+    let mut views = cluster.subscribe();
+    loop {
+        let heard = sources(&cluster.view());
+        let listen = async {
+            join_all(heard.iter().map(|voter| remote.listen(&cluster, *voter, &leaders))).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            _ = views.wait_for(|view| sources(view) != heard) => {}
+            () = listen => {}
+        }
+    }
+}
+
+/// What a replica tells those who have none, until it closes.
+pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::GroupNews> + use<> {
+    let (gid, mut leadership) = (group.gid, group.leadership.clone());
+    leadership.mark_changed();
+    stream::unfold((node, leadership), move |(node, mut leadership)| async move {
+        timeout(TELL_EVERY, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
+        let Leadership { term, leader } = *leadership.borrow_and_update();
+        let group = node.switchboard.cluster()?.group(gid).ok()?;
+        let time_ms = group.applied.borrow().group_time_ms;
+        let state_bytes = node.sizes.lock().states.get(&gid).copied().unwrap_or(0);
+        let news = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
+        Some((news, (node, leadership)))
+    })
+}
+
+impl Remote {
+    /// The size of its state, as a voter told it last.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.state_bytes.load(Ordering::Relaxed)
+    }
+
+    async fn listen(&self, cluster: &Cluster, voter: NodeId, leaders: &watch::Sender<Leadership>) {
+        while let Some(peer) = cluster.peer(voter) {
+            let mut client = RequestClient::new(peer.control.clone());
+            if let Ok(mut stream) = client.watch(cluster.route(self.gid, voter)).await {
+                while let Ok(Some(news)) = stream.get_mut().message().await {
+                    self.time.applied(news.time_ms);
+                    self.state_bytes.store(news.state_bytes, Ordering::Relaxed);
+                    let told = Leadership { term: news.term, leader: news.leader.map(NodeId) };
+                    leaders.send_if_modified(|known| hear(known, voter, told));
+                }
+            }
+            leaders.send_if_modified(|known| hear(known, voter, Leadership::default()));
+            sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Has a replica answer. `None`: try again.
+    pub(super) async fn try_read(
+        &self,
+        cluster: &Cluster,
+        query: &Query,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Reply>, Failure> {
+        match self.read(cluster, query, attempts.deadline).await {
+            Ok(reply) => Ok(Some(reply)),
+            Err(refusal) => attempts.refused(self.gid, refusal).map(|()| None),
+        }
+    }
+
+    pub(super) async fn read(
+        &self,
+        cluster: &Cluster,
+        query: &Query,
+        deadline: Instant,
+    ) -> Result<Reply, Refusal> {
+        let (group, leader) = (self.gid, self.leadership.borrow().leader);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let no_leader = Refusal::NoLeader { group };
+        if query.stale {
+            let mut voters = Vec::from_iter(cluster.view().holders(group));
+            voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
+            for voter in voters {
+                let read = forward::read(cluster, group, voter, query, left().min(STALE_PATIENCE));
+                if let Ok(reply) = read.await {
+                    return Ok(reply);
+                }
+            }
+            return Err(no_leader);
+        }
+        let (Some(leader), mut leadership) = (leader, self.leadership.clone()) else {
+            return Err(no_leader);
+        };
+        tokio::select! {
+            biased;
+            reply = forward::read(cluster, group, leader, query, left()) => reply,
+            _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(no_leader),
+        }
+    }
+}
+
+/// A node leads by its own word, until it takes that back or another has a later term.
+/// Returns whether what `voter` told is news.
+fn hear(known: &mut Leadership, voter: NodeId, told: Leadership) -> bool {
+    let before = *known;
+    if told.leader == Some(voter) && (told.term, told.leader) > (known.term, known.leader) {
+        *known = told;
+    } else if told.leader != Some(voter) && known.leader == Some(voter) {
+        known.leader = None;
+    }
+    *known != before
+}
+
+/// The way to the group's leader.
+struct Path {
+    gid: GroupId,
+    cluster: Arc<Cluster>,
+    leadership: watch::Receiver<Leadership>,
+}
+
+impl Propose for Path {
+    fn propose(
+        &self,
+        commands: Vec<Bytes>,
+        _may_forward: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
+        let (cluster, group) = (Arc::clone(&self.cluster), self.gid);
+        let leadership = self.leadership.clone();
+        Box::pin(async move {
+            let leader = leadership.borrow().leader.ok_or(Refusal::NoLeader { group })?;
+            forward::propose(cluster, group, leader, leadership, commands, deadline).await
+        })
+    }
+
+    fn leads(&self) -> bool {
+        false
+    }
+
+    fn takes_room(&self, commands: &[Bytes]) -> bool {
+        commands.iter().any(|command| Command::takes_room(command))
+    }
+}

@@ -1,0 +1,82 @@
+//! Contact: what was heard under one node's name, and when?
+//!
+//! A name outlives a data directory, so times are kept by incarnation.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use api::Incarnation;
+use api::wire::peer::HelloResponse;
+use api::wire::peer::hello_response::State;
+
+/// The hellos to and from one name.
+pub(crate) struct Contact {
+    /// Of earlier times this process knows nothing.
+    since: Instant,
+    heard: Mutex<Heard>,
+}
+
+#[derive(Default)]
+struct Heard {
+    answer: Option<Arc<HelloResponse>>,
+    machine: Option<String>,
+    answered: BTreeMap<Incarnation, Instant>,
+    called: BTreeMap<Incarnation, Instant>,
+    version: Option<u64>,
+}
+
+impl Contact {
+    pub(super) fn new() -> Self {
+        Self { since: Instant::now(), heard: Mutex::default() }
+    }
+
+    /// Notes its answer to a hello, or that there was none.
+    pub(crate) fn answered(&self, answer: Option<&HelloResponse>) {
+        let mut heard = self.heard.lock();
+        heard.answer = answer.cloned().map(Arc::new);
+        let Some(hello) = answer else { return };
+        heard.machine = Some(hello.machine.clone()).filter(|machine| !machine.is_empty());
+        let incarnation = Incarnation::try_from(&*hello.incarnation);
+        heard.answered.extend(incarnation.map(|it| (it, Instant::now())));
+        if hello.state() == State::Empty {
+            heard.version = None;
+        }
+    }
+
+    /// Notes that it said hello as a member that has this version of the topology.
+    pub(crate) fn called(&self, incarnation: Incarnation, version: u64) {
+        let mut heard = self.heard.lock();
+        heard.called.insert(incarnation, Instant::now());
+        heard.version = Some(version);
+    }
+
+    /// That version, unless it has answered as an empty node since.
+    pub(crate) fn version(&self) -> Option<u64> {
+        self.heard.lock().version
+    }
+
+    /// Its answer to the last hello.
+    pub(crate) fn answer(&self) -> Option<Arc<HelloResponse>> {
+        self.heard.lock().answer.clone()
+    }
+
+    /// The machine on which it answered last.
+    pub(crate) fn machine(&self) -> Option<String> {
+        self.heard.lock().machine.clone()
+    }
+
+    /// For how long this incarnation has not answered.
+    pub(crate) fn silence(&self, of: Incarnation) -> Duration {
+        self.heard.lock().answered.get(&of).unwrap_or(&self.since).elapsed()
+    }
+
+    /// For how long it has neither answered nor called.
+    pub(crate) fn absence(&self, of: Incarnation) -> Duration {
+        let called = self.heard.lock().called.get(&of).unwrap_or(&self.since).elapsed();
+        called.min(self.silence(of))
+    }
+}
