@@ -46,7 +46,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   package [--binaries DIR] [--out DIR]
          make a Debian package (in target/debian); builds rdb and rdbctl unless given
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
-  chaos  break five real nodes for a while: --seconds N --seed S [--history FILE]
+  chaos [--seconds N] [--seed S] [--replicas N] [--only FAULT,...] [--history FILE]
+         break five real nodes for a while, and let nodes join and leave
   crashes [--rounds N] [--seed S] [--only POINT,...]
          kill nodes at every crash point, N times each (1)
   soak [--rounds N]

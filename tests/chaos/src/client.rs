@@ -17,7 +17,7 @@ use tests::{Answer, Command, Protocol};
 use tokio::time::sleep;
 
 use crate::calls::Calls;
-use crate::plan::NODES;
+use crate::plan::HOSTS;
 use crate::rota::Turn;
 use crate::stage::{COLLECTION, Stage};
 
@@ -104,7 +104,7 @@ impl Client {
         }
     }
 
-    /// Reads one replica's own copy of rows.
+    /// Reads one node's own copy of rows, or another's where it has no replica.
     pub async fn read_replica(mut self, node: usize, keys: Arc<[String]>) {
         self.door = node;
         for key in keys.iter() {
@@ -134,9 +134,9 @@ impl Client {
     }
 
     fn move_on(&mut self) {
-        let has_proxy = self.connections.len() > NODES;
+        let has_proxy = self.connections.len() > HOSTS;
         let through_it = has_proxy && self.dice.random();
-        self.door = if through_it { NODES } else { self.dice.random_range(0..NODES) };
+        self.door = if through_it { HOSTS } else { self.dice.random_range(0..self.stage.nodes()) };
     }
 
     /// Asks, again if it may, and takes down what came of it.

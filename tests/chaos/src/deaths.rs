@@ -2,11 +2,12 @@
 //!
 //! First empty nodes become a cluster, dying on the way. Then clients write, and scene
 //! after scene one or two nodes die, each at its moment; some are killed again and
-//! again while they recover. At the end all is healed, read back and compared, as after
-//! any run of chaos.
+//! again while they recover. Then they die while nodes join and leave. At the end all is
+//! healed, read back and compared, as after any run of chaos.
+
+mod changes;
 
 use std::collections::BTreeMap;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,7 @@ use tokio::time::sleep;
 use crate::client::Client;
 use crate::front::Front;
 use crate::moment::{Moment, Scene};
-use crate::plan::{Load, NODES, Plan, Settings};
+use crate::plan::{HOSTS, Load, NODES, Plan, Settings};
 use crate::run::{self, Ran};
 use crate::scene::{LOG_KEEP_ENTRIES, Role};
 use crate::stand::Stand;
@@ -63,6 +64,7 @@ pub struct Died {
 pub fn plan(seed: u64) -> Plan {
     let settings = Settings {
         groups: GROUPS,
+        replicas: NODES,
         snapshot_log_bytes: 1 << 20,
         log_keep_entries: LOG_KEEP_ENTRIES,
     };
@@ -98,8 +100,15 @@ pub async fn run(
         let seed = reaper.dice.random();
         clients.spawn(Client::new(Arc::clone(&stand.stage), seed).run());
     }
-    let rest = moments.iter().filter(|moment| !of_founding(moment)).copied().collect();
+    let rest = moments.iter().filter(|moment| !of_founding(moment));
+    let (changes, rest): (Vec<Moment>, _) = rest.partition(|moment| moment.scene.is_change());
     reaper.all(rest).await;
+    if !changes.is_empty() {
+        if let Err(why) = reaper.changes(changes).await {
+            stand.stage.violated(why);
+        }
+        reaper.revive(&Vec::from_iter(0..HOSTS)).await;
+    }
     let Reaper { hits, relapses, .. } = reaper;
     run::heal(stand, &mut clients, &say).await;
     run::finish(stand, &say).await;
@@ -325,7 +334,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
             let _ran = self.stand.member(n).kill().await;
             self.stand.member(n).set_environment(Vec::new());
         }
-        self.stand.members.iter().for_each(|member| member.expect_nothing());
+        self.stand.members().for_each(|member| member.expect_nothing());
         self.stand.mend();
     }
 }

@@ -31,7 +31,7 @@ pub fn keep(
     let hash = shell::run(&["sha256sum", &binary]).unwrap_or(binary);
     fs::write(kept.join("report.txt"), format!("{report}\n\n{hash}\n{plan:#?}\n")).map_err(told)?;
     let target = kept.display().to_string();
-    for member in &stand.members {
+    for member in stand.hosts.iter().filter(|member| !member.node.log().is_empty()) {
         // The file system goes with the run.
         let disk = member.disk.display().to_string();
         shell::run(&["cp", "-a", "--sparse=always", &disk, &target])?;

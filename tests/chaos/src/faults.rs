@@ -7,7 +7,7 @@ pub enum Kind {
     KillLeader,
     /// A follower dies.
     KillFollower,
-    /// Two nodes die.
+    /// Two nodes die, or one where a group would lose its majority.
     KillTwo,
     /// All nodes die.
     KillAll,
@@ -21,7 +21,7 @@ pub enum Kind {
     PauseLeader,
     /// A follower does.
     PauseFollower,
-    /// Two nodes do.
+    /// Two nodes do, or one where a group would lose its majority.
     PauseTwo,
     /// A node stands still half of the time.
     Strobe,
@@ -77,7 +77,7 @@ pub enum Kind {
     Clock,
     /// A node finds an old copy in the place of its data.
     OldCopy,
-    /// A node finds nothing in the place of its data.
+    /// Most voters of the meta group find nothing in the place of their data.
     LostDisk,
     /// A node dies while nothing passes to or from it: nobody hears of its end.
     Vanish,
@@ -87,6 +87,16 @@ pub enum Kind {
     KillProxy,
     /// The proxy stands still and goes on.
     PauseProxy,
+    /// A sixth node joins, and stays while a dead one is replaced.
+    Join,
+    /// A node is drained and undrained.
+    Drain,
+    /// A node is drained and removed, comes back from a copy, and joins again.
+    RemoveDrained,
+    /// A node dies and is removed, comes back, and joins again.
+    RemoveDead,
+    /// A node loses its data for good.
+    Wipe,
 }
 
 /// What a machine must offer for a fault.
@@ -114,7 +124,7 @@ use Need::{Cgroups, Disks, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
 
 impl Kind {
     /// All, with what they are called in histories and what they need.
-    pub const ALL: [(Self, &'static str, Need); 42] = [
+    pub const ALL: [(Self, &'static str, Need); 47] = [
         (Self::KillLeader, "kill-leader", Nothing),
         (Self::KillFollower, "kill-follower", Nothing),
         (Self::KillTwo, "kill-two", Nothing),
@@ -157,6 +167,11 @@ impl Kind {
         (Self::FewFiles, "few-files", Nothing),
         (Self::KillProxy, "kill-proxy", Proxy),
         (Self::PauseProxy, "pause-proxy", Proxy),
+        (Self::Join, "join", Nothing),
+        (Self::Drain, "drain", Nothing),
+        (Self::RemoveDrained, "remove-drained", Nothing),
+        (Self::RemoveDead, "remove-dead", Nothing),
+        (Self::Wipe, "wipe", Nothing),
     ];
 
     /// What it is called in histories.
@@ -170,6 +185,15 @@ impl Kind {
     #[must_use]
     pub fn is_companion(self) -> bool {
         matches!(self, Self::Hogs | Self::Starve | Self::Flood | Self::Slowloris | Self::ThinLine)
+    }
+
+    /// Whether it changes the cluster's nodes.
+    #[must_use]
+    pub fn is_change(self) -> bool {
+        matches!(
+            self,
+            Self::Join | Self::Drain | Self::RemoveDrained | Self::RemoveDead | Self::Wipe
+        )
     }
 
     /// The kind of that name.

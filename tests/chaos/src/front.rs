@@ -4,6 +4,8 @@
 //! its own is a violation.
 
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -24,6 +26,8 @@ const PAIRS_OF_PORTS: u16 = 1_000;
 pub struct Front {
     folder: PathBuf,
     port: u16,
+    /// Keeps other runs from the port, also while the proxy is dead.
+    _claim: UnixListener,
     ca: PathBuf,
     shows: Pair,
     nodes: [String; NODES],
@@ -49,13 +53,17 @@ impl Front {
         nodes: [String; NODES],
     ) -> Result<Self, String> {
         let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        // Runs that begin together must not find the same ones free.
-        let own = u16::try_from(std::process::id() % u32::from(PAIRS_OF_PORTS)).unwrap_or(0);
-        let mut pairs = (0..PAIRS_OF_PORTS).map(|n| PORTS_FROM + (own + n) % PAIRS_OF_PORTS * 2);
-        let port = pairs.find(|&port| is_free(port) && is_free(port + 1));
+        let claim = |port: u16| {
+            let name = SocketAddr::from_abstract_name(format!("rdb-chaos-{port}")).ok()?;
+            let claim = UnixListener::bind_addr(&name).ok()?;
+            (is_free(port) && is_free(port + 1)).then_some((port, claim))
+        };
+        let found = (0..PAIRS_OF_PORTS).map(|n| PORTS_FROM + n * 2).find_map(claim);
+        let (port, claim) = found.ok_or("no port is free for the proxy")?;
         Ok(Self {
             folder: root.to_owned(),
-            port: port.ok_or("no port is free for the proxy")?,
+            port,
+            _claim: claim,
             ca: authority.ca.clone(),
             shows: authority.issue("proxy", &proxy_leaf()),
             nodes,

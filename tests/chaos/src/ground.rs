@@ -18,7 +18,7 @@ use tests::process;
 
 use crate::faults::{Kind, Need};
 use crate::front::Front;
-use crate::plan::NODES;
+use crate::plan::HOSTS;
 use crate::rules::{self, Rule};
 use crate::shell;
 
@@ -90,7 +90,7 @@ impl Ground {
         };
         if is_root() {
             sweep();
-            for n in 0..NODES {
+            for n in 0..HOSTS {
                 ground.mount(&disk(root, n))?;
             }
             ground.make_cgroups()?;
@@ -99,7 +99,7 @@ impl Ground {
                 ground.make_namespaces()?;
             }
         } else {
-            for n in 0..NODES {
+            for n in 0..HOSTS {
                 fs::create_dir_all(disk(root, n)).map_err(|error| error.to_string())?;
             }
         }
@@ -235,7 +235,7 @@ impl Ground {
             if !Path::new(CGROUPS).join(controller).join("cgroup.procs").exists() {
                 continue;
             }
-            for n in 0..NODES {
+            for n in 0..HOSTS {
                 let path = self.cgroup(controller, n);
                 fs::create_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
                 self.cgroups.push(path);
@@ -258,7 +258,7 @@ impl Ground {
             format!("addr add {}/24 dev {uplink}", self.clients()),
             format!("link set {uplink} up"),
         ];
-        for n in 0..NODES {
+        for n in 0..HOSTS {
             let (own, address) = (self.namespace(n), self.address(n));
             script.extend([
                 format!("netns add {own}"),

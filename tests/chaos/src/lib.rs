@@ -1,8 +1,8 @@
 //! Chaos: does a cluster of real processes keep its promises while it is broken?
 //!
 //! Five `rdb node` processes, each in a network namespace and on a file system of
-//! its own, are killed, paused, cut off, starved and flooded by a plan that a seed
-//! decides. Clients write down what they ask and are answered; at the end all is
+//! its own, are killed, paused, cut off, starved, flooded, drained, removed and wiped by a plan
+//! that a seed decides. Clients write down what they ask and are answered; at the end all is
 //! healed, every row is read through every node and from every replica, and
 //! [`oracle`] judges the history.
 //!
@@ -14,6 +14,7 @@
 //! * [`client`] keeps the cluster busy with rows from the [`rota`], and notes on the
 //!   [`stage`] what came of it; a third of them make [`calls`] over gRPC.
 //! * [`stand`] is all of them; [`strike`] does one fault; [`run`] does a whole plan.
+//! * [`change`] adds, drains and removes nodes; [`topology`] checks where replicas are then.
 //! * [`moment`] is a point at which a process of another build dies, and the [`scene`]
 //!   that brings it there; [`deaths`] is a run of them.
 //!
@@ -34,6 +35,7 @@
 //! vocabulary.
 
 pub mod calls;
+pub mod change;
 pub mod client;
 pub mod clock;
 pub mod crowd;
@@ -55,4 +57,5 @@ pub mod shell;
 pub mod stage;
 pub mod stand;
 pub mod strike;
+pub mod topology;
 pub mod tracer;

@@ -24,6 +24,9 @@ struct Args {
     /// Decides the plan.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Replicas of each group, from 3 to 5.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=5))]
+    replicas: u8,
     /// Keeps the history in this file.
     #[arg(long)]
     history: Option<PathBuf>,
@@ -76,7 +79,7 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
 }
 
 async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
-    let plan = Plan::new(args.seed, Duration::from_secs(args.seconds), kinds);
+    let plan = Plan::new(args.seed, Duration::from_secs(args.seconds), kinds, args.replicas.into());
     let root = tempfile::Builder::new().prefix("rdb-chaos-").tempdir();
     let root = root.map_err(|error| format!("make a directory: {error}"))?;
     let start = Instant::now();

@@ -1,9 +1,11 @@
 //! Member: one node's process, and why it may end.
 
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
@@ -26,12 +28,16 @@ pub enum Ending {
     Code(i32),
 }
 
+/// It came to its crash point.
+pub const ABORTED: Ending = Ending::Signal(Signal::SIGABRT);
 /// The disk failed.
 pub const STORAGE_FAULT: Ending = Ending::Code(20);
 /// The disk has no room.
 pub const DISK_FULL: Ending = Ending::Code(21);
 /// The directory must not be used.
 pub const REFUSED: Ending = Ending::Code(22);
+/// The node was removed from its cluster.
+pub const REMOVED: Ending = Ending::Code(23);
 
 /// One node's process. Dropped, it ends.
 #[derive(Debug)]
@@ -47,14 +53,27 @@ pub struct Member {
     explained: Mutex<Vec<Ending>>,
     /// Further environment of its next start.
     environment: Mutex<Vec<String>>,
+    /// How its last life ended. Held for one look.
+    ended: Mutex<Option<Ending>>,
+    /// Until then, an empty directory means that the cluster is new.
+    was_wiped: AtomicBool,
 }
 
 impl Member {
     /// A node that does not run.
     #[must_use]
     pub fn new(n: usize, node: Node, root: &Path, stage: Arc<Stage>) -> Self {
-        let (explained, environment) = Default::default();
-        Self { n, node, disk: ground::disk(root, n), stage, explained, environment }
+        let (explained, environment, ended, was_wiped) = Default::default();
+        Self {
+            n,
+            node,
+            disk: ground::disk(root, n),
+            stage,
+            explained,
+            environment,
+            ended,
+            was_wiped,
+        }
     }
 
     /// Starts it, if it does not run.
@@ -69,7 +88,10 @@ impl Member {
         }
         let mut front = ground.front(self.n);
         front.extend_from_slice(before);
-        let environment = self.environment.lock().clone();
+        let mut environment = self.environment.lock().clone();
+        if !self.was_wiped.load(Ordering::Relaxed) {
+            environment.push("RDB_CLUSTER_FOUNDING_DELAY=0s".to_owned());
+        }
         if !environment.is_empty() {
             front.push("env".to_owned());
             front.extend(environment);
@@ -99,8 +121,28 @@ impl Member {
             };
             self.stage.recorder.note(Line::Exit(exit));
             explained.clear();
+            *self.ended.lock() = how;
         }
         self.pid().is_some()
+    }
+
+    /// Whether it does not run, and ended so.
+    #[must_use]
+    pub fn has_ended(&self, how: Ending) -> bool {
+        !self.runs() && *self.ended.lock() == Some(how)
+    }
+
+    /// Gives it an empty directory. It must not run.
+    ///
+    /// # Errors
+    ///
+    /// If the system refuses.
+    pub fn wipe(&self) -> Result<(), String> {
+        self.was_wiped.store(true, Ordering::Relaxed);
+        let data = &self.node.data;
+        let gone = if data.exists() { fs::remove_dir_all(data) } else { Ok(()) };
+        let made = gone.and_then(|()| fs::create_dir(data));
+        made.map_err(|error| format!("{}: {error}", data.display()))
     }
 
     /// Its process.

@@ -32,6 +32,14 @@ pub enum Scene {
     Install,
     /// A node is told to stop.
     Stop,
+    /// An empty node joins.
+    Join,
+    /// A drained node is removed.
+    Remove,
+    /// A node gives its replicas up.
+    Drain,
+    /// It takes them again.
+    Undrain,
 }
 
 /// A point in a scene.
@@ -44,7 +52,7 @@ pub struct Moment {
 }
 
 impl Scene {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 14] = [
         Self::Founding,
         Self::Start,
         Self::PowerLoss,
@@ -55,6 +63,10 @@ impl Scene {
         Self::Snapshot,
         Self::Install,
         Self::Stop,
+        Self::Join,
+        Self::Remove,
+        Self::Drain,
+        Self::Undrain,
     ];
 
     /// What histories call it.
@@ -71,7 +83,17 @@ impl Scene {
             Self::Snapshot => "snapshot",
             Self::Install => "install",
             Self::Stop => "stop",
+            Self::Join => "join",
+            Self::Remove => "remove",
+            Self::Drain => "drain",
+            Self::Undrain => "undrain",
         }
+    }
+
+    /// Whether the cluster's nodes change in it.
+    #[must_use]
+    pub fn is_change(self) -> bool {
+        matches!(self, Self::Join | Self::Remove | Self::Drain | Self::Undrain)
     }
 
     /// How many nodes may be set to die in it at once, each at a moment of its own.
@@ -80,13 +102,7 @@ impl Scene {
         match self {
             Self::Founding => 5,
             Self::Leading | Self::Truncation => 1,
-            Self::Start
-            | Self::PowerLoss
-            | Self::Writes
-            | Self::Election
-            | Self::Snapshot
-            | Self::Install
-            | Self::Stop => 2,
+            _ => 2,
         }
     }
 }
@@ -101,6 +117,21 @@ impl Moment {
             points.map(move |point| Self { scene, point: *point })
         };
         Scene::ALL.into_iter().flat_map(of).collect()
+    }
+
+    /// Whether the node that a change is about comes there, and not any of the others.
+    #[must_use]
+    pub fn is_of_the_subject(self) -> bool {
+        use CrashPoint as P;
+        matches!(
+            self.point,
+            P::NodeJoining
+                | P::OrderTaken
+                | P::TopologySaved
+                | P::ReplicaCaughtUp
+                | P::ReplicaStateDeleted
+                | P::ReplicaDeleted
+        )
     }
 
     /// At which of its visits the process dies. `markers` is how many of them a
@@ -123,6 +154,7 @@ impl Moment {
             (Scene::Leading, _) => dice.random_range(1..=20),
             (Scene::Election | Scene::Snapshot, _) => dice.random_range(1..=2),
             (Scene::Founding | Scene::Truncation | Scene::Install | Scene::Stop, _) => 1,
+            (Scene::Join | Scene::Remove | Scene::Drain | Scene::Undrain, _) => 1,
         }
     }
 }
@@ -174,6 +206,13 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         | P::ClusterRegistering
         | P::ClusterRegistered
         | P::ShardsTaken => &[Scene::Founding],
+        P::NodeRegistered | P::NodeJoining => &[Scene::Join],
+        P::OrderTaken | P::PlacementChanged => &[Scene::Remove],
+        P::TopologySaved => &[Scene::Undrain],
+        P::JointEntered | P::LearnerDropped | P::ReplicaStateDeleted | P::ReplicaDeleted => {
+            &[Scene::Drain]
+        }
+        P::LearnerAdded | P::ReplicaCaughtUp | P::JointLeft => &[Scene::Undrain],
     }
 }
 

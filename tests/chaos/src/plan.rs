@@ -9,8 +9,12 @@ use rand::{RngExt, SeedableRng};
 
 use crate::faults::Kind;
 
-/// Nodes of every cluster.
+/// Nodes of every cluster, between two faults.
 pub const NODES: usize = 5;
+/// The number of one more node, which joins for a while.
+pub const GUEST: usize = NODES;
+/// Places for nodes.
+pub const HOSTS: usize = NODES + 1;
 
 /// By how many seconds a slow clock is behind: longer than requests are remembered that
 /// have no `Idempotency-Key`.
@@ -22,6 +26,11 @@ const OPS_PER_SECOND: u64 = 334;
 /// What a fault costs besides its own duration: processes that start, leaders that
 /// are found. On the careful side, so that a plan fits into its time.
 const OVERHEAD: Duration = Duration::from_secs(3);
+
+/// The same for a change of nodes, which moves replicas there and back.
+const CHANGE_OVERHEAD: Duration = Duration::from_secs(14);
+/// Every change of nodes is among the first so many faults, which always fit into 300 s.
+const CHANGES_WITHIN: usize = 22;
 
 /// A run that is shorter need not show outcomes besides the ordinary one.
 const OUTCOMES_FROM: Duration = Duration::from_secs(60);
@@ -60,6 +69,8 @@ pub struct Slow {
 pub struct Settings {
     /// Data groups.
     pub groups: u32,
+    /// Replicas of each group.
+    pub replicas: usize,
     /// A group takes a snapshot after this much log.
     pub snapshot_log_bytes: u64,
     /// Entries kept behind a snapshot.
@@ -84,7 +95,7 @@ pub struct Load {
 pub struct Planned {
     /// What breaks.
     pub kind: Kind,
-    /// What makes it harder.
+    /// What makes it harder: for a change of nodes, what happens to a leader in its middle.
     pub beside: Option<Kind>,
     /// How long nothing breaks before.
     pub calm: Duration,
@@ -97,11 +108,12 @@ pub struct Planned {
 impl Plan {
     /// What `seed` decides for a run of some length, of the faults in `kinds`.
     #[must_use]
-    pub fn new(seed: u64, run: Duration, kinds: &[Kind]) -> Self {
+    pub fn new(seed: u64, run: Duration, kinds: &[Kind], replicas: usize) -> Self {
         let mut dice = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let settings = Settings {
             groups: dice.random_range(2..=4),
+            replicas,
             snapshot_log_bytes: 1 << dice.random_range(17..=20),
             log_keep_entries: dice.random_range(0..=1_000),
         };
@@ -134,25 +146,39 @@ impl Plan {
 fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut left = run;
-    let mut deck = Vec::new();
     let companions: Vec<_> = kinds.iter().copied().filter(|kind| kind.is_companion()).collect();
-    while !kinds.is_empty() {
-        if deck.is_empty() {
-            deck = kinds.to_vec();
-            deck.shuffle(dice);
+    let mut upsets = [Kind::KillLeader, Kind::PauseLeader];
+    upsets.shuffle(dice);
+    let mut upsets = upsets.into_iter().cycle();
+    loop {
+        let before = planned.len();
+        for kind in deck(dice, kinds) {
+            let mut ms = |from, to| Duration::from_millis(dice.random_range(from..to));
+            let (calm, hold) = (ms(500, 3_000), ms(1_500, 5_000));
+            let overhead = if kind.is_change() { CHANGE_OVERHEAD } else { OVERHEAD };
+            let Some(rest) = left.checked_sub(calm + hold + overhead) else { continue };
+            left = rest;
+            let beside = match dice.random_range(0..3) {
+                _ if kind.is_change() => upsets.next(),
+                0 => companions.choose(dice).copied().filter(|beside| *beside != kind),
+                _ => None,
+            };
+            planned.push(Planned { kind, beside, calm, hold, seed: dice.random() });
         }
-        let ms = |dice: &mut SmallRng, from, to| Duration::from_millis(dice.random_range(from..to));
-        let (calm, hold) = (ms(dice, 500, 3_000), ms(dice, 1_500, 5_000));
-        let Some(rest) = left.checked_sub(calm + hold + OVERHEAD) else { break };
-        left = rest;
-        let Some(kind) = deck.pop() else { break };
-        let beside = match dice.random_range(0..3) {
-            0 => companions.choose(dice).copied().filter(|beside| *beside != kind),
-            _ => None,
-        };
-        planned.push(Planned { kind, beside, calm, hold, seed: dice.random() });
+        if kinds.is_empty() || planned.len() < before + kinds.len() {
+            return planned;
+        }
     }
-    planned
+}
+
+/// The kinds in an order of chance, with the changes of nodes early.
+fn deck(dice: &mut SmallRng, kinds: &[Kind]) -> Vec<Kind> {
+    let mut deck = kinds.to_vec();
+    deck.shuffle(dice);
+    deck.sort_by_key(|kind| !kind.is_change());
+    let (early, _) = deck.split_at_mut(CHANGES_WITHIN.min(kinds.len()));
+    early.shuffle(dice);
+    deck
 }
 
 #[cfg(test)]
@@ -163,7 +189,7 @@ mod tests {
 
     fn plan(seed: u64, seconds: u64) -> Plan {
         let kinds: Vec<_> = Kind::ALL.iter().map(|(kind, ..)| *kind).collect();
-        Plan::new(seed, Duration::from_secs(seconds), &kinds)
+        Plan::new(seed, Duration::from_secs(seconds), &kinds, NODES)
     }
 
     #[test]
@@ -178,6 +204,18 @@ mod tests {
             let goal = plan(seed, 300).goal();
             assert!(goal.faults >= 20 && goal.kinds.len() >= 10, "{seed}: {goal:?}");
             assert!(goal.ops >= 100_000);
+        }
+    }
+
+    #[test]
+    fn five_minutes_have_every_change_of_nodes_and_leaders_both_killed_and_frozen_in_them() {
+        for seed in 0..200 {
+            let mut changes = plan(seed, 300).faults;
+            changes.retain(|planned| planned.kind.is_change());
+            let kinds: BTreeSet<_> = changes.iter().map(|planned| planned.kind).collect();
+            assert_eq!(kinds.len(), 5, "{seed}");
+            let upsets: BTreeSet<_> = changes.iter().map(|planned| planned.beside).collect();
+            assert_eq!(upsets, [Some(Kind::KillLeader), Some(Kind::PauseLeader)].into(), "{seed}");
         }
     }
 

@@ -5,6 +5,7 @@
 //! every row is read, through every node and from every replica, and replicas are
 //! compared by their digests.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,8 +19,8 @@ use tokio::time::{sleep, timeout};
 use crate::client::Client;
 use crate::front::Front;
 use crate::plan::{NODES, Plan, Planned};
-use crate::search;
 use crate::stand::Stand;
+use crate::{search, topology};
 
 /// How long founding may take.
 const FOUNDING: Duration = Duration::from_secs(60);
@@ -141,7 +142,7 @@ pub(crate) async fn finish(stand: &Stand, say: &impl Fn(&str)) {
     if let Some(how) = stand.front.as_ref().and_then(Front::ended) {
         stand.stage.violated(format!("the proxy ended: {how}"));
     }
-    for member in &stand.members {
+    for member in stand.members() {
         if !member.terminate(STOPPING).await {
             stand.stage.violated(format!("{} does not stop at the end", member.node.name));
         }
@@ -162,10 +163,10 @@ async fn join(stand: &Stand, tasks: &mut JoinSet<()>, limit: Duration, whose: &s
     }
 }
 
-/// Notes the digest of every replica. Whether all replicas were at the same index.
+/// Notes the digest of every replica. Whether those of each group were at the same index.
 fn compare(stand: &Stand) -> bool {
-    let mut indexes = Vec::new();
-    for member in &stand.members {
+    let (overview, mut indexes, mut same) = (stand.overview(), BTreeMap::new(), true);
+    for member in stand.members() {
         let name = &member.node.name;
         let replicas = match replicas::inspect(&member.node.data) {
             Ok(Some(replicas)) => replicas,
@@ -175,13 +176,18 @@ fn compare(stand: &Stand) -> bool {
                 return true;
             }
         };
-        indexes.push(replicas.values().map(|replica| replica.applied).collect::<Vec<_>>());
+        let placed = overview.node(name).map(topology::groups).unwrap_or_default();
+        if !replicas.keys().copied().eq(placed.iter().copied().map(u64::from)) {
+            let stored = replicas.keys();
+            stand.stage.violated(format!("{name} stores groups {stored:?}, not {placed:?}"));
+        }
         for (group, Replica { applied, digest }) in replicas {
+            same &= *indexes.entry(group).or_insert(applied) == applied;
             let digest = Digest { node: name.clone(), group, applied, digest };
             stand.stage.recorder.note(Line::Digest(digest));
         }
     }
-    indexes.iter().zip(indexes.iter().skip(1)).all(|(one, other)| one == other)
+    same
 }
 
 /// All that was noted, for whoever judges it.

@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::{sleep, timeout};
 
-use crate::member::Ending;
+use crate::member::{ABORTED, Ending};
 use crate::moment::{Moment, Scene};
 use crate::plan::NODES;
 use crate::stand::Stand;
@@ -55,7 +55,9 @@ impl Stand {
         let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
         let Some(first) = roles.first() else { return Ok(()) };
         match first.moment.scene {
-            Scene::Founding => unreachable!("a cluster that serves is founded"),
+            Scene::Founding | Scene::Join | Scene::Remove | Scene::Drain | Scene::Undrain => {
+                unreachable!("these go on after a death, and `deaths` plays them")
+            }
             Scene::Start => self.restart_armed(roles).await,
             Scene::PowerLoss => {
                 self.stop_all(&victims).await;
@@ -103,11 +105,16 @@ impl Stand {
 
     /// Sets a node that does not run to die, and starts it.
     pub fn start_to_die(&self, role: Role) {
+        self.set_to_die(role);
+        self.member(role.n).start(&self.ground);
+    }
+
+    /// Sets a node that does not run to die in its next life.
+    pub fn set_to_die(&self, role: Role) {
         let member = self.member(role.n);
         let (point, visit) = (role.moment.point.name(), role.visit);
         member.set_environment(vec![format!("RDB_CRASH_AT={point}:{visit}")]);
-        member.expect(&[Ending::Signal(Signal::SIGABRT)]);
-        member.start(&self.ground);
+        member.expect(&[ABORTED]);
     }
 
     /// How often a node died at this point, as its log says.

@@ -1,12 +1,13 @@
 //! Stage: what all clients of a run share, and what everyone notes.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use oracle::Recorder;
 use parking_lot::Mutex;
 
-use crate::plan::Load;
+use crate::plan::{HOSTS, Load, NODES};
 use crate::rota::Rota;
 
 /// The collection that everything happens in.
@@ -27,6 +28,7 @@ pub struct Stage {
     /// What happened.
     pub recorder: Recorder,
     start: Instant,
+    has_guest: AtomicBool,
     // Held to add one; tasks of all threads do.
     violations: Mutex<Vec<String>>,
 }
@@ -42,8 +44,20 @@ impl Stage {
             load,
             recorder: Recorder::default(),
             start: Instant::now(),
+            has_guest: AtomicBool::new(false),
             violations: Mutex::default(),
         }
+    }
+
+    /// How many nodes take part.
+    #[must_use]
+    pub fn nodes(&self) -> usize {
+        if self.has_guest.load(Ordering::Relaxed) { HOSTS } else { NODES }
+    }
+
+    /// The sixth node takes part, or not any more.
+    pub fn set_guest(&self, takes_part: bool) {
+        self.has_guest.store(takes_part, Ordering::Relaxed);
     }
 
     /// Takes down what must not be and has no place in a history.

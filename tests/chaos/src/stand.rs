@@ -1,12 +1,14 @@
-//! Stand: five nodes on their ground, and what they say of themselves.
+//! Stand: five nodes and a guest on their ground, and what they say of themselves.
 
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::cluster::Overview;
 use api::status::Status;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tests::authority::{Authority, Leaf};
@@ -18,8 +20,9 @@ use crate::clock::WallClock;
 use crate::front::Front;
 use crate::ground::{self, Ground};
 use crate::member::Member;
-use crate::plan::{NODES, Plan, Settings, Slow};
+use crate::plan::{GUEST, HOSTS, NODES, Plan, Settings, Slow};
 use crate::stage::Stage;
+use crate::topology;
 
 const HTTPS_PORT: u16 = 8443;
 const PEER_PORT: u16 = 7402;
@@ -32,8 +35,8 @@ const LEADER_MAX: Duration = Duration::from_secs(20);
 pub struct Stand {
     /// What clients share and everybody notes.
     pub stage: Arc<Stage>,
-    /// The nodes. Before the ground, which goes last.
-    pub members: Vec<Member>,
+    /// The nodes and the guest. Before the ground, which goes last.
+    pub hosts: Vec<Member>,
     /// What they stand on.
     pub ground: Ground,
     /// The proxy before them, if the machine has one.
@@ -41,6 +44,9 @@ pub struct Stand {
     /// The node whose clock is slow all the time, if one's is.
     pub slow: Option<usize>,
     groups: u32,
+    replicas: usize,
+    /// The newest that a node has shown. Held for one look.
+    overview: Mutex<Overview>,
 }
 
 impl Stand {
@@ -69,7 +75,7 @@ impl Stand {
     pub fn make(plan: &Plan, root: &Path) -> Result<Self, String> {
         let ground = Ground::make(root)?;
         let authority = Authority::found(root, "ca");
-        let names: Vec<_> = (0..NODES).map(|n| format!("rdb_replica_{n}")).collect();
+        let names: Vec<_> = (0..HOSTS).map(|n| format!("rdb_replica_{n}")).collect();
         let base = |n| format!("https://{}:{HTTPS_PORT}", ground.address(n));
         let front = Front::is_offered().then(|| {
             let listens = |n| format!("{}:{HTTPS_PORT}", ground.address(n));
@@ -80,14 +86,12 @@ impl Stand {
         let doors = nodes.chain(front.as_ref().map(|front| ("proxy".to_owned(), front.base())));
         let doors = doors.collect();
         let stage = Arc::new(Stage::new(doors, authority.ca.clone(), plan.load.clone()));
-        let seeds: Vec<_> = names
-            .iter()
-            .enumerate()
-            .map(|(n, name)| format!("{name}={}:{PEER_PORT}", ground.address(n)))
-            .collect();
-        let seeds = seeds.join(",");
-        let mut members = Vec::new();
+        let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", ground.address(n));
+        let mut hosts = Vec::new();
         for (n, name) in names.iter().enumerate() {
+            // The guest knows one founder, and none knows it.
+            let seeds = if n == GUEST { NODES - 1..HOSTS } else { 0..NODES };
+            let seeds = seeds.map(seed).collect::<Vec<_>>().join(",");
             let address = ground.address(n).to_string();
             let _files =
                 authority.issue(name, &Leaf { address: Some(&address), ..Leaf::node(name) });
@@ -102,15 +106,21 @@ impl Stand {
             };
             let log = root.join(format!("{name}.log"));
             let node = Node::new(n, &described, &authority.ca, log);
-            members.push(Member::new(n, node, root, Arc::clone(&stage)));
+            hosts.push(Member::new(n, node, root, Arc::clone(&stage)));
         }
         let slow = plan.slow.map(|slow| slow.node);
-        Ok(Self { stage, members, ground, front, slow, groups: plan.settings.groups })
+        let Settings { groups, replicas, .. } = plan.settings;
+        Ok(Self { stage, hosts, ground, front, slow, groups, replicas, overview: Mutex::default() })
+    }
+
+    /// The nodes that take part.
+    pub fn members(&self) -> impl DoubleEndedIterator<Item = &Member> {
+        self.hosts.iter().take(self.stage.nodes())
     }
 
     /// Starts every node that does not run.
     pub fn mend(&self) {
-        self.members.iter().for_each(|member| member.start(&self.ground));
+        self.members().for_each(|member| member.start(&self.ground));
     }
 
     /// A node.
@@ -120,13 +130,42 @@ impl Stand {
     /// If there is none of that number.
     #[must_use]
     pub fn member(&self, n: usize) -> &Member {
-        self.members.get(n).expect("a node of five")
+        self.hosts.get(n).expect("a node of six")
     }
 
     /// What each node says of the cluster, if it says anything.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
-        let asked = self.members.iter().map(|member| member.node.status());
-        join_all(asked).await.into_iter().map(Result::ok).collect()
+        let asked = self.members().map(|member| member.node.status());
+        let statuses: Vec<_> = join_all(asked).await.into_iter().map(Result::ok).collect();
+        let mut newest = self.overview.lock();
+        for shown in statuses.iter().flatten().filter_map(|status| status.cluster.as_ref()) {
+            if shown.version >= newest.version {
+                newest.clone_from(shown);
+            }
+        }
+        statuses
+    }
+
+    /// The newest overview among all [`statuses`](Self::statuses) so far.
+    #[must_use]
+    pub fn overview(&self) -> Overview {
+        self.overview.lock().clone()
+    }
+
+    /// The nodes that vote in a group, by that overview.
+    #[must_use]
+    pub fn voters(&self, gid: u32) -> Vec<usize> {
+        let overview = self.overview.lock();
+        let names = topology::voters(&overview, gid);
+        let voters = self.members().filter(|member| names.contains(&member.node.name.as_str()));
+        voters.map(|member| member.n).collect()
+    }
+
+    /// Whether every group has a majority without these nodes.
+    #[must_use]
+    pub fn is_minority(&self, nodes: &[usize]) -> bool {
+        let mut groups = (0..=self.groups).map(|gid| self.voters(gid));
+        groups.all(|voters| 2 * voters.iter().filter(|n| nodes.contains(n)).count() < voters.len())
     }
 
     /// The data groups.
@@ -134,7 +173,7 @@ impl Stand {
         1..=self.groups
     }
 
-    /// The node that leads a group, as most nodes say.
+    /// The node that leads a group, as most of its replicas say.
     ///
     /// # Errors
     ///
@@ -146,9 +185,9 @@ impl Stand {
             let named = |member: &&Member| {
                 let name = Some(member.node.name.as_str());
                 let says = |status: &&Status| status.leader(gid) == name;
-                statuses.iter().flatten().filter(says).count() > NODES / 2
+                statuses.iter().flatten().filter(says).count() > self.replicas / 2
             };
-            if let Some(leader) = self.members.iter().find(named) {
+            if let Some(leader) = self.members().find(named) {
                 return Ok(leader.n);
             }
             if start.elapsed() > LEADER_MAX {
@@ -166,8 +205,8 @@ impl Stand {
         order
     }
 
-    /// Waits until every node is ready, all agree on a leader of every group, and
-    /// everybody has applied everything.
+    /// Waits until every node is ready, no replica moves, and the replicas of every group agree
+    /// on a leader and have applied everything.
     ///
     /// # Errors
     ///
@@ -202,21 +241,26 @@ impl Stand {
     }
 
     fn is_serving(&self, statuses: &[Option<Status>]) -> Result<(), String> {
-        for (member, status) in self.members.iter().zip(statuses) {
+        let overview = self.overview();
+        topology::is_at_rest(&overview, self.replicas)?;
+        for (member, status) in self.members().zip(statuses) {
             let name = &member.node.name;
             let Some(status) = status else { return Err(format!("{name} does not answer")) };
             if !status.ready {
                 return Err(format!("{name} is not ready: {:?}", status.reason));
             }
-            for gid in 0..=self.groups {
-                let says = |other: &Option<Status>| {
-                    other.as_ref().and_then(|other| other.leader(gid).map(str::to_owned))
-                };
-                let leader = says(&Some(status.clone()));
-                if leader.is_none() || statuses.iter().any(|other| says(other) != leader) {
-                    let told: Vec<_> = statuses.iter().map(says).collect();
-                    return Err(format!("group {gid}: leaders are {told:?}"));
-                }
+            topology::is_followed(&overview, status)?;
+        }
+        if overview.nodes.len() != statuses.len() {
+            return Err(format!("{} nodes run, of {:?}", statuses.len(), overview.nodes));
+        }
+        for gid in 0..=self.groups {
+            let replicas = statuses.iter().flatten().filter_map(|status| status.group(gid));
+            let mut told: Vec<_> = replicas.map(|group| group.leader.as_deref()).collect();
+            told.dedup();
+            let voters = topology::voters(&overview, gid);
+            if !matches!(*told, [Some(leader)] if voters.contains(&leader)) {
+                return Err(format!("group {gid}: leaders are {told:?}, voters {voters:?}"));
             }
         }
         Ok(())
@@ -233,7 +277,7 @@ impl Stand {
                 .collect();
             let first = at.first().map(|(committed, _)| *committed);
             let equal = |(c, a): &(u64, u64)| Some(*c) == first && Some(*a) == first;
-            if at.len() != NODES || !at.iter().all(equal) {
+            if !at.iter().all(equal) {
                 return Err(format!("group {gid}: committed and applied are {at:?}"));
             }
         }
@@ -267,6 +311,7 @@ fn command(
         ("peer-key", file("key")),
         ("peer-seeds", seeds.to_owned()),
         ("cluster-groups", settings.groups.to_string()),
+        ("cluster-replicas", settings.replicas.to_string()),
         ("storage-snapshot-log-bytes", format!("{}B", settings.snapshot_log_bytes)),
         ("storage-log-keep-entries", settings.log_keep_entries.to_string()),
         ("storage-disk-reserve", "64MiB".to_owned()),

@@ -9,15 +9,16 @@ mod doors;
 mod links;
 mod load;
 mod maps;
+mod nodes;
 mod processes;
 mod proxy;
 
 use std::time::{Duration, Instant};
 
 use oracle::{Fault, Line};
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
+use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio::time::sleep;
 
 use crate::faults::Kind;
@@ -39,23 +40,22 @@ impl Stand {
     /// If the first was not seen to take effect. The plan does not count on the other,
     /// whose node the first may have ended.
     pub async fn strike(&self, planned: &Planned) -> Struck {
-        let Planned { kind, beside, hold, seed, .. } = *planned;
-        let (struck, _) = tokio::join!(self.timed(kind, hold, seed), async {
-            match beside {
-                Some(beside) => self.timed(beside, hold, !seed).await.map(drop),
-                None => Ok(()),
-            }
-        });
-        self.members.iter().for_each(|member| member.expect_nothing());
+        let companion = async {
+            let kind = planned.beside.filter(|beside| beside.is_companion())?;
+            let beside = Planned { kind, beside: None, seed: !planned.seed, ..*planned };
+            self.timed(&beside).await.ok()
+        };
+        let (struck, _) = tokio::join!(self.timed(planned), companion);
+        self.members().for_each(|member| member.expect_nothing());
         self.mend();
         struck
     }
 
-    async fn timed(&self, kind: Kind, hold: Duration, seed: u64) -> Struck {
+    async fn timed(&self, planned: &Planned) -> Struck {
         let begin_ns = self.stage.now_ns();
-        let struck = self.do_strike(kind, hold, seed).await;
+        let struck = Box::pin(self.do_strike(planned)).await;
         self.stage.recorder.note(Line::Fault(Fault {
-            kind: kind.name().to_owned(),
+            kind: planned.kind.name().to_owned(),
             target: struck.clone().unwrap_or_default(),
             begin_ns,
             end_ns: Some(self.stage.now_ns()),
@@ -64,19 +64,20 @@ impl Stand {
         struck
     }
 
-    async fn do_strike(&self, kind: Kind, hold: Duration, seed: u64) -> Struck {
+    async fn do_strike(&self, planned: &Planned) -> Struck {
+        let Planned { kind, hold, seed, .. } = *planned;
         let dice = &mut SmallRng::seed_from_u64(seed);
         match kind {
             Kind::KillLeader => self.kill(&[self.some_leader(dice).await?], hold).await,
             Kind::KillFollower => self.kill(&[self.some_follower(dice).await?], hold).await,
-            Kind::KillTwo => self.kill(&self.some(dice, 2), hold).await,
+            Kind::KillTwo => self.kill(&self.minority(dice), hold).await,
             Kind::KillAll => self.kill(&self.some(dice, NODES), hold / 4).await,
             Kind::KillStarting => self.kill_starting(dice).await,
             Kind::Restart => self.restart(&self.some(dice, 1), hold / 2).await,
             Kind::RollingRestart => self.restart(&self.some(dice, NODES), hold / 10).await,
             Kind::PauseLeader => self.pause(&[self.some_leader(dice).await?], hold).await,
             Kind::PauseFollower => self.pause(&[self.some_follower(dice).await?], hold).await,
-            Kind::PauseTwo => self.pause(&self.some(dice, 2), hold).await,
+            Kind::PauseTwo => self.pause(&self.minority(dice), hold).await,
             Kind::Strobe => self.strobe(dice, hold).await,
             Kind::IsolateLeader => self.isolate(self.some_leader(dice).await?, hold).await,
             Kind::CutOff => self.cut_off(dice, hold).await,
@@ -104,11 +105,14 @@ impl Stand {
             Kind::Slowloris => self.drip(dice, hold).await,
             Kind::Clock => self.skew(dice, hold).await,
             Kind::OldCopy => self.put_back_an_old_copy(dice, hold).await,
-            Kind::LostDisk => self.lose_disk(dice, hold).await,
+            Kind::LostDisk => self.lose_disks(dice).await,
             Kind::Vanish => self.vanish(dice, hold).await,
             Kind::FewFiles => self.leave_few_files(dice, hold).await,
             Kind::KillProxy => self.kill_proxy(hold).await,
             Kind::PauseProxy => self.pause_proxy(hold).await,
+            Kind::Join | Kind::Drain | Kind::RemoveDrained | Kind::RemoveDead | Kind::Wipe => {
+                self.change_nodes(planned, dice).await
+            }
         }
     }
 
@@ -116,18 +120,34 @@ impl Stand {
         self.others(dice, &[]).into_iter().take(count).collect()
     }
 
+    /// Two nodes without which every group has a majority, or else one.
+    fn minority(&self, dice: &mut SmallRng) -> Vec<usize> {
+        let first = self.one(dice);
+        let mut pairs = self.others(dice, &[first]).into_iter().map(|second| vec![first, second]);
+        pairs.find(|pair| self.is_minority(pair)).unwrap_or_else(|| vec![first])
+    }
+
+    /// A node that clients' writes reach: much would go unnoticed on a spare.
     fn one(&self, dice: &mut SmallRng) -> usize {
-        dice.random_range(0..self.members.len())
+        self.some_voter(self.some_group(dice), dice)
+    }
+
+    fn some_voter(&self, gid: u32, dice: &mut SmallRng) -> usize {
+        self.voters(gid).choose(dice).copied().unwrap_or_default()
+    }
+
+    fn some_group(&self, dice: &mut SmallRng) -> u32 {
+        self.data_groups().choose(dice).unwrap_or(1)
     }
 
     async fn some_leader(&self, dice: &mut SmallRng) -> Result<usize, String> {
-        let groups: Vec<_> = self.data_groups().collect();
-        self.leader(groups.choose(dice).copied().unwrap_or(1)).await
+        self.leader(self.some_group(dice)).await
     }
 
     async fn some_follower(&self, dice: &mut SmallRng) -> Result<usize, String> {
-        let leader = self.some_leader(dice).await?;
-        Ok(self.others(dice, &[leader]).first().copied().unwrap_or(leader))
+        let gid = self.some_group(dice);
+        let leader = self.leader(gid).await?;
+        Ok(self.voters(gid).into_iter().filter(|n| *n != leader).choose(dice).unwrap_or(leader))
     }
 
     /// Waits until a node takes requests. One that was healed and does not is a fault of

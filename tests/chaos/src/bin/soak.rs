@@ -90,6 +90,7 @@ impl Args {
             "chaos" => {
                 // The binary that this names has crash points in it, and is for crashes.
                 run.env_remove(tests::binary::VARIABLE);
+                run.args(["--replicas", if round.is_multiple_of(2) { "3" } else { "5" }]);
                 run.args(["--seconds", &seconds, "--seed", &new_seed(), "--evidence"]).arg(kept)
             }
             _ => run.args(["--seed", &new_seed(), "--evidence"]).arg(kept),

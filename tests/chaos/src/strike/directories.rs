@@ -3,20 +3,21 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 use tests::node::copy_directory;
 use tokio::time::sleep;
 
-use super::{LOOK_EVERY, Struck};
+use super::Struck;
 use crate::member::REFUSED;
 use crate::stand::Stand;
 
 /// How long a node may take to see that what it found is not what it left.
 const SEEN_MAX: Duration = Duration::from_secs(20);
-/// What a node says that the others know, and that remembers nothing.
-const WIPED: &str = "wiped";
+/// Longer than an empty node waits before it founds a cluster.
+const EMPTY: Duration = Duration::from_secs(4);
 
 impl Stand {
     /// A copy from before the node's last life is in the place of its data for a while.
@@ -47,39 +48,34 @@ impl Stand {
         }
     }
 
-    /// The node's data is gone for a while. It must take no part and say why.
-    pub(super) async fn lose_disk(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.one(dice);
-        let member = self.member(n);
-        let (data, kept) = (&member.node.data, member.disk.join("kept"));
-        let told = |error: io::Error| format!("{}: {error}", data.display());
-        let mut killed = member.kill().await;
-        fs::rename(data, &kept).and_then(|()| fs::create_dir(data)).map_err(told)?;
-        member.start(&self.ground);
-        let says = self.says_wiped(n).await;
-        sleep(hold).await;
-        if member.node.client.is_ready().await {
-            self.stage.violated(format!("{} serves without its data", member.node.name));
+    /// The data of most voters of the meta group is gone for a while. Nobody can let them in,
+    /// and they must not found a cluster of their own.
+    pub(super) async fn lose_disks(&self, dice: &mut SmallRng) -> Struck {
+        let mut nodes = self.voters(0);
+        nodes.shuffle(dice);
+        nodes.truncate(nodes.len() / 2 + 1);
+        let members = || nodes.iter().map(|&n| self.member(n));
+        let told = |error: io::Error| format!("move a directory: {error}");
+        self.kill(&nodes, Duration::ZERO).await?;
+        for member in members() {
+            fs::rename(&member.node.data, member.disk.join("kept")).map_err(told)?;
+            member.wipe()?;
+            member.start(&self.ground);
         }
-        killed &= member.kill().await;
-        put_back(data, &kept).map_err(told)?;
-        match (killed, says) {
-            (true, true) => Ok(self.names(&[n])),
-            (true, false) => Err("it did not say that it was wiped".to_owned()),
-            (false, _) => Err("a life had ended by itself".to_owned()),
-        }
-    }
-
-    async fn says_wiped(&self, n: usize) -> bool {
-        let (client, start) = (&self.member(n).node.client, Instant::now());
-        while start.elapsed() < SEEN_MAX {
-            let page = client.page("/readyz?verbose").await;
-            if page.is_ok_and(|page| page.status == 503 && page.text().contains(WIPED)) {
-                return true;
+        sleep(EMPTY).await;
+        let mut answered = Ok(());
+        for member in members() {
+            match member.node.status().await {
+                Ok(status) if !status.ready && status.node_id == 0 && status.reason.is_some() => {}
+                Ok(status) => self.stage.violated(format!("an empty node goes on: {status:?}")),
+                Err(why) => answered = Err(why),
             }
-            sleep(LOOK_EVERY).await;
         }
-        false
+        let killed = self.kill(&nodes, Duration::ZERO).await;
+        for member in members() {
+            put_back(&member.node.data, &member.disk.join("kept")).map_err(told)?;
+        }
+        answered.and(killed)
     }
 }
 
@@ -90,7 +86,7 @@ fn swap(data: &Path, kept: &Path, other: &Path) -> io::Result<()> {
 }
 
 /// Puts what was kept where it belongs, in the place of what is there.
-fn put_back(data: &Path, kept: &Path) -> io::Result<()> {
+pub(super) fn put_back(data: &Path, kept: &Path) -> io::Result<()> {
     fs::remove_dir_all(data)?;
     fs::rename(kept, data)
 }

@@ -120,11 +120,12 @@ impl Stand {
     pub(super) async fn flap(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let part = self.some(dice, 2);
         let rules = cut(&self.addresses_but(&part));
-        let (start, mut held) = (Instant::now(), Ok(()));
+        let (start, mut held) = (Instant::now(), Err("no time to flap".to_owned()));
         while start.elapsed() < hold {
             let table = part.iter().map(|&n| (n, rules.clone())).collect();
             let once = self.under(table, Duration::from_millis(dice.random_range(200..1_500)));
-            held = once.await;
+            // Nodes that share no group may have nothing to say in a short round.
+            held = held.or(once.await);
             sleep(Duration::from_millis(dice.random_range(200..1_000))).await;
         }
         held?;

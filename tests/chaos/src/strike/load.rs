@@ -79,8 +79,10 @@ impl Stand {
     /// It starts with another time, which jumps while it runs, and later again
     /// with the right one.
     pub(super) async fn skew(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        // Of five clocks, two may be wrong.
-        let n = self.others(dice, self.slow.as_slice()).first().copied().ok_or("no other node")?;
+        // Most clocks of each group's voters must be right.
+        let is_borne = |n: &usize| self.slow.is_none_or(|slow| self.is_minority(&[slow, *n]));
+        let other = self.others(dice, self.slow.as_slice()).into_iter().find(is_borne);
+        let n = other.or(self.slow).ok_or("no node")?;
         let member = self.member(n);
         let clock = WallClock::of(member)?;
         let [first, second] = [(); 2].map(|()| dice.random_range(-24 * HOUR..=24 * HOUR));

@@ -27,7 +27,7 @@ const EMPTIED_MAX: Duration = Duration::from_secs(60);
 impl Stand {
     /// Fills the map of a node, goes on writing, and deletes everything again.
     pub(super) async fn fill_map(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.one(dice);
+        let n = self.some_voter(GROUP, dice);
         let member = self.member(n);
         member.set_environment(vec![SMALL_MAP.to_owned()]);
         let restarted = self.restart(&[n], Duration::ZERO).await;

@@ -1,0 +1,148 @@
+//! Change: a node joins, is drained or is removed, as an operator would have it.
+//!
+//! An order is repeated until a node has taken it. From then on the cluster is only watched:
+//! the work must end by itself, whoever dies meanwhile. Every error here says that it did not.
+
+use std::time::{Duration, Instant};
+
+use api::cluster::{Order, Overview, Plan, Setting};
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::member::REMOVED;
+use crate::plan::GUEST;
+use crate::stand::Stand;
+
+/// How long a change may take, with a leader lost on the way.
+const CHANGE_MAX: Duration = Duration::from_secs(60);
+/// How long a node may take to answer an order, before another is asked.
+const ANSWER_MAX: Duration = Duration::from_secs(6);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+impl Stand {
+    /// Starts a node on an empty directory, and waits until it is a member under a new id.
+    pub(crate) async fn join(&self, n: usize) -> Result<(), String> {
+        let Overview { nodes, removed, .. } = self.overview();
+        let ids = nodes.iter().map(|node| node.node_id);
+        let used: Vec<_> = ids.chain(removed.iter().map(|node| node.node_id)).collect();
+        let member = self.member(n);
+        member.wipe()?;
+        member.start(&self.ground);
+        if n == GUEST {
+            self.stage.set_guest(true);
+        }
+        let name = &member.node.name;
+        let is_new =
+            |now: &Overview| now.node(name).is_some_and(|new| !used.contains(&new.node_id));
+        self.until(&format!("a new id for {name}"), is_new).await?;
+        self.until_at_rest().await
+    }
+
+    /// Drains a node, and waits until it has closed its replicas.
+    pub(crate) async fn drain(&self, n: usize) -> Result<(), String> {
+        self.carry_out(&Order::Drain(self.member(n).node.name.clone())).await?;
+        self.until_at_rest().await
+    }
+
+    /// Undrains a node, and waits until it has the replicas that are missing.
+    pub(crate) async fn undrain(&self, n: usize) -> Result<(), String> {
+        self.carry_out(&Order::Undrain(self.member(n).node.name.clone())).await?;
+        self.until_at_rest().await
+    }
+
+    /// Removes a node that is drained, and waits until it has ended for that reason.
+    pub(crate) async fn remove_drained(&self, n: usize) -> Result<(), String> {
+        self.member(n).expect(&[REMOVED]);
+        self.remove(n).await?;
+        self.until_ended_removed(n).await?;
+        if n == GUEST {
+            self.stage.set_guest(false);
+        }
+        Ok(())
+    }
+
+    /// Removes a node, and waits until its id has ended.
+    pub(crate) async fn remove(&self, n: usize) -> Result<(), String> {
+        self.carry_out(&Order::Remove(self.member(n).node.name.clone())).await
+    }
+
+    /// Sets `cluster.replace_after`.
+    pub(crate) async fn replace_after(&self, ms: Option<u64>) -> Result<(), String> {
+        self.give(&Order::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
+    }
+
+    /// Waits until a node has ended with the exit code of a removed one.
+    pub(crate) async fn until_ended_removed(&self, n: usize) -> Result<(), String> {
+        let member = self.member(n);
+        let what = format!("the end of {} with {REMOVED:?}", member.node.name);
+        self.until(&what, |_| member.has_ended(REMOVED)).await
+    }
+
+    /// Waits until all nodes serve, and hold what they should.
+    pub(crate) async fn until_at_rest(&self) -> Result<(), String> {
+        let rests = self.wait_serving(CHANGE_MAX).await;
+        rests.map(drop).map_err(|why| format!("not at rest after {CHANGE_MAX:?}: {why}"))
+    }
+
+    /// Waits until the newest overview shows `what`.
+    pub(crate) async fn until(
+        &self,
+        what: &str,
+        shows: impl Fn(&Overview) -> bool,
+    ) -> Result<(), String> {
+        let start = Instant::now();
+        loop {
+            self.statuses().await;
+            let overview = self.overview();
+            if shows(&overview) {
+                return Ok(());
+            }
+            if start.elapsed() > CHANGE_MAX {
+                return Err(format!("waited {CHANGE_MAX:?} for {what}: {overview:?}"));
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn carry_out(&self, order: &Order) -> Result<(), String> {
+        let plan = self.give(order).await?;
+        self.until(&format!("{order:?}"), |overview| overview.has_done(order, &plan)).await
+    }
+
+    /// Asks one node after the other, the guest first. A refusal may pass: a node that has
+    /// just come back is not heard by all at once.
+    async fn give(&self, order: &Order) -> Result<Plan, String> {
+        let (method, path, body) = request(order);
+        let (start, mut last) = (Instant::now(), "no answer".to_owned());
+        while start.elapsed() < CHANGE_MAX {
+            for member in self.members().rev() {
+                let asked = member.node.client.request(method, &path, body.clone());
+                if let Ok(Ok(answer)) = timeout(ANSWER_MAX, asked).await {
+                    last = format!("{} {}", answer.status, answer.text());
+                    if matches!(answer.status, 200 | 202) {
+                        let plan = serde_json::from_slice(&answer.body);
+                        return plan.map_err(|error| format!("{order:?}: {error} in {last}"));
+                    }
+                }
+                sleep(LOOK_EVERY).await;
+            }
+        }
+        Err(format!("no node takes {order:?}: {last}"))
+    }
+}
+
+/// An order's method, path and body.
+fn request(order: &Order) -> (&'static str, String, String) {
+    match order {
+        Order::Drain(name) => ("POST", format!("/v1/nodes/{name}/drain"), String::new()),
+        Order::Undrain(name) => ("POST", format!("/v1/nodes/{name}/undrain"), String::new()),
+        Order::Remove(name) => ("DELETE", format!("/v1/nodes/{name}"), String::new()),
+        Order::Set(settings) => {
+            let fields = settings.iter().map(|setting| match setting {
+                Setting::Replicas(replicas) => ("replicas", json!(replicas)),
+                Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
+            });
+            ("PATCH", "/v1/cluster/settings".to_owned(), fields.collect::<Value>().to_string())
+        }
+    }
+}
