@@ -32,11 +32,12 @@ const PRODUCT: [&str; 13] = [
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
 /// Everything in `raft/src`.
-const RAFT: [&str; 8] = [
+const RAFT: [&str; 9] = [
     "lib.rs",
     "campaign/",
     "membership/",
     "node/",
+    "placement/",
     "replication/",
     "request/",
     "snapshot/",
