@@ -56,6 +56,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          rdb beside etcd (five members each) and the machine's limits, in one run
   bench against [OTHER] [--other-groups N] [--other-keys N] [--other-age S,...] [--only PATH/OP,...]
          this rdb and one of another build, size or age, in turn: what does that make?
+  bench heal [--keys N]
+         how long a wiped node takes to be a full member again, and what others get meanwhile
   fuzz [--seconds N] [NAME]
          try every decoder, or those with NAME in theirs, N seconds each (60)
   bugs [--only NAME] [--list] [--rotate N --turn T]
