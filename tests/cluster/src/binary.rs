@@ -37,6 +37,13 @@ pub fn command() -> Command {
     quiet(Command::new(path()))
 }
 
+/// Whether the `rdb` at `path` has a setting with this key; an earlier release may not.
+pub(crate) fn has_setting(path: &Path, key: &str) -> bool {
+    let example = quiet(Command::new(path)).args(["config", "example"]).output();
+    let example = example.unwrap_or_else(|error| panic!("start {}: {error}", path.display()));
+    String::from_utf8_lossy(&example.stdout).contains(key)
+}
+
 /// The same program with no `RDB_*` variable of ours in its environment.
 pub(crate) fn quiet(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {

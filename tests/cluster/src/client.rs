@@ -6,7 +6,9 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use reqwest::{Certificate, Method};
+use serde_json::{Value, json};
 
+use api::cluster::{Order, Overview, Setting};
 use api::status::Status;
 
 use crate::answer::{Answer, NoAnswer, Reply};
@@ -111,6 +113,29 @@ impl Client {
         let answer = self.page("/v1/status").await.map_err(|none| none.why)?;
         serde_json::from_slice(&answer.body)
             .map_err(|error| format!("{error} in status {}: {}", answer.status, answer.text()))
+    }
+
+    /// Asks what the node knows of nodes and replicas.
+    pub async fn overview(&self) -> Result<Overview, String> {
+        self.status().await?.cluster.ok_or_else(|| format!("{} has no overview", self.base))
+    }
+
+    /// Gives an order, once.
+    pub async fn order(&self, order: &Order) -> Reply {
+        let field = |setting: &Setting| match setting {
+            Setting::Replicas(replicas) => ("replicas", json!(replicas)),
+            Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
+        };
+        let request = match order {
+            Order::Drain(name) => self.http.post(self.url(&format!("/v1/nodes/{name}/drain"))),
+            Order::Undrain(name) => self.http.post(self.url(&format!("/v1/nodes/{name}/undrain"))),
+            Order::Remove(name) => self.http.delete(self.url(&format!("/v1/nodes/{name}"))),
+            Order::Set(settings) => {
+                let body: Value = settings.iter().map(field).collect();
+                self.http.patch(self.url("/v1/cluster/settings")).json(&body)
+            }
+        };
+        answered(request).await
     }
 
     /// Whether the node says it takes requests.

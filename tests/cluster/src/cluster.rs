@@ -1,4 +1,7 @@
-//! Cluster: five processes, from their first start to their last.
+//! Cluster: its processes, from their first start to their last.
+
+mod members;
+mod options;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -8,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde::Deserialize;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use api::status::Status;
@@ -19,69 +23,23 @@ use crate::node::{Described, Node};
 use crate::process;
 use crate::slot::Slot;
 
+use members::{holds, leader_of};
+pub use options::Options;
+
 /// Past the nodes' own ports, within what the slot holds.
-const SPARE_PORT_OFFSET: u16 = 7;
+const SPARE_PORT_OFFSET: u16 = 18;
 /// Likewise; the port after it is free as well.
-const PROXY_PORT_OFFSET: u16 = 5;
+const PROXY_PORT_OFFSET: u16 = 16;
+/// Founders that start together need not wait for the greeting of an older cluster.
+const FOUND_AT_ONCE: &str = "cluster.founding_delay=0s";
 const START_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(30);
 const SETTLE_MAX: Duration = Duration::from_secs(30);
 
-/// How a cluster is started.
-#[derive(Clone, Debug)]
-pub struct Options {
-    groups: u32,
-    settings: Vec<String>,
-    alone: bool,
-    binary: Option<PathBuf>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self { groups: 2, settings: Vec::new(), alone: false, binary: None }
-    }
-}
-
-impl Options {
-    /// As many data groups.
-    #[must_use]
-    pub fn groups(mut self, groups: u32) -> Self {
-        self.groups = groups;
-        self
-    }
-
-    /// A setting of every node, by its name in the file: `storage.log_keep_entries`.
-    #[must_use]
-    pub fn set(mut self, name: &str, value: &str) -> Self {
-        self.settings.push(format!("{name}={value}"));
-        self
-    }
-
-    /// Snapshots after little log, and little log kept behind them.
-    #[must_use]
-    pub fn small_snapshots(self) -> Self {
-        self.set("storage.snapshot_log_bytes", "128KiB").set("storage.log_keep_entries", "20")
-    }
-
-    /// Nothing else of ours runs meanwhile: for tests that measure.
-    #[must_use]
-    pub fn alone(mut self) -> Self {
-        self.alone = true;
-        self
-    }
-
-    /// Another `rdb` than the one under test.
-    #[must_use]
-    pub fn binary(mut self, path: &Path) -> Self {
-        self.binary = Some(path.to_owned());
-        self
-    }
-}
-
 /// A cluster on this machine. Dropped, it leaves no process behind.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The nodes, in the order of dev.json.
+    /// The nodes, in the order of dev.json, then those that were added.
     pub nodes: Vec<Node>,
     /// The cluster's id.
     pub cluster_id: String,
@@ -136,7 +94,15 @@ impl Cluster {
             options,
             slot,
         };
-        cluster.resume(&[]).await;
+        if binary::has_setting(&cluster.binary(), "founding_delay") {
+            let replicas = cluster.options.replicas.map(|n| format!("cluster.replicas={n}"));
+            cluster.options.settings.extend(replicas);
+            cluster.resume(&["--set", FOUND_AT_ONCE]).await;
+            cluster.restore_founding_delay();
+            cluster.wait_at_rest().await;
+        } else {
+            cluster.resume(&[]).await;
+        }
         cluster
     }
 
@@ -174,7 +140,7 @@ impl Cluster {
         let log = log.expect("open the log of rdb dev");
         let mut command = binary::quiet(Command::new(self.binary()));
         command.arg("dev").arg("--data-dir").arg(self.directory());
-        command.args(["--nodes", "5"]);
+        command.args(["--nodes", &self.options.nodes.to_string()]);
         command.args(["--https-port", &self.slot.https_port.to_string()]);
         command.args(["--peer-port", &self.slot.peer_port.to_string()]);
         command.args(["--groups", &self.options.groups.to_string()]);
@@ -247,7 +213,13 @@ impl Cluster {
     /// If there is none of that number.
     #[must_use]
     pub fn node(&self, index: usize) -> &Node {
-        self.nodes.get(index).expect("a node of five")
+        self.nodes.get(index).expect("a node of the cluster")
+    }
+
+    /// Another node than this one.
+    #[must_use]
+    pub fn beside(&self, node: &Node) -> &Node {
+        self.node((node.index + 1) % self.nodes.len())
     }
 
     /// A client of each node, in their order.
@@ -261,6 +233,18 @@ impl Cluster {
     pub fn clients_but(&self, index: usize) -> Vec<Client> {
         let others = self.nodes.iter().filter(|node| node.index != index);
         others.map(|node| node.client.clone()).collect()
+    }
+
+    /// The client library with its default settings, and every node as an endpoint.
+    ///
+    /// # Panics
+    ///
+    /// If the authority's certificate cannot be read.
+    #[must_use]
+    pub fn library(&self) -> client::Client {
+        let ca = fs::read(&self.ca).expect("read the authority's certificate");
+        let bases = self.nodes.iter().map(|node| node.client.base());
+        client::Client::builder().endpoints(bases).ca_pem(ca).build().expect("a client")
     }
 
     /// Two addresses on which no node of the cluster listens.
@@ -302,7 +286,7 @@ impl Cluster {
         until(&format!("agreement on the leader of group {gid}"), SETTLE_MAX, async || {
             let statuses = self.statuses().await;
             let named = |node: &Node| {
-                statuses.iter().filter(|status| status.leader(gid) == Some(&*node.name)).count()
+                statuses.iter().filter(|status| leader_of(status, gid) == Some(&*node.name)).count()
             };
             let leader = self.running().find(|node| named(node) > statuses.len() / 2);
             leader.ok_or_else(|| format!("{statuses:?}"))
@@ -340,14 +324,14 @@ impl Cluster {
             let statuses = self.statuses().await;
             let names: Vec<_> = self.running().map(|node| &*node.name).collect();
             let is_led =
-                |gid| names.iter().any(|name| statuses.iter().all(|s| s.leader(gid) == Some(name)));
+                |gid| names.iter().any(|name| statuses.iter().all(|s| leader_of(s, gid) == Some(name)));
             let all = statuses.len() == names.len() && self.groups().into_iter().all(is_led);
             all.then_some(()).ok_or_else(|| format!("{statuses:?}"))
         })
         .await;
     }
 
-    /// Waits until every running node has applied what any of them has committed by now.
+    /// Waits until every running replica has applied what any of its group has committed by now.
     ///
     /// # Panics
     ///
@@ -360,7 +344,7 @@ impl Cluster {
         until("everybody catching up", limit, async || {
             let statuses = self.statuses().await;
             let reached = |status: &Status, (gid, goal): (u32, u64)| {
-                status.group(gid).is_some_and(|group| group.applied >= goal)
+                !holds(status, gid) || status.group(gid).is_some_and(|group| group.applied >= goal)
             };
             let all = statuses.len() == self.running().count()
                 && statuses.iter().all(|status| goals.iter().all(|goal| reached(status, *goal)));
@@ -372,6 +356,27 @@ impl Cluster {
     /// Ends every node without warning, and `rdb dev` with them.
     pub fn kill_all(&mut self) {
         self.end_processes();
+    }
+
+    /// Takes [`FOUND_AT_ONCE`] out of the files of `rdb dev`: a node that is wiped later must
+    /// wait as a user's does.
+    fn restore_founding_delay(&self) {
+        let rewrite = |name: &str, change: fn(&str) -> String| {
+            let path = self.directory().join(name);
+            let text = fs::read_to_string(&path).expect("read a file of rdb dev");
+            disk::file::write_durably(&path, change(&text).as_bytes()).expect("write it back");
+        };
+        for node in &self.nodes {
+            rewrite(&format!("node-{}.toml", node.index), |text| {
+                text.split_inclusive('\n').filter(|line| !line.contains("founding_delay")).collect()
+            });
+        }
+        rewrite("made-by-rdb-dev.json", |text| {
+            let mut marker: Value = serde_json::from_str(text).expect("the marker is JSON");
+            let set = marker.get_mut("set").and_then(Value::as_array_mut);
+            set.expect("it lists the settings").retain(|setting| setting != FOUND_AT_ONCE);
+            marker.to_string()
+        });
     }
 
     fn dev_log(&self) -> PathBuf {

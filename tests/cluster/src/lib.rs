@@ -5,7 +5,9 @@
 //! library is what they share:
 //!
 //! * [`Cluster`] owns the processes and the directory; [`Node`] is one of them,
-//!   which can be killed, paused, wiped and started again.
+//!   which can be killed, paused, wiped and started again. Nodes can be added, drained and
+//!   removed. With `RDB_TEST_REPLICAS=3`, a group lives on three of the five, unless
+//!   a test's [`Options`] say otherwise.
 //! * [`Compose`](compose::Compose) owns the same cluster in containers behind its proxy.
 //! * [`Proxy`](proxy::Proxy) is the shipped proxy in front of the processes, or of an
 //!   [`Upstream`](upstream::Upstream) that writes down what reaches a node, which
@@ -81,5 +83,5 @@ pub use command::Command;
 pub use ledger::Ledger;
 pub use node::Node;
 
-/// Nodes of a cluster.
+/// Nodes of a cluster, unless its [`Options`] say otherwise.
 pub const NODES: usize = 5;

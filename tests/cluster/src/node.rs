@@ -29,7 +29,7 @@ pub struct Node {
     pub index: usize,
     /// Its name.
     pub name: String,
-    /// Its id in the cluster.
+    /// Its id in dev.json; 0 if it is not there. [`wait_id`](Self::wait_id) asks the node.
     pub node_id: u64,
     /// Where nodes reach it.
     pub peer: String,
@@ -265,7 +265,34 @@ impl Node {
         .await;
     }
 
-    /// Removes everything it has stored. It must not run.
+    /// Waits until it has an id, and gives it.
+    ///
+    /// # Panics
+    ///
+    /// If that takes longer than `limit`.
+    pub async fn wait_id(&self, limit: Duration) -> u64 {
+        until(&format!("an id for {}", self.name), limit, async || {
+            let status = self.status().await?;
+            if status.node_id == 0 { Err(format!("{status:?}")) } else { Ok(status.node_id) }
+        })
+        .await
+    }
+
+    /// Waits until it says that it is not ready, with all these words.
+    ///
+    /// # Panics
+    ///
+    /// If that takes longer than `limit`.
+    pub async fn wait_reason(&self, words: &[&str], limit: Duration) {
+        until(&format!("{words:?} in the reason of {}", self.name), limit, async || {
+            let answer = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
+            let says = words.iter().all(|word| answer.text().contains(word));
+            if answer.status == 503 && says { Ok(()) } else { Err(answer.text()) }
+        })
+        .await;
+    }
+
+    /// Empties its data directory. It must not run.
     ///
     /// # Panics
     ///
@@ -273,6 +300,7 @@ impl Node {
     pub fn wipe(&self) {
         assert!(!self.runs(), "{} runs", self.name);
         fs::remove_dir_all(&self.data).expect("remove the data directory of a stopped node");
+        fs::create_dir(&self.data).expect("make an empty one");
     }
 
     /// Sends it a command.

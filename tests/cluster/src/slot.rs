@@ -11,14 +11,12 @@ use std::time::Duration;
 
 use nix::fcntl::{Flock, FlockArg};
 
-use crate::NODES;
-
 const SLOTS: u16 = 4;
 const PORTS_START: u16 = 21_000;
 const PORTS_PER_SLOT: u16 = 1_000;
 // The https ports of a cluster, then its peer ports.
-const PORTS_PER_CLUSTER: u16 = 20;
-const PEER_PORTS_OFFSET: u16 = 10;
+const PORTS_PER_CLUSTER: u16 = 40;
+const PEER_PORTS_OFFSET: u16 = 20;
 const PAUSE: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(1800);
 
@@ -95,13 +93,11 @@ fn free_ports(slot: u16) -> (u16, u16) {
     for block in 0..blocks {
         let base =
             PORTS_START + slot * PORTS_PER_SLOT + (start + block) % blocks * PORTS_PER_CLUSTER;
-        let peers = base + PEER_PORTS_OFFSET;
-        let nodes = u16::try_from(NODES).unwrap_or(u16::MAX);
-        if (0..nodes).all(|node| is_free(base + node) && is_free(peers + node)) {
-            return (base, peers);
+        if (base..base + PORTS_PER_CLUSTER).all(is_free) {
+            return (base, base + PEER_PORTS_OFFSET);
         }
     }
-    panic!("no ten free ports between {PORTS_START} and the ephemeral ones");
+    panic!("no {PORTS_PER_CLUSTER} free ports between {PORTS_START} and the ephemeral ones");
 }
 
 fn is_free(port: u16) -> bool {

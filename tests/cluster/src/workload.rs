@@ -15,6 +15,9 @@ use crate::ledger::{Ledger, Token};
 const FINISH_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const SOLO_PAUSE: Duration = Duration::from_millis(10);
+/// Tasks that call the client library, and the keys that they share.
+const CALLERS: u32 = 4;
+const CALLERS_KEYS: u32 = 64;
 
 /// How busy.
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +91,15 @@ impl Workload {
             tasks.spawn(read(shared.clone(), reader));
         }
         Self { ledger, stop, tasks }
+    }
+
+    /// Starts a few tasks that append and read with the client library, as an application
+    /// does. A call that fails is a broken promise.
+    #[must_use]
+    pub fn without_failures(library: &client::Client, collection: &str) -> Self {
+        let (ledger, stop) = (Arc::new(Ledger::new(collection)), Arc::default());
+        let caller = |n| call(library.clone(), Arc::clone(&ledger), Arc::clone(&stop), n);
+        Self { tasks: (0..CALLERS).map(caller).collect(), ledger, stop }
     }
 
     /// What they have written down.
@@ -198,6 +210,28 @@ async fn append_until_acknowledged(
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     false
+}
+
+async fn call(library: client::Client, ledger: Arc<Ledger>, stop: Arc<AtomicBool>, writer: u32) {
+    let collection = ledger.collection();
+    for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let (key, token) = (format!("key-{}", number % CALLERS_KEYS), Token { writer, number });
+        ledger.attempt(&key, token);
+        match library.append(collection, &key, &token.text()).await {
+            // The library tells neither the group nor its attempts.
+            Ok(_) => ledger.acknowledged(&key, token, 0, 1),
+            Err(error) => ledger.broken(format!("an append to {key} failed: {error}")),
+        }
+        let must_show = ledger.must_show(&key);
+        match library.get(collection, &key).await {
+            Ok(row) => {
+                let value = row.and_then(|row| row.value).unwrap_or_default();
+                ledger.read(&key, &value, &must_show, "the library");
+            }
+            Err(error) => ledger.broken(format!("a get of {key} failed: {error}")),
+        }
+        tokio::time::sleep(SOLO_PAUSE).await;
+    }
 }
 
 async fn put_once(shared: Shared, soloist: u32) {

@@ -1,0 +1,196 @@
+//! Members: which node holds what, and how do nodes come and go?
+
+use std::fs;
+use std::time::Duration;
+
+use api::cluster::{Order, Overview, Plan, Replica, Role, WarningCode};
+use api::status::Status;
+
+use crate::authority::{Authority, Leaf};
+use crate::binary;
+use crate::cluster::{Cluster, SETTLE_MAX};
+use crate::deadline::until;
+use crate::node::{Described, Node};
+
+/// For a change of members with little data, on a busy machine.
+const CHANGE_MAX: Duration = Duration::from_secs(60);
+
+impl Cluster {
+    /// Starts one more node on an empty directory, with itself and node `seed` as its seeds.
+    /// Gives its index, and waits for nothing. `rdb dev` does not know of it.
+    ///
+    /// # Panics
+    ///
+    /// If it cannot be started.
+    pub fn add_node(&mut self, seed: usize) -> usize {
+        let index = self.nodes.len();
+        let name = format!("rdb_replica_{index}");
+        let described = Described {
+            node_id: 0,
+            pid: 0,
+            https: format!("https://localhost:{}", usize::from(self.slot.https_port) + index),
+            peer: format!("localhost:{}", usize::from(self.slot.peer_port) + index),
+            data: self.directory().join(&name),
+            command: Vec::new(),
+            name,
+        };
+        fs::create_dir_all(&described.data).expect("make a data directory");
+        let log = self.directory().join(format!("node-{index}.log"));
+        self.nodes.push(Node::new(index, &described, &self.ca, log));
+        self.set_seeds(index, &[index, seed]);
+        self.node(index).start();
+        index
+    }
+
+    /// From its next start on, the node runs the build under test with only these seeds.
+    ///
+    /// # Panics
+    ///
+    /// If there are no such nodes.
+    pub fn set_seeds(&mut self, index: usize, seeds: &[usize]) {
+        let node = self.node(index);
+        let pair = Authority::of(self).issue(&node.name, &Leaf::node(&node.name));
+        let seeds = seeds.iter().map(|&seed| self.node(seed));
+        let seeds: Vec<_> = seeds.map(|seed| format!("{}={}", seed.name, seed.peer)).collect();
+        let mut settings = vec![
+            format!("node.name={}", node.name),
+            format!("node.data_dir={}", node.data.display()),
+            format!("https.client_ca={}", self.ca.display()),
+            format!("peer.ca={}", self.ca.display()),
+            format!("peer.seeds={}", seeds.join(",")),
+            format!("cluster.groups={}", self.options.groups),
+        ];
+        for (door, port) in [("https", self.slot.https_port), ("peer", self.slot.peer_port)] {
+            settings.push(format!("{door}.listen=127.0.0.1:{}", usize::from(port) + index));
+            settings.push(format!("{door}.cert={}", pair.cert.display()));
+            settings.push(format!("{door}.key={}", pair.key.display()));
+        }
+        let mut command = vec![binary::path().display().to_string(), "node".to_owned()];
+        for setting in settings.iter().chain(&self.options.settings) {
+            let (name, value) = setting.split_once('=').expect("a setting has a value");
+            command.extend([format!("--{}", name.replace(['.', '_'], "-")), value.to_owned()]);
+        }
+        self.nodes.get_mut(index).expect("a node of the cluster").command = command;
+    }
+
+    /// The newest overview that a running node has.
+    ///
+    /// # Panics
+    ///
+    /// If none has one.
+    pub async fn overview(&self) -> Overview {
+        self.wait_overview("an overview", |_| true).await
+    }
+
+    /// Waits until the newest overview is as wanted, and gives it.
+    ///
+    /// # Panics
+    ///
+    /// If that takes too long.
+    pub async fn wait_overview(&self, what: &str, wanted: impl Fn(&Overview) -> bool) -> Overview {
+        until(what, CHANGE_MAX, async || {
+            let all = self.statuses().await.into_iter().filter_map(|status| status.cluster);
+            let newest = all.max_by_key(|overview| overview.version).ok_or("nobody has one")?;
+            if wanted(&newest) { Ok(newest) } else { Err(format!("{newest:?}")) }
+        })
+        .await
+    }
+
+    /// Waits for a warning of this kind that has `words` in it.
+    ///
+    /// # Panics
+    ///
+    /// If that takes too long.
+    pub async fn wait_warning(&self, code: WarningCode, words: &str) {
+        self.wait_overview(&format!("the warning {code} with {words:?}"), |overview| {
+            overview.warnings.iter().any(|it| it.code == code && it.message.contains(words))
+        })
+        .await;
+    }
+
+    /// The nodes that vote in a group, running or not.
+    pub async fn voters(&self, gid: u32) -> Vec<&Node> {
+        let overview = self.overview().await;
+        self.nodes.iter().filter(|node| votes(&overview, node, gid)).collect()
+    }
+
+    /// A running node that votes in all these groups and leads as few as possible. With three
+    /// replicas on five nodes, any two groups have one.
+    ///
+    /// # Panics
+    ///
+    /// If there is none.
+    pub async fn holder(&self, gids: &[u32]) -> &Node {
+        let overview = self.overview().await;
+        let leaders = || overview.groups.iter().filter_map(|group| group.leader.as_ref());
+        self.running()
+            .filter(|node| gids.iter().all(|&gid| votes(&overview, node, gid)))
+            .min_by_key(|node| leaders().filter(|name| **name == node.name).count())
+            .unwrap_or_else(|| panic!("no node votes in all of {gids:?}: {overview:?}"))
+    }
+
+    /// Gives an order, again while it fails or is refused, and waits until it is carried out.
+    ///
+    /// # Panics
+    ///
+    /// If that takes too long.
+    pub async fn order(&self, order: Order) -> Overview {
+        let what = format!("{order:?}");
+        let plan: Plan = until(&what, SETTLE_MAX, async || {
+            let node = self.running().next().ok_or("no node runs")?;
+            let answer = node.client.order(&order).await.map_err(|none| none.why)?;
+            serde_json::from_slice(&answer.body).map_err(|_no_plan| answer.text())
+        })
+        .await;
+        self.wait_overview(&what, |overview| overview.has_done(&order, &plan)).await
+    }
+
+    /// Waits until all running nodes are members, agree that nothing is left to do, have the
+    /// replicas that they should and no others, and take requests.
+    ///
+    /// # Panics
+    ///
+    /// If that takes too long.
+    pub async fn wait_at_rest(&self) -> Overview {
+        until("a cluster at rest", CHANGE_MAX, async || {
+            let statuses = self.statuses().await;
+            let newest = statuses.iter().filter_map(|s| Some(s.cluster.as_ref()?.version)).max();
+            let rests = |status: &Status| {
+                status.cluster.as_ref().is_some_and(|it| {
+                    let is_right = |gid| holds(status, gid) == status.group(gid).is_some();
+                    Some(it.version) == newest
+                        && it.level > 0
+                        && it.steps.is_empty()
+                        && it.groups.iter().all(|group| is_right(group.gid))
+                })
+            };
+            match statuses.iter().find(|status| !rests(status)) {
+                Some(status) => Err(format!("{status:?}")),
+                None if statuses.len() == self.running().count() => Ok(()),
+                None => Err("a node does not answer".to_owned()),
+            }
+        })
+        .await;
+        self.wait_settled().await;
+        self.overview().await
+    }
+}
+
+fn votes(overview: &Overview, node: &Node, gid: u32) -> bool {
+    let voter = Replica { gid, role: Role::Voter };
+    overview.node(&node.name).is_some_and(|node| node.replicas.contains(&voter))
+}
+
+/// Whether the node should have a replica of the group. Those of release 0.1.0 have all.
+pub(super) fn holds(status: &Status, gid: u32) -> bool {
+    let own = status.cluster.as_ref().and_then(|overview| overview.node(&status.node));
+    own.is_none_or(|own| own.replicas.iter().any(|replica| replica.gid == gid))
+}
+
+/// Whom the node takes for the group's leader, with or without a replica of it.
+pub(super) fn leader_of(status: &Status, gid: u32) -> Option<&str> {
+    if holds(status, gid) {
+        return status.leader(gid);
+    }
+    status.cluster.as_ref()?.groups.iter().find(|group| group.gid == gid)?.leader.as_deref()
+}
