@@ -13,7 +13,7 @@ use crate::ours::Ours;
 use crate::row::Figures;
 
 /// Clients that fill it.
-const FILLERS: u32 = 2_048;
+pub(crate) const FILLERS: u32 = 2_048;
 
 /// The cluster. Dropped, it is gone.
 pub(crate) struct Doors {

@@ -9,6 +9,7 @@
 //! * [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
+//! * [`heal`] measures how soon a wiped node is back, and what clients notice.
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -29,6 +30,7 @@ mod etcd;
 mod fill;
 mod front;
 mod grpc;
+mod heal;
 mod https;
 mod limits;
 mod ours;
@@ -70,6 +72,9 @@ enum Verb {
     /// Asks rdb alone, with more and more rows, other sizes of values, for long, or while a
     /// node dies.
     Alone(alone::Alone),
+    /// Wipes a node under load: how soon does it vote again, and what do clients notice?
+    #[command(after_help = "Examples:\n  bench heal\n  bench heal --keys 10000 --seconds 2")]
+    Heal(heal::Heal),
     /// Answers whatever it is asked: what the comparison runs as a process of its own.
     #[command(hide = true)]
     Echo(echo::Args),
@@ -118,6 +123,7 @@ fn main() -> ExitCode {
             Verb::Compare(compare) => compare.run().await,
             Verb::Against(against) => against.run().await,
             Verb::Alone(alone) => alone.run().await,
+            Verb::Heal(heal) => heal.run().await,
             Verb::Echo(args) => echo::serve(&args).await,
         }
         .map(|()| ExitCode::SUCCESS)
