@@ -323,8 +323,9 @@ impl Cluster {
         until("a leader of every group, known everywhere", SETTLE_MAX, async || {
             let statuses = self.statuses().await;
             let names: Vec<_> = self.running().map(|node| &*node.name).collect();
-            let is_led =
-                |gid| names.iter().any(|name| statuses.iter().all(|s| leader_of(s, gid) == Some(name)));
+            let is_led = |gid| {
+                names.iter().any(|name| statuses.iter().all(|s| leader_of(s, gid) == Some(name)))
+            };
             let all = statuses.len() == names.len() && self.groups().into_iter().all(is_led);
             all.then_some(()).ok_or_else(|| format!("{statuses:?}"))
         })

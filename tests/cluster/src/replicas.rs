@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::binary;
+use crate::cluster::Cluster;
+use crate::deadline::until;
+
+const EQUAL_MAX: Duration = Duration::from_secs(30);
 
 /// One group's copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +43,31 @@ pub fn inspect(data: &Path) -> Result<Option<BTreeMap<u64, Replica>>, String> {
         (group, Replica { applied, digest: digest.as_str().unwrap_or_default().to_owned() })
     };
     Ok(Some(column(&verified, "verified state", "digest").into_iter().map(replica).collect()))
+}
+
+/// Waits until each group's replicas on running nodes are at one index, and compares them.
+///
+/// # Panics
+///
+/// If they differ, or do not come to one index.
+pub async fn compare(cluster: &Cluster) {
+    cluster.wait_caught_up(EQUAL_MAX).await;
+    until("replicas at one index", EQUAL_MAX, async || {
+        let mut firsts = BTreeMap::new();
+        for node in cluster.running() {
+            let found = inspect(&node.data)?.ok_or_else(|| format!("{} goes on", node.name))?;
+            for (gid, replica) in found {
+                let first = firsts.entry(gid).or_insert_with(|| replica.clone());
+                if first.applied != replica.applied {
+                    return Err(format!("group {gid} on {}: {replica:?}, {first:?}", node.name));
+                }
+                assert_eq!(replica, *first, "group {gid} differs on {}", node.name);
+            }
+        }
+        assert_eq!(firsts.len(), cluster.groups().len());
+        Ok(())
+    })
+    .await;
 }
 
 /// The values of one column of a sheet, by group.

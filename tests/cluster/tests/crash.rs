@@ -22,7 +22,7 @@ const BUSY: Size = Size { writers: 16, soloists: 4, readers: 2, keys: 200 };
 /// Every pair of nodes, then all at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
     let load = Workload::start(cluster.clients(), "crash", BUSY);
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     for first in 0..NODES {
@@ -90,7 +90,7 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
 async fn a_node_killed_again_and_again_while_it_starts_recovers() {
     let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
     let load = Workload::start(cluster.clients(), "restarts", BUSY);
-    let node = cluster.node(4);
+    let node = cluster.holder(&[1, 2]).await;
     for attempt in 0..12_u64 {
         load.wait_acknowledged(50, PROGRESS_MAX).await;
         node.kill();
@@ -139,10 +139,10 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_killed_alone_has_the_same_rows_as_the_others_afterwards() {
     let cluster = Cluster::start().await;
-    let node = cluster.node(2);
+    let node = cluster.holder(&[1, 2]).await;
     for number in 0..200 {
         let (key, value) = (format!("k{number}"), format!("v{number}"));
-        let through = cluster.node(if number < 100 { 2 } else { 0 });
+        let through = if number < 100 { node } else { cluster.beside(node) };
         through.client.ok(&Command::put_key("rows", &key, &value)).await;
         if number == 100 {
             node.kill();
@@ -163,9 +163,9 @@ async fn a_dead_follower_costs_the_others_no_processor() {
     const WATCHED: Duration = Duration::from_secs(4);
     const SHARE_MAX: f64 = 0.3;
     let cluster = Cluster::start_with(Options::default().alone()).await;
-    cluster.node(4).kill();
+    cluster.holder(&[1, 2]).await.kill();
     cluster.wait_settled().await;
-    let living = || cluster.nodes.iter().take(4);
+    let living = || cluster.running();
     let used = async || {
         let mut seconds = Vec::new();
         for node in living() {

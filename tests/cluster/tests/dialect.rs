@@ -134,19 +134,19 @@ async fn keys_conditions_and_searches_work_through_every_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
     let cluster = Cluster::start().await;
-    cluster.node(0).client.ok(&Command::put("test", "before")).await;
+    let put = cluster.node(0).client.ok(&Command::put_key("test", "k", "before")).await;
     cluster.wait_caught_up(READY_MAX).await;
-    for node in &cluster.nodes[2..] {
-        node.kill();
-    }
-    for node in &cluster.nodes[..2] {
+    let voters = cluster.voters(put.group().unwrap()).await;
+    let majority = &voters[voters.len() / 2..];
+    majority.iter().for_each(|node| node.kill());
+    for node in cluster.running() {
         refused_without_quorum(&node.client).await;
-        let stale = node.client.ok(&Command::get("test", "before").stale()).await;
-        assert_eq!(stale.triple(), triple_of("test", "before"));
+        let stale = node.client.ok(&Command::get_key("test", "k").stale()).await;
+        assert_eq!(stale.triple(), Triple::new("test", "k", "before"));
     }
-    cluster.node(2).start();
+    majority[0].start_ready(READY_MAX).await;
     cluster.wait_settled().await;
-    cluster.node(0).client.ok(&Command::put("test", "after")).await;
+    voters[0].client.ok(&Command::put_key("test", "k", "after")).await;
 }
 
 async fn refused_without_quorum(client: &Client) {
@@ -154,7 +154,7 @@ async fn refused_without_quorum(client: &Client) {
     let mut refused = false;
     let start = Instant::now();
     while !refused && start.elapsed() < 3 * ANSWER_MAX {
-        let answer = client.ask(&Command::put("test", "without quorum")).await;
+        let answer = client.ask(&Command::put_key("test", "k", "without quorum")).await;
         assert!(answer.took < ANSWER_MAX, "{:?}", answer.took);
         match answer.effect() {
             Effect::None => {
@@ -163,11 +163,11 @@ async fn refused_without_quorum(client: &Client) {
                 refused = true;
             }
             Effect::Unknown => assert_eq!(answer.status, 504, "{}", answer.text()),
-            Effect::Done => panic!("two of five acknowledged a write"),
+            Effect::Done => panic!("a minority acknowledged a write"),
         }
     }
     assert!(refused, "a leader without quorum goes on proposing");
-    let read = client.ask(&Command::get("test", "before")).await;
+    let read = client.ask(&Command::get_key("test", "k")).await;
     assert!(matches!(read.status, 503 | 504), "{}: {}", read.status, read.text());
     assert!(read.took < ANSWER_MAX, "{:?}", read.took);
 }

@@ -21,8 +21,9 @@ async fn s1_a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() 
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     BULK.load(&cluster.clients()).await;
     cluster.wait_caught_up(READY_MAX).await;
-    let (node, other) = (cluster.node(2), cluster.node(1));
+    let node = cluster.holder(&[1, 2]).await;
     let gid = group_of(node, &marker);
+    let other = cluster.voters(gid).await.into_iter().find(|it| it.index != node.index).unwrap();
     until("a snapshot", READY_MAX, async || {
         if other.snapshots(gid).is_empty() { Err("none yet".to_owned()) } else { Ok(()) }
     })
@@ -49,7 +50,7 @@ async fn s1_a_bit_flipped_under_a_running_node_is_found_within_the_window() {
     let marker = "a value that nobody reads any more ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     cluster.wait_caught_up(READY_MAX).await;
-    let node = cluster.node(2);
+    let node = cluster.holder(&[1, 2]).await;
     // So that its end can be seen.
     node.terminate();
     node.start_ready(READY_MAX).await;
@@ -69,7 +70,7 @@ async fn s1_a_bit_flipped_under_a_running_node_is_found_within_the_window() {
     assert_eq!(status.code(), STORAGE_FAULT, "{}", node.log());
     assert!(node.log().contains("scrub state"), "{}", node.log());
     // Nobody else is touched.
-    for other in cluster.nodes.iter().filter(|other| other.index != 2) {
+    for other in cluster.nodes.iter().filter(|other| other.index != node.index) {
         let shown = other.client.ok(&Command::get_key("rows", "marked").stale()).await.triple();
         assert_eq!(shown.value, marker);
     }

@@ -255,14 +255,14 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
     is_writable(&cluster, "after").await;
 }
 
-/// Three of five stand still, so what is asked waits until it is too much.
+/// All other nodes stand still, so what is asked waits until it is too much.
 #[tokio::test(flavor = "multi_thread")]
 async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
     let node = cluster.node(0);
     is_writable(&cluster, "before").await;
     let idle = node.resident_bytes();
-    cluster.nodes[2..].iter().for_each(Node::pause);
+    cluster.nodes[1..].iter().for_each(Node::pause);
     let clients: Vec<Client> = (0..48).map(|_| cluster.another_client(0)).collect();
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..12_000_usize {
@@ -286,7 +286,7 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
         }
     }
     let peak = node.resident_bytes();
-    cluster.nodes[2..].iter().for_each(Node::resume);
+    cluster.nodes[1..].iter().for_each(Node::resume);
     cluster.wait_settled().await;
     serves_again(&cluster).await;
     eprintln!(

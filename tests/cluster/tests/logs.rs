@@ -40,7 +40,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
     let wrong = survivor.client.request("POST", "/command", wrong.to_string()).await.unwrap();
     assert_eq!(wrong.status, 400, "{}", wrong.text());
 
-    cluster.nodes[2..].iter().for_each(Node::kill);
+    cluster.nodes[1..].iter().for_each(Node::kill);
     until("a refused write and its line", NOTICED_MAX, async || {
         let mut put = put.clone();
         put.idempotency_key = None;

@@ -44,7 +44,7 @@ const LOST: [Lost; 5] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
     let cluster = Cluster::start().await;
-    let node = cluster.node(2);
+    let node = cluster.holder(&[1]).await;
     node.client.ok(&Command::put("rows", "acknowledged")).await;
     cluster.wait_caught_up(READY_MAX).await;
     node.kill();
@@ -81,7 +81,8 @@ async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_takes() {
     let cluster = Cluster::start().await;
-    let (node, other) = (cluster.node(2), cluster.node(0));
+    let node = cluster.holder(&[1, 2]).await;
+    let other = cluster.beside(node);
     let gid = other.client.ok(&Command::put_key("rows", "k", "before")).await.group().unwrap();
     node.kill();
     other.client.ok(&Command::put_key("rows", "k", "after")).await;

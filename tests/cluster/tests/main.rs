@@ -31,6 +31,8 @@ mod losses;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]
+mod members;
+#[cfg(test)]
 mod memory;
 #[cfg(test)]
 mod metrics;
@@ -64,3 +66,5 @@ mod stock;
 mod streams;
 #[cfg(test)]
 mod trust;
+#[cfg(test)]
+mod wipes;

@@ -39,7 +39,8 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
     // A machine too busy for heartbeats would elect for its own reasons.
     let cluster = Cluster::start_with(Options::default().alone()).await;
     let leaders = [cluster.leader(1).await.index, cluster.leader(2).await.index];
-    let follower = cluster.nodes.iter().find(|node| !leaders.contains(&node.index)).unwrap();
+    let voters = cluster.voters(1).await;
+    let follower = voters.iter().find(|node| !leaders.contains(&node.index)).unwrap();
     let awake = cluster.clients_but(follower.index);
     let terms = terms(&cluster).await;
     let size = Size { writers: 8, soloists: 4, readers: 2, keys: 64 };

@@ -35,7 +35,7 @@ async fn a_collection_that_is_searched_by_value_costs_a_few_entries() {
 /// collection with one row.
 async fn entries_of(work: impl AsyncFnOnce(&Cluster)) -> u64 {
     let cluster = Cluster::start_with(Options::default().groups(1)).await;
-    let client = &cluster.node(0).client;
+    let client = &cluster.leader(1).await.client;
     client.ok(&Command::put_key("rows", "key", "value")).await;
     let committed = async || client.status().await.unwrap().group(1).unwrap().committed;
     let before = committed().await;

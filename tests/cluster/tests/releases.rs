@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use api::cluster::{Order, Setting, WarningCode};
 use serde_json::Value;
+use tests::deadline::until;
 use tests::proxy::Proxy;
 use tests::released::{self, OLDEST};
-use tests::replicas;
+use tests::replicas::compare;
 use tests::workload::{Size, Workload};
-use tests::{Cluster, Command, Node, Options, Protocol, binary};
+use tests::{Cluster, Command, NODES, Node, Options, Protocol, binary};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
-const EQUAL_MAX: Duration = Duration::from_secs(30);
 const SIZE: Size = Size { writers: 8, soloists: 4, readers: 2, keys: 100 };
 
 /// From now on the node runs this build. It comes back behind the others' snapshots.
@@ -39,7 +40,7 @@ async fn several_of_everything(node: &Node, turn: usize) {
         let version = answer.version().expect("a write has a version");
         ask.ok(&Command::cas(collection, "k4", "two", version)).await;
         // The first search has every group make an index.
-        tests::deadline::until("a search", READY_MAX, async || {
+        until("a search", READY_MAX, async || {
             let found = ask.ask(&Command::find(collection, "two")).await;
             if found.status == 200 { Ok(()) } else { Err(found.text()) }
         })
@@ -56,40 +57,24 @@ async fn quoted_keys_run_once(cluster: &Cluster, key: &str, first: usize) {
     }
 }
 
-/// Replicas of all nodes are equal at equal index, whichever build applied the entries.
-async fn compare(cluster: &Cluster) {
-    tests::deadline::until("replicas at one index", EQUAL_MAX, async || {
-        let mut all = Vec::new();
-        for node in &cluster.nodes {
-            let found = replicas::inspect(&node.data)?;
-            all.push(found.ok_or_else(|| format!("{} goes on", node.name))?);
-        }
-        let indexes = |of: &std::collections::BTreeMap<u64, replicas::Replica>| {
-            of.values().map(|replica| replica.applied).collect::<Vec<_>>()
-        };
-        if all.iter().any(|one| indexes(one) != indexes(&all[0])) {
-            return Err(format!("not at one index: {all:?}"));
-        }
-        assert!(all.iter().all(|one| *one == all[0]), "replicas differ: {all:#?}");
-        assert_eq!(all[0].len(), cluster.groups().len());
-        Ok(())
-    })
-    .await;
+/// A cluster of the oldest release. Each node runs this build from its next start on.
+async fn upgradable(nodes: usize) -> Cluster {
+    let old = released::binary(OLDEST).await;
+    let options = Options::default().nodes(nodes).small_snapshots().binary(&old);
+    let mut cluster = Cluster::start_with(options).await;
+    for node in &mut cluster.nodes {
+        node.command[0] = binary::path().display().to_string();
+    }
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
-    let old = released::binary(OLDEST).await;
-    let options = Options::default().small_snapshots().binary(&old);
-    let mut cluster = Cluster::start_with(options).await;
+    let mut cluster = upgradable(NODES).await;
     several_of_everything(cluster.node(0), 90).await;
     let proxy = Proxy::before(&cluster).await;
-    let new = binary::path().to_string_lossy().into_owned();
-    for node in &mut cluster.nodes {
-        new.clone_into(&mut node.command[0]);
-    }
-    // Compared while three nodes run this build and two the other, and when all run this one.
-    for (part, upgraded) in [("most", 0..3), ("all", 3..5)] {
+    // Compared while one node still runs the release, and when all run this build.
+    for (part, upgraded) in [("most", 0..4), ("all", 4..5)] {
         let load = Workload::start(cluster.clients(), part, SIZE);
         let clients = [Protocol::Http1, Protocol::Http2].map(|protocol| proxy.client(protocol));
         let size = Size { writers: 1, readers: 1, ..SIZE };
@@ -101,6 +86,10 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
             several_of_everything(cluster.node(index), 10 + index).await;
             several_of_everything(cluster.node(4), 20 + index).await;
         }
+        match part {
+            "most" => changes_wait_for(&mut cluster, 4).await,
+            _ => has_voters(&cluster, NODES).await,
+        }
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         let (ledger, proxied) = (load.finish().await, proxied.finish().await);
         assert!(proxied.solos().1.is_empty(), "through the proxy: {}", proxied.last_failure());
@@ -108,7 +97,6 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
         ledger.judge(&cluster.clients()).await;
         quoted_keys_run_once(&cluster, "new-first", 0).await;
         quoted_keys_run_once(&cluster, "old-first", 4).await;
-        cluster.wait_caught_up(READY_MAX).await;
         compare(&cluster).await;
     }
 }
@@ -138,6 +126,96 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     quoted_keys_run_once(&cluster, "after", 0).await;
     let bare = Command::append("quoted", "after", "x").id("after");
     assert!(cluster.node(0).client.ok(&bare).await.is_replay());
-    cluster.wait_caught_up(READY_MAX).await;
+    has_voters(&cluster, NODES).await;
     compare(&cluster).await;
+}
+
+/// Neither a join nor a drain is taken while `old` runs the release.
+async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
+    let name = cluster.node(old).name.clone();
+    waits_for(cluster, Order::Drain(cluster.node(1).name.clone()), &name).await;
+    cluster.add_node(0);
+    let joiner = cluster.nodes.pop().unwrap();
+    joiner.wait_reason(&[&name], READY_MAX).await;
+    joiner.kill();
+    let overview = cluster.overview().await;
+    assert_eq!((overview.level, overview.nodes.len()), (0, NODES));
+}
+
+/// The order is refused, with the name of a node that runs the release.
+async fn waits_for(cluster: &Cluster, order: Order, name: &str) {
+    until(&format!("a refusal of {order:?} that names {name}"), READY_MAX, async || {
+        let answer = cluster.node(0).client.order(&order).await.map_err(|none| none.why)?;
+        assert!(answer.status >= 400, "{order:?} was taken: {}", answer.text());
+        let pending = (answer.status, answer.header("rdb-error")) == (409, "upgrade_pending");
+        if pending && answer.text().contains(name) { Ok(()) } else { Err(answer.text()) }
+    })
+    .await;
+}
+
+async fn restart(nodes: &[Node]) {
+    for node in nodes {
+        node.terminate();
+        node.start_ready(READY_MAX).await;
+    }
+}
+
+async fn has_voters(cluster: &Cluster, voters: usize) {
+    let overview = cluster.wait_at_rest().await;
+    assert_eq!(overview.level, 1);
+    for gid in cluster.groups() {
+        assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left() {
+    let cluster = upgradable(NODES).await;
+    let load = Workload::without_failures(&cluster.library(), "dead");
+    restart(&cluster.nodes[..3]).await;
+    let dead = cluster.node(4);
+    dead.kill();
+    let remove = Order::Remove(dead.name.clone());
+    waits_for(&cluster, remove.clone(), &cluster.node(3).name).await;
+    restart(&cluster.nodes[3..4]).await;
+    cluster.wait_warning(WarningCode::UpgradePending, &dead.name).await;
+    assert_eq!(cluster.overview().await.level, 0);
+    cluster.order(remove).await;
+    has_voters(&cluster, 3).await;
+    let ended = dead.run_to_end(&[], READY_MAX).await;
+    assert_eq!(ended.code, Some(23), "upgraded too late: {}", ended.output);
+    load.finish().await.judge(&cluster.clients_but(dead.index)).await;
+    compare(&cluster).await;
+}
+
+/// Its old life never says that it is upgraded.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_old_node_heals_when_it_comes_back_wiped_and_upgraded() {
+    let cluster = upgradable(3).await;
+    let load = Workload::without_failures(&cluster.library(), "wiped");
+    restart(&cluster.nodes[..2]).await;
+    let wiped = cluster.node(2);
+    wiped.kill();
+    wiped.wipe();
+    wiped.start();
+    assert_eq!(wiped.wait_id(READY_MAX).await, 4);
+    has_voters(&cluster, 3).await;
+    load.finish().await.judge(&cluster.clients()).await;
+    compare(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
+    let mut cluster = upgradable(4).await;
+    restart(&cluster.nodes).await;
+    has_voters(&cluster, 4).await;
+    assert_eq!(cluster.overview().await.settings.replicas, None);
+    cluster.order(Order::Set(vec![Setting::Replicas(5)])).await;
+    has_voters(&cluster, 3).await;
+
+    // There is no way back.
+    cluster.node(0).kill();
+    cluster.nodes[0].command[0] = cluster.binary().display().to_string();
+    let ended = cluster.node(0).run_to_end(&[], READY_MAX).await;
+    assert!(ended.code > Some(0) && ended.output.contains("identity"), "{ended:?}");
 }

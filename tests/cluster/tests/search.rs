@@ -52,7 +52,7 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
     put(&cluster.clients(), 0..2 * ROWS, "old").await;
     let find = Command::find("rows", "old-00001").within(Duration::from_millis(25));
     let mut refusals = Vec::new();
-    let client = &cluster.node(1).client;
+    let client = &cluster.holder(&[1]).await.client;
     while refusals.len() < 1_000 {
         let answer = client.ask(&find).await;
         if answer.status == 200 {

@@ -22,9 +22,9 @@ const BULK: Bulk = Bulk { rows: 3000, value_bytes: 400, writers: 32 };
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
     let mut cluster = Cluster::start_with(Options::default().small_snapshots()).await;
-    let leaders = [cluster.leader(1).await.index, cluster.leader(2).await.index];
-    let away = cluster.nodes.iter().find(|node| !leaders.contains(&node.index)).unwrap().index;
+    let away = cluster.holder(&[1, 2]).await.index;
     cluster.node(away).kill();
+    cluster.wait_led().await;
     let others: Vec<_> = cluster.running().map(|node| node.client.clone()).collect();
     let ids = Command::append("ids", "k", "once").id("while-it-was-away");
     others[0].ok(&ids).await;
@@ -74,8 +74,8 @@ async fn snapshots_are_gzip_named_by_their_hash_and_old_ones_go() {
     let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
     BULK.load(&cluster.clients()).await;
     BULK.load(&cluster.clients()).await;
-    for node in &cluster.nodes {
-        for gid in [1, 2] {
+    for gid in [1, 2] {
+        for node in cluster.voters(gid).await {
             until(&format!("a snapshot of group {gid} on {}", node.name), READY_MAX, async || {
                 let found = node.snapshots(gid);
                 if found.is_empty() { Err("none yet".to_owned()) } else { Ok(()) }
@@ -120,7 +120,7 @@ async fn taken(node: &Node, noted: &Noted) -> BTreeMap<u32, SnapshotStatus> {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_asks_for_snapshots_gets_them_and_another_only_of_what_is_new() {
     let cluster = Cluster::start().await;
-    let node = cluster.node(0);
+    let node = cluster.holder(&[1, 2]).await;
     let answer = node.client.ok(&Command::put_key("users", "alice", "1")).await;
     let written = answer.group().unwrap();
     cluster.wait_caught_up(READY_MAX).await;

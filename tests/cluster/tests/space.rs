@@ -34,7 +34,7 @@ async fn written(client: &Client, put: &Command) -> bool {
 /// A minority has no room, and leads at first.
 #[tokio::test(flavor = "multi_thread")]
 async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with(Options::default().replicas(5)).await;
     cluster.node(0).client.ok(&Command::put_key("rows", "k", "v")).await;
     cluster.nodes.iter().for_each(tests::Node::kill);
     let (full, roomy) = cluster.nodes.split_at(2);
@@ -168,7 +168,8 @@ async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are
     const ROWS: u32 = 24;
     let options = long_values("1MiB");
     let cluster = Cluster::start_with(options).await;
-    let (roomy, small) = (&cluster.node(0).client, cluster.node(4));
+    let small = cluster.holder(&[1]).await;
+    let roomy = &cluster.beside(small).client;
     small.kill();
     small.start_through(&SMALL.map(str::to_owned));
     cluster.wait_settled().await;
@@ -204,7 +205,8 @@ async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are
 async fn a_log_of_long_values_does_not_fill_its_map_for_good() {
     let options = long_values("2MiB").set("storage.map_size", "32MiB");
     let cluster = Cluster::start_with(options).await;
-    let (any, behind) = (&cluster.node(0).client, cluster.node(4));
+    let behind = cluster.holder(&[1]).await;
+    let any = &cluster.beside(behind).client;
     behind.pause();
     let value = "v".repeat(500_000);
     for n in 0..100 {

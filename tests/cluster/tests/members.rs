@@ -1,0 +1,211 @@
+//! Members: does the cluster serve while nodes join, die for good, drain and are removed?
+
+use std::fs;
+use std::time::Duration;
+
+use api::cluster::{NodeState, Order, Overview, Replica, Role, Setting};
+use nix::sys::signal::Signal;
+use tests::deadline::until;
+use tests::node::copy_directory;
+use tests::workload::Workload;
+use tests::{Cluster, Command, Node, Options, dialect, process, replicas};
+
+const READY_MAX: Duration = Duration::from_secs(30);
+/// The exit code of a node that was removed.
+const REMOVED: Option<i32> = Some(23);
+
+fn state(overview: &Overview, node: &Node) -> NodeState {
+    overview.node(&node.name).unwrap().state
+}
+
+/// The groups of which the node has a state on its disk.
+fn stored(node: &Node) -> Vec<u32> {
+    (0..=2).filter(|&gid| node.state(gid).join("data.mdb").exists()).collect()
+}
+
+async fn deletes_its_rows(node: &Node) {
+    until(&format!("{} deleting its replicas", node.name), READY_MAX, async || {
+        if stored(node) == [0] { Ok(()) } else { Err(format!("{:?}", stored(node))) }
+    })
+    .await;
+}
+
+async fn is_refused(through: &Node, order: Order) {
+    let answer = through.client.order(&order).await.unwrap();
+    assert_eq!(answer.status, 409, "{order:?}: {}", answer.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_returns() {
+    let mut cluster = Cluster::start_with(Options::default().replicas(3)).await;
+    let load = Workload::without_failures(&cluster.library(), "replaced");
+    let sixth = cluster.add_node(3);
+    cluster.node(sixth).wait_ready(READY_MAX).await;
+    assert_eq!(state(&cluster.wait_at_rest().await, cluster.node(sixth)), NodeState::Spare);
+    cluster.order(Order::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
+    load.wait_acknowledged(50, READY_MAX).await;
+
+    let (dead, first_voters) = (cluster.leader(1).await, cluster.voters(1).await);
+    dead.kill();
+    let replaced = |overview: &Overview| {
+        let living = [0, 1, 2].map(|gid| {
+            let others = overview.nodes.iter().filter(|node| node.name != dead.name);
+            others.filter(|it| it.replicas.contains(&Replica { gid, role: Role::Voter })).count()
+        });
+        assert!(living.iter().all(|&voters| voters >= 2), "{overview:?}");
+        living == [3; 3] && state(overview, dead) == NodeState::Dead
+    };
+    cluster.wait_overview("three living voters in every group", replaced).await;
+    cluster.wait_at_rest().await;
+
+    // The group's first voters have no majority left, so the new one must count.
+    cluster.order(Order::Set(vec![Setting::ReplaceAfterMs(None)])).await;
+    let second = first_voters.iter().find(|node| node.runs()).unwrap();
+    second.kill();
+    load.wait_acknowledged(100, READY_MAX).await;
+    second.start_ready(READY_MAX).await;
+
+    assert!(stored(dead).contains(&1));
+    dead.start_ready(READY_MAX).await;
+    assert_eq!(dead.wait_id(READY_MAX).await, dead.node_id);
+    deletes_its_rows(dead).await;
+    cluster.wait_overview("a spare", |overview| state(overview, dead) == NodeState::Spare).await;
+    assert_eq!(cluster.wait_at_rest().await.removed, []);
+    load.finish().await.judge(&cluster.clients()).await;
+    replicas::compare(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_copy() {
+    let cluster = Cluster::start().await;
+    let load = Workload::without_failures(&cluster.library(), "removed");
+    load.wait_acknowledged(50, READY_MAX).await;
+    let node = cluster.holder(&[1, 2]).await;
+    let copy = cluster.root().join("copy");
+    // Started by the test, so that its exit code can be seen.
+    node.terminate();
+    node.start_ready(READY_MAX).await;
+    // A copy of its present life is not refused as an old one.
+    node.pause();
+    copy_directory(&node.data, &copy).unwrap();
+    node.resume();
+    cluster.wait_settled().await;
+    is_refused(node, Order::Remove(node.name.clone())).await;
+
+    cluster.order(Order::Drain(node.name.clone())).await;
+    deletes_its_rows(node).await;
+    node.client.ok(&Command::put("rows", "through a drained node")).await;
+    cluster.order(Order::Remove(node.name.clone())).await;
+    let ended = until("its end", READY_MAX, async || node.ended().ok_or("it runs".into())).await;
+    assert_eq!(ended.code(), REMOVED, "{}", node.log());
+    stays_removed(node, &[0]).await;
+    node.wipe();
+    copy_directory(&copy, &node.data).unwrap();
+    stays_removed(node, &[0, 1, 2]).await;
+    cluster.wait_at_rest().await;
+
+    let dead = cluster.leader(1).await;
+    dead.kill();
+    let held = stored(dead);
+    cluster.order(Order::Remove(dead.name.clone())).await;
+    stays_removed(dead, &held).await;
+    let overview = cluster.wait_at_rest().await;
+    assert_eq!((overview.nodes.len(), overview.removed.len()), (3, 2), "{overview:?}");
+    let left: Vec<_> = cluster.running().collect();
+    is_refused(left[0], Order::Drain(left[1].name.clone())).await;
+    load.wait_acknowledged(50, READY_MAX).await;
+    let ledger = load.finish().await;
+
+    for node in &left {
+        let pid = node.pid().unwrap();
+        process::signal(pid, Signal::SIGINT);
+        let ended = async || if process::runs(pid) { Err("it runs".into()) } else { Ok(()) };
+        until("its end", READY_MAX, ended).await;
+        assert_eq!(stored(node), [0, 1, 2]);
+    }
+    left.iter().for_each(|node| node.start());
+    ledger.judge(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
+}
+
+/// Starts a removed node: it says so, ends, and still has these groups.
+async fn stays_removed(node: &Node, held: &[u32]) {
+    let ended = node.run_to_end(&[], READY_MAX).await;
+    assert_eq!(ended.code, REMOVED, "{}", ended.output);
+    assert!(ended.output.contains("removed"), "{}", ended.output);
+    assert_eq!(stored(node), held);
+    assert!(node.replication().join("data.mdb").exists() && node.data.join("identity").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_replicas_answers_every_action() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    let spare = cluster.add_node(0);
+    let spare = cluster.node(spare);
+    spare.wait_ready(READY_MAX).await;
+    let (ask, other) = (&spare.client, &cluster.node(0).client);
+    for (ask, other, name) in [(ask, other, "asked"), (other, ask, "other")] {
+        dialect::sets_of_values(ask, other, name).await;
+        dialect::catalogue(ask, other, name).await;
+        dialect::ranges(ask, name).await;
+        let name = format!("{name}-keys");
+        dialect::rows_by_key(ask, other, &name).await;
+        dialect::conditions(ask, other, &name).await;
+        dialect::searches(ask, other, &name).await;
+    }
+    // A cursor does not hold so long a value, so the row is looked up for the next page.
+    let value = |key: &str| format!("{}{key}", "x".repeat(5000));
+    let append = |key: &str| Command::append("long", key, &value(key)).id(key);
+    let keys: Vec<_> = (10..30).map(|number| format!("k{number}")).collect();
+    for key in &keys {
+        assert!(!ask.ok(&append(key)).await.is_replay());
+        assert!(other.ok(&append(key)).await.is_replay());
+    }
+    cluster.wait_caught_up(READY_MAX).await;
+    cluster.leader(1).await.kill();
+    for key in &keys {
+        for get in [Command::get_key("long", key).stale(), Command::get_key("long", key)] {
+            assert_eq!(ask.ok(&get).await.triple().value, value(key));
+        }
+        assert!(ask.ok(&append(key)).await.is_replay());
+    }
+    let mut range = Command::range("long", "x").with("limit", 3);
+    for expected in keys.chunks(3) {
+        let page = ask.ok(&range).await.json();
+        let found = page["entries"].as_array().unwrap().iter().map(|row| &row["key"]);
+        assert_eq!(found.collect::<Vec<_>>(), expected.iter().collect::<Vec<_>>());
+        assert_eq!(page["cursor"].is_string(), expected.len() == 3);
+        range = range.with("cursor", page["cursor"].clone());
+    }
+    ask.ok(&Command::drop_collection("long")).await;
+    assert_eq!(ask.ok(&Command::get_key("long", &keys[0])).await.triple().value, "");
+    assert_eq!(stored(spare), [0]);
+}
+
+/// Its only seed has no replica left to give.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    let load = Workload::without_failures(&cluster.library(), "joined");
+    let seed = cluster.leader(1).await.index;
+    let joined = cluster.add_node(seed);
+    let (seed, joined) = (cluster.node(seed), cluster.node(joined));
+    joined.wait_ready(READY_MAX).await;
+    cluster.order(Order::Drain(seed.name.clone())).await;
+    assert_eq!(state(&cluster.wait_at_rest().await, joined), NodeState::Active);
+
+    joined.kill();
+    for gid in [0, 1] {
+        fs::write(joined.state(gid).join("marker"), "").unwrap();
+        let rebuilt = joined.rebuild_state(gid);
+        assert!(rebuilt.status.success(), "{}", String::from_utf8_lossy(&rebuilt.stderr));
+    }
+    joined.start_ready(READY_MAX).await;
+    load.wait_acknowledged(50, READY_MAX).await;
+    let ledger = load.finish().await;
+    replicas::compare(&cluster).await;
+
+    cluster.order(Order::Undrain(seed.name.clone())).await;
+    cluster.order(Order::Drain(joined.name.clone())).await;
+    assert_eq!(state(&cluster.wait_at_rest().await, seed), NodeState::Active);
+    ledger.judge(&cluster.clients()).await;
+}

@@ -1,0 +1,174 @@
+//! Wipes: does a node that lost its directory heal, and never found a second cluster?
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use api::cluster::{Removed, WarningCode};
+use tests::bulk::Bulk;
+use tests::deadline::until;
+use tests::node::copy_directory;
+use tests::workload::Workload;
+use tests::{Cluster, Command, Effect, NODES, Node, Options, replicas};
+
+const READY_MAX: Duration = Duration::from_secs(40);
+/// Longer than an empty node waits for a greeting before it founds a cluster.
+const WATCHED: Duration = Duration::from_secs(4);
+/// Enough for small snapshots, so that the log's beginning is gone.
+const BULK: Bulk = Bulk { rows: 1000, value_bytes: 400, writers: 32 };
+
+/// Watches that the nodes stay without a cluster, and sees that they refuse a write.
+async fn found_nothing(wiped: &[Node]) {
+    let start = Instant::now();
+    while start.elapsed() < WATCHED {
+        for node in wiped {
+            let status = until("a status", READY_MAX, || node.status()).await;
+            assert_eq!((status.node_id, &*status.cluster_id), (0, ""), "{status:?}");
+            assert!(!status.ready && status.groups.is_empty(), "{status:?}");
+        }
+        tokio::time::sleep(WATCHED / 10).await;
+    }
+    let refused = wiped[0].client.ask(&Command::put("rows", "new")).await;
+    assert_eq!((refused.status, refused.effect()), (503, Effect::None), "{}", refused.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn t25_a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() {
+    let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
+    BULK.load(&cluster.clients()).await;
+    let load = Workload::without_failures(&cluster.library(), "wiped");
+    load.wait_acknowledged(50, READY_MAX).await;
+    let (wiped, before) = (cluster.leader(1).await, cluster.overview().await);
+    wiped.kill();
+    let old = cluster.root().join("old");
+    copy_directory(&wiped.data, &old).unwrap();
+    wiped.wipe();
+    wiped.start();
+    let id = wiped.wait_id(READY_MAX).await;
+    assert!(before.nodes.iter().all(|node| node.node_id < id), "{id} after {before:?}");
+
+    let ended = [Removed { name: wiped.name.clone(), node_id: wiped.node_id }];
+    cluster.wait_overview("the end of the old id", |overview| overview.removed == ended).await;
+    let after = cluster.wait_at_rest().await;
+    assert_eq!(after.nodes.len(), NODES);
+    for node in &before.nodes {
+        assert_eq!(after.node(&node.name).unwrap().replicas, node.replicas, "{}", node.name);
+    }
+    assert_eq!(wiped.status().await.unwrap().cluster_id, cluster.cluster_id);
+    load.wait_acknowledged(50, READY_MAX).await;
+    load.finish().await.judge(&cluster.clients()).await;
+    replicas::compare(&cluster).await;
+
+    wiped.kill();
+    wiped.wipe();
+    copy_directory(&old, &wiped.data).unwrap();
+    let ended = wiped.run_to_end(&[], READY_MAX).await;
+    assert_eq!(ended.code, Some(23), "the old id is back: {}", ended.output);
+}
+
+/// Two nodes and the wiped one would be a quorum, if it voted.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_node_never_votes() {
+    let cluster = Cluster::start_with(Options::default().replicas(5)).await;
+    cluster.node(0).client.ok(&Command::put_key("votes", "k", "before")).await;
+    cluster.nodes[2..].iter().for_each(Node::kill);
+    let wiped = cluster.node(2);
+    wiped.wipe();
+    wiped.start();
+    wiped.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
+    for _ in 0..2 {
+        for node in &cluster.nodes[..2] {
+            let answer = node.client.ask(&Command::put_key("votes", "k", "after")).await;
+            assert!(matches!(answer.status, 503 | 504), "{}: {}", answer.status, answer.text());
+        }
+    }
+    cluster.node(3).start_ready(READY_MAX).await;
+    assert_ne!(wiped.wait_id(READY_MAX).await, wiped.node_id);
+    cluster.library().put("votes", "k", "again").await.unwrap();
+}
+
+/// With their own seeds, then with seeds that name only each other.
+#[tokio::test(flavor = "multi_thread")]
+async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restored() {
+    let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
+    let load = Workload::without_failures(&cluster.library(), "rows");
+    load.wait_acknowledged(100, READY_MAX).await;
+    let ledger = load.finish().await;
+    cluster.kill_all();
+    let kept = cluster.root().join("kept");
+    copy_directory(&cluster.node(0).data, &kept).unwrap();
+    cluster.nodes[..3].iter().for_each(Node::wipe);
+    cluster.nodes.iter().for_each(Node::start);
+    found_nothing(&cluster.nodes[..3]).await;
+    cluster.wait_warning(WarningCode::NoMajority, "").await;
+
+    for index in 0..3 {
+        cluster.node(index).kill();
+        cluster.node(index).wipe();
+        cluster.set_seeds(index, &[0, 1, 2]);
+    }
+    let wiped = &cluster.nodes[..3];
+    wiped.iter().for_each(Node::start);
+    found_nothing(wiped).await;
+    for node in wiped {
+        node.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
+    }
+
+    wiped[0].kill();
+    wiped[0].wipe();
+    fs::rename(&kept, &wiped[0].data).unwrap();
+    wiped[0].start_ready(READY_MAX).await;
+    cluster.wait_overview("the end of two ids", |overview| overview.removed.len() == 2).await;
+    cluster.wait_at_rest().await;
+    for gid in cluster.groups() {
+        assert_eq!(cluster.voters(gid).await.len(), 5, "group {gid}");
+    }
+    ledger.judge(&cluster.clients()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn t26_four_wiped_nodes_found_nothing_while_the_fifth_is_away_or_back() {
+    let mut cluster = Cluster::start().await;
+    cluster.kill_all();
+    let (fifth, wiped) = cluster.nodes.split_first().unwrap();
+    wiped.iter().for_each(Node::wipe);
+    wiped.iter().for_each(Node::start);
+    for node in wiped {
+        node.wait_reason(&["no answer yet from", &fifth.name], READY_MAX).await;
+    }
+    found_nothing(wiped).await;
+    fifth.start();
+    for node in wiped {
+        node.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
+    }
+    found_nothing(wiped).await;
+    let status = fifth.status().await.unwrap();
+    assert_eq!((status.ready, &status.cluster_id), (false, &cluster.cluster_id));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn t26_the_wiped_founder_of_a_grown_cluster_joins_it_though_its_seeds_name_only_itself() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let growing = Workload::without_failures(&cluster.library(), "growing");
+    growing.wait_acknowledged(50, READY_MAX).await;
+    for (seed, voters) in [(0, 1), (1, 3)] {
+        let added = cluster.add_node(seed);
+        cluster.node(added).wait_ready(READY_MAX).await;
+        let warnings = cluster.wait_at_rest().await.warnings;
+        assert_eq!(cluster.voters(1).await.len(), voters);
+        let warns = warnings.iter().any(|warning| warning.code == WarningCode::SingleVoter);
+        assert_eq!(warns, voters == 1, "{warnings:?}");
+    }
+    let (grown, founder) = (growing.finish().await, cluster.node(0));
+    cluster.wait_warning(WarningCode::LoneSeeds, &founder.name).await;
+
+    let load = Workload::without_failures(&cluster.library(), "healing");
+    founder.kill();
+    founder.wipe();
+    founder.start();
+    assert_eq!(founder.wait_id(READY_MAX).await, 4);
+    assert_eq!(founder.status().await.unwrap().cluster_id, cluster.cluster_id);
+    cluster.wait_at_rest().await;
+    assert_eq!(cluster.voters(1).await.len(), 3);
+    load.finish().await.judge(&cluster.clients()).await;
+    grown.judge(&cluster.clients()).await;
+}
