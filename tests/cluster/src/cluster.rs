@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde::Deserialize;
-use serde_json::Value;
 use tempfile::TempDir;
 
 use api::status::Status;
@@ -30,8 +29,6 @@ pub use options::Options;
 const SPARE_PORT_OFFSET: u16 = 18;
 /// Likewise; the port after it is free as well.
 const PROXY_PORT_OFFSET: u16 = 16;
-/// Founders that start together need not wait for the greeting of an older cluster.
-const FOUND_AT_ONCE: &str = "cluster.founding_delay=0s";
 const START_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(30);
 const SETTLE_MAX: Duration = Duration::from_secs(30);
@@ -94,14 +91,13 @@ impl Cluster {
             options,
             slot,
         };
-        if binary::has_setting(&cluster.binary(), "founding_delay") {
-            let replicas = cluster.options.replicas.map(|n| format!("cluster.replicas={n}"));
-            cluster.options.settings.extend(replicas);
-            cluster.resume(&["--set", FOUND_AT_ONCE]).await;
-            cluster.restore_founding_delay();
+        // Release 0.1.0 has neither the setting nor an overview.
+        let is_elastic = binary::has_setting(&cluster.binary(), "replace_after");
+        let replicas = cluster.options.replicas.filter(|_| is_elastic);
+        cluster.options.settings.extend(replicas.map(|n| format!("cluster.replicas={n}")));
+        cluster.resume(&[]).await;
+        if is_elastic {
             cluster.wait_at_rest().await;
-        } else {
-            cluster.resume(&[]).await;
         }
         cluster
     }
@@ -357,27 +353,6 @@ impl Cluster {
     /// Ends every node without warning, and `rdb dev` with them.
     pub fn kill_all(&mut self) {
         self.end_processes();
-    }
-
-    /// Takes [`FOUND_AT_ONCE`] out of the files of `rdb dev`: a node that is wiped later must
-    /// wait as a user's does.
-    fn restore_founding_delay(&self) {
-        let rewrite = |name: &str, change: fn(&str) -> String| {
-            let path = self.directory().join(name);
-            let text = fs::read_to_string(&path).expect("read a file of rdb dev");
-            disk::file::write_durably(&path, change(&text).as_bytes()).expect("write it back");
-        };
-        for node in &self.nodes {
-            rewrite(&format!("node-{}.toml", node.index), |text| {
-                text.split_inclusive('\n').filter(|line| !line.contains("founding_delay")).collect()
-            });
-        }
-        rewrite("made-by-rdb-dev.json", |text| {
-            let mut marker: Value = serde_json::from_str(text).expect("the marker is JSON");
-            let set = marker.get_mut("set").and_then(Value::as_array_mut);
-            set.expect("it lists the settings").retain(|setting| setting != FOUND_AT_ONCE);
-            marker.to_string()
-        });
     }
 
     fn dev_log(&self) -> PathBuf {

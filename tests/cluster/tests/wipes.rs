@@ -148,6 +148,10 @@ async fn t26_four_wiped_nodes_found_nothing_while_the_fifth_is_away_or_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn t26_the_wiped_founder_of_a_grown_cluster_joins_it_though_its_seeds_name_only_itself() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    // `rdb dev` would add the others to the seeds in its file.
+    cluster.set_seeds(0, &[0]);
+    cluster.node(0).kill();
+    cluster.node(0).start_ready(READY_MAX).await;
     let growing = Workload::without_failures(&cluster.library(), "growing");
     growing.wait_acknowledged(50, READY_MAX).await;
     for (seed, voters) in [(0, 1), (1, 3)] {

@@ -17,7 +17,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Starts one more node on an empty directory, with itself and node `seed` as its seeds.
-    /// Gives its index, and waits for nothing. `rdb dev` does not know of it.
+    /// Gives its index, and waits for nothing. `rdb dev` will not start it again.
     ///
     /// # Panics
     ///
