@@ -53,8 +53,7 @@ pub(crate) async fn answer<S: Service>(
     let answered = if head.method == Method::POST {
         answer_post(door, caller, &head, body, &mut measured).await
     } else {
-        let text = "http method not allowed";
-        Err(Refused::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", text))
+        Err(Refused::wrong_method())
     };
     door.record(measured, answered.as_ref().map(Reply::code));
     let refused = match answered {

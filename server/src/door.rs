@@ -31,7 +31,7 @@ use crate::metrics::requests::Requests;
 use crate::metrics::{self, SCRAPES_MAX};
 use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX, Options};
 use crate::proxy::Caller;
-use crate::{grpc, health, introspect, origin, relayed, snapshots};
+use crate::{cluster, grpc, health, introspect, origin, relayed, snapshots};
 
 /// What all routes share.
 #[derive(Debug)]
@@ -141,6 +141,9 @@ impl<S: Service> Routes<S> {
             grpc::answer(&self.calls, caller, request).await.map(Body::new)
         } else if path == relayed::PATH && is_direct && caller.relays(request.headers()) {
             self.relay(caller, request).await
+        } else if let Some(resource) = cluster::Resource::at(path) {
+            // Boxed, so that it does not enlarge the future of every request.
+            Box::pin(cluster::answer(&self.door, caller, resource, request)).await
         } else {
             self.others.clone().oneshot(request.map(Body::new)).await.into_response()
         };

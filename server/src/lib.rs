@@ -6,9 +6,9 @@
 //! about data.
 //!
 //! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `door`
-//! (routing). `command` or `grpc` validates it, and `call` hands it to the service. Requests
-//! from the gateway arrive through [`relayed`] and take the same routes. Every failure becomes
-//! a `Refused`, which says whether the request took effect. [`options`] has settings and
+//! (routing). `command`, `cluster` or `grpc` validates it, and `call` hands it to the service.
+//! Requests from the gateway arrive through [`relayed`] and take the same routes. Every failure
+//! becomes a `Refused`, which says whether the request took effect. [`options`] has settings and
 //! limits.
 //!
 //! # Invariants
@@ -39,6 +39,7 @@ mod admission;
 mod body;
 mod bounds;
 mod call;
+mod cluster;
 mod command;
 mod connection;
 mod door;

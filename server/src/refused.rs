@@ -70,6 +70,11 @@ impl Refused {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
     }
 
+    /// The route has no such method.
+    pub(crate) fn wrong_method() -> Self {
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "http method not allowed")
+    }
+
     /// Something is longer than `most` bytes, a bound that follows from the longest value.
     pub(crate) fn too_large(text: &str, most: usize) -> Self {
         let setting = "limits.value_bytes_max";

@@ -105,6 +105,15 @@ metrics! {
         "When the certificate in use expires, Unix time: the one for clients (https), the one \
          for nodes (peer), the one that the proxy showed last (proxy).";
 
+    CLUSTER_VERSION: Gauge "rdb_cluster_version" [],
+        "Grows with every change of nodes, replicas or settings that this node knows of.";
+    NODES: Gauge "rdb_cluster_nodes" ["state"],
+        "Nodes of the cluster by state, as this node knows them.";
+    STEPS: Gauge "rdb_cluster_steps_pending" [],
+        "Steps that are left until every replica is where it should be.";
+    WARNINGS: Gauge "rdb_cluster_warnings" ["code"],
+        "What an operator should see to, by kind; rdbctl status has the messages.";
+
     PEER_REACHABLE: Gauge "rdb_peer_reachable" ["peer"],
         "1 if the other node answered this node's last hello message, else 0.";
     HAS_LEADER: Gauge "rdb_raft_has_leader" ["group"],

@@ -1,8 +1,10 @@
 //! Page: which figure is shown under which name?
 
+use api::cluster::{NodeState, WarningCode};
 use api::figures::{Figures, GroupFigures};
 use api::meter::Distribution;
 use api::service::Service;
+use api::status::Status;
 
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Dialect, Exposition};
@@ -19,6 +21,7 @@ pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
     of_requests(&mut page, door, &figures);
     of_connections(&mut page, &door.counters);
     of_certificates(&mut page, door);
+    of_cluster(&mut page, &door.service.status());
     of_consensus(&mut page, &figures);
     of_storage(&mut page, &figures);
     of_process(&mut page, Process::read());
@@ -72,6 +75,28 @@ fn of_certificates<S: Service>(page: &mut Exposition, door: &Door<S>) {
     let mut expiry = page.family(&metric::CERTIFICATE_EXPIRY);
     for (role, valid_until) in door.expiries.read() {
         expiry.sample(&[role.name()], valid_until.unix_seconds());
+    }
+}
+
+fn of_cluster(page: &mut Exposition, status: &Status) {
+    // A removed node learns nothing more, so its view would raise alerts for ever.
+    let overview = status.cluster.as_ref();
+    let overview = overview.filter(|it| it.nodes.iter().any(|node| node.node_id == status.node_id));
+    page.optional(&metric::CLUSTER_VERSION, overview.map(|it| it.version));
+    let mut nodes = page.family(&metric::NODES);
+    if let Some(overview) = overview {
+        for state in NodeState::ALL {
+            let count = overview.nodes.iter().filter(|node| node.state == *state).count();
+            nodes.sample(&[&state.to_string()], count);
+        }
+    }
+    page.optional(&metric::STEPS, overview.map(|it| it.steps.len()));
+    let mut warnings = page.family(&metric::WARNINGS);
+    if let Some(overview) = overview {
+        for code in WarningCode::ALL {
+            let count = overview.warnings.iter().filter(|warning| warning.code == *code).count();
+            warnings.sample(&[&code.to_string()], count);
+        }
     }
 }
 

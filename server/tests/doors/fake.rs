@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use api::cluster::{self, Order, Overview, Plan, Step};
 use api::figures::Figures;
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::outcome::Value;
@@ -36,6 +37,8 @@ pub struct Fake {
     /// How often it was asked for snapshots, and why it would not note that.
     pub snapshots_asked: AtomicUsize,
     pub snapshots_refused: Mutex<Option<Failure>>,
+    /// The orders that it took, and whether each was a dry run.
+    pub orders: Mutex<Vec<(Order, bool)>>,
     /// What the last call carried.
     pub last_call: Mutex<Option<Call>>,
     pub last_consistency: Mutex<Option<Consistency>>,
@@ -77,6 +80,21 @@ impl Fake {
     /// Nothing goes wrong any more.
     pub fn forget_plan(&self) {
         self.plan.lock().clear();
+    }
+
+    /// It is node `n1`, in this state, in an overview of the next version. While it drains or
+    /// leaves, a step is left.
+    pub fn becomes(&self, state: cluster::NodeState) {
+        let mut status = self.status();
+        let version = status.cluster.map_or(1, |overview| overview.version + 1);
+        let replicas = vec![cluster::Replica { gid: 0, role: cluster::Role::Learner }];
+        let node =
+            cluster::Node { name: "n1".into(), node_id: 1, state, replicas, ..<_>::default() };
+        let goes = matches!(state, cluster::NodeState::Draining | cluster::NodeState::Leaving);
+        let step = Step { gid: 1, node: "n1".into(), node_id: 1, action: cluster::Action::Drop };
+        let steps = Vec::from_iter(goes.then_some(step));
+        status.cluster = Some(Overview { version, nodes: vec![node], steps, ..<_>::default() });
+        *self.known.lock() = Some(status);
     }
 
     /// Writes a row past all doors.
@@ -216,6 +234,21 @@ impl Service for Fake {
     async fn list_collections(&self, call: Call) -> Result<Vec<String>, Failure> {
         self.mishap(call).await?;
         Ok(self.world.lock().collections.keys().cloned().collect())
+    }
+
+    /// Answers with what [`Self::known`] says, and changes nothing of it.
+    async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
+        self.mishap(call).await?;
+        let overview = self.status().cluster.unwrap_or_default();
+        let node_id = match &order {
+            Order::Drain(name) | Order::Undrain(name) | Order::Remove(name) => {
+                let absent = Failure::NoSuchNode { name: name.clone(), nodes: vec![] };
+                Some(overview.node(name).ok_or(absent)?.node_id)
+            }
+            Order::Set(_) => None,
+        };
+        self.orders.lock().push((order, dry_run));
+        Ok(Plan { version: overview.version, dry_run, node_id, steps: overview.steps })
     }
 
     fn ask_snapshots(&self) -> Result<Noted, Failure> {
