@@ -31,7 +31,7 @@ pub(crate) enum Attempt {
 }
 
 /// An attempt that failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Failed {
     pub(crate) trouble: Trouble,
     /// 0 if there was no answer.
@@ -55,7 +55,7 @@ pub(crate) struct Received {
     pub(crate) body: Vec<u8>,
 }
 
-/// Makes `post` a request to `/command` that the node is to answer within `patience`.
+/// Makes `post` a request with a JSON body that the node is to answer within `patience`.
 pub(crate) fn command(
     post: RequestBuilder,
     body: &[u8],

@@ -30,15 +30,15 @@ const STALE: &str = "stale";
 /// A connection to a cluster. Cheap to clone; clones share connections and budget.
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     stale: bool,
     key: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    http: reqwest::Client,
-    urls: Vec<Url>,
+pub(crate) struct Shared {
+    pub(crate) http: reqwest::Client,
+    pub(crate) urls: Vec<Url>,
     settings: Settings,
     /// The node that answered last: asked for what has no known leader.
     preferred: AtomicUsize,
@@ -326,17 +326,39 @@ impl Client {
         self.call(&Request { action, payload }, true).await
     }
 
-    /// Makes attempts until one is answered, or none can help any more.
     async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Answer, Error> {
+        let (shared, body) = (&*self.shared, request.json());
+        let post = |url, key: &str, patience| command(shared.http.post(url), &body, key, patience);
+        let read = |endpoint, it: Received| match judge(it.status, &it.headers, &it.body) {
+            Attempt::Answered(answer) => {
+                shared.answered(endpoint, &answer);
+                Ok(Ok(answer))
+            }
+            Attempt::Mismatch(answer) => {
+                shared.answered(endpoint, &answer);
+                Ok(Err(Error::Conflict { present: answer.row() }))
+            }
+            Attempt::Failed(failed) => Err(failed),
+        };
+        self.retry(request.action, reads, shared.endpoint(&request.payload), post, read).await
+    }
+
+    /// Makes attempts, from `endpoint` on, until one is answered or none can help any more.
+    pub(crate) async fn retry<T>(
+        &self,
+        what: &str,
+        reads: bool,
+        mut endpoint: usize,
+        request: impl Fn(Url, &str, Duration) -> RequestBuilder,
+        mut read: impl FnMut(usize, Received) -> Result<Result<T, Error>, Failed>,
+    ) -> Result<T, Error> {
         let shared = &*self.shared;
-        let body = request.json();
         // Made once: every attempt is the same request to whoever gets it (E1).
         let mut key: Arc<str> = match &self.key {
             Some(key) if !reads => Arc::clone(key),
             _ => random_key().into(),
         };
         let deadline = Instant::now() + shared.settings.timeout;
-        let mut endpoint = shared.endpoint(&request.payload);
         let mut attempts = 0;
         let mut unknown = false;
         shared.budget.lock().earn();
@@ -344,19 +366,11 @@ impl Client {
             let patience = remaining(deadline).min(shared.settings.attempt_timeout);
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
-            shared.settings.trace.step(Step::Asked { endpoint: &address, what: request.action });
-            let sent = send(command(shared.http.post(url), &body, &key, patience), patience).await;
-            let judged = sent.map(|it| judge(it.status, &it.headers, &it.body));
-            let failed = match judged.unwrap_or_else(Attempt::Failed) {
-                Attempt::Answered(answer) => {
-                    shared.answered(endpoint, &answer);
-                    return Ok(answer);
-                }
-                Attempt::Mismatch(answer) => {
-                    shared.answered(endpoint, &answer);
-                    return Err(Error::Conflict { present: answer.row() });
-                }
-                Attempt::Failed(failed) => failed,
+            shared.settings.trace.step(Step::Asked { endpoint: &address, what });
+            let sent = send(request(url, &key, patience), patience).await;
+            let failed = match sent.and_then(|received| read(endpoint, received)) {
+                Ok(result) => return result,
+                Err(failed) => failed,
             };
             attempts += 1;
             shared.leaders.lost(endpoint);
@@ -386,9 +400,17 @@ type Read<T> = fn(Received) -> Result<Result<T, Error>, Failed>;
 type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
 
 impl Shared {
+    pub(crate) fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn prefer(&self, endpoint: usize) {
+        self.preferred.store(endpoint, Ordering::Relaxed);
+    }
+
     /// Whom to ask first.
     fn endpoint(&self, payload: &Payload<'_>) -> usize {
-        let any = || self.preferred.load(Ordering::Relaxed);
+        let any = || self.preferred();
         match (payload.collection, payload.key, payload.consistency) {
             (Some(collection), Some(key), None) => {
                 self.leaders.endpoint(collection, key.as_bytes()).unwrap_or_else(any)
@@ -399,7 +421,7 @@ impl Shared {
 
     /// Remembers who answered, and whom to ask for the row's neighbours.
     fn answered(&self, endpoint: usize, answer: &Answer) {
-        self.preferred.store(endpoint, Ordering::Relaxed);
+        self.prefer(endpoint);
         if let (Some(shard), Some(name), Some(leader)) =
             (answer.shard, &answer.served_by, &answer.leader)
         {
@@ -412,7 +434,7 @@ impl Shared {
     }
 
     /// How long one attempt may take.
-    fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         self.settings.attempt_timeout.min(self.settings.timeout)
     }
 

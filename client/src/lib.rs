@@ -19,6 +19,7 @@
 //!
 //! [`stream::Stream`] suits thousands of calls a second: one connection carries them all, with
 //! keys and values of any bytes.
+//! [`cluster`] drains and removes nodes.
 //!
 //! # Invariants
 //!
@@ -36,6 +37,7 @@ mod answer;
 mod attempt;
 mod builder;
 mod calls;
+pub mod cluster;
 mod error;
 pub mod health;
 #[cfg(test)]

@@ -1,0 +1,156 @@
+//! Cluster: shows and changes nodes and the cluster's settings.
+//!
+//! ```no_run
+//! # async fn example(client: client::Client) -> Result<(), client::Error> {
+//! let order = client::cluster::Order::Drain("db3".to_owned());
+//! let plan = client.order(&order, false).await?;
+//! while !client.overview().await?.has_done(&order, &plan) {
+//!     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::Applied;
+pub use api::cluster::{
+    Action, Group, Node, NodeState, Order, Overview, Plan, Removed, Replica, Role, Setting,
+    Settings, Step, Warning, WarningCode,
+};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use reqwest::{Method, StatusCode, Url};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::answer::json;
+use crate::attempt::{Failed, Received, command, refused, send};
+use crate::calls::Client;
+use crate::error::Error;
+use crate::retry::Trouble;
+
+/// How long other endpoints may take after the first has given its overview.
+const STRAGGLERS_MAX: Duration = Duration::from_millis(300);
+
+/// How often a node without these routes is asked. A proxy may pick another node next time.
+const OLD_ANSWERS_MAX: u32 = 3;
+
+/// The code with which newer nodes, too, refuse changes while an old one is left.
+const UPGRADE_PENDING: &str = "upgrade_pending";
+
+impl Client {
+    /// Nodes, replicas and settings. All endpoints are asked and the newest answer counts,
+    /// because a node that is cut off keeps answering with what it knew.
+    pub async fn overview(&self) -> Result<Overview, Error> {
+        let shared = &*self.shared;
+        let asked = shared.urls.iter().map(|url| async move {
+            let request = shared.http.get(at(url.clone(), &["cluster"]));
+            json::<Overview>(&send(request, shared.patience()).await.ok()?.body).ok()
+        });
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        while let Some(answer) = asked.next().await {
+            let Some(first) = answer else { continue };
+            let others: Vec<_> = asked.take_until(sleep(STRAGGLERS_MAX)).collect().await;
+            let newer = |a, b| std::cmp::max_by_key(a, b, freshness);
+            return Ok(others.into_iter().flatten().fold(first, newer));
+        }
+        self.manage("overview", Method::GET, &["cluster"], &[], false).await
+    }
+
+    /// Has the cluster take an order, or with `dry_run` say what it would do. Returns before the
+    /// work is done: [`Overview::has_done`] tells when it is. An order may be repeated.
+    pub async fn order(&self, order: &Order, dry_run: bool) -> Result<Plan, Error> {
+        let (what, method, path, body) = match order {
+            Order::Drain(name) => ("drain", Method::POST, vec!["nodes", name, "drain"], vec![]),
+            Order::Undrain(name) => {
+                ("undrain", Method::POST, vec!["nodes", name, "undrain"], vec![])
+            }
+            Order::Remove(name) => ("remove", Method::DELETE, vec!["nodes", name], vec![]),
+            Order::Set(all) => ("set", Method::PATCH, vec!["cluster", "settings"], patch(all)),
+        };
+        self.manage(what, method, &path, &body, dry_run).await
+    }
+
+    /// Retries a request to a route that release 0.1.0 lacks.
+    async fn manage<T: DeserializeOwned>(
+        &self,
+        what: &str,
+        method: Method,
+        path: &[&str],
+        body: &[u8],
+        dry_run: bool,
+    ) -> Result<T, Error> {
+        let request = |url, key: &str, patience| {
+            let mut url = at(url, path);
+            url.set_query(dry_run.then_some("dry_run=true"));
+            command(self.shared.http.request(method.clone(), url), body, key, patience)
+        };
+        let mut refusals = Refusals::default();
+        let read = |endpoint, it: Received| {
+            if !it.status.is_success() {
+                return Err(refusals.note(&it));
+            }
+            self.shared.prefer(endpoint);
+            Ok(json(&it.body))
+        };
+        let reads = dry_run || method.is_safe();
+        let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
+        match (result, refusals.last) {
+            // A node's own reason says more than a dead or old endpoint that came last.
+            (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
+            (result, _) => result,
+        }
+    }
+}
+
+/// Orders the overviews of several nodes: by version, then by how many nodes each one hears.
+#[must_use]
+pub fn freshness(overview: &Overview) -> (u64, usize) {
+    (overview.version, overview.nodes.iter().filter(|node| node.reachable).count())
+}
+
+/// The refusals that one call has met.
+#[derive(Default)]
+struct Refusals {
+    /// How often each node answered that it has no such route.
+    old: BTreeMap<String, u32>,
+    /// The last other one.
+    last: Option<Failed>,
+}
+
+impl Refusals {
+    fn note(&mut self, it: &Received) -> Failed {
+        let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
+        let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
+        let Some(node) = node.filter(|_| is_old) else {
+            return self.last.insert(refused(it.status, &it.headers, &it.body)).clone();
+        };
+        let answers = self.old.entry(node.to_owned()).or_default();
+        *answers += 1;
+        let retryable = *answers < OLD_ANSWERS_MAX || self.last.is_some();
+        let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
+        let message = format!(
+            "an older release runs on {names}, which cannot show or change the cluster's nodes: \
+             upgrade every node"
+        );
+        let trouble = Trouble::refused(Applied::No, false, retryable);
+        Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
+    }
+}
+
+/// The endpoint's URL of a path below `/v1`. Segments are escaped.
+fn at(mut url: Url, path: &[&str]) -> Url {
+    url.path_segments_mut().expect("an HTTP URL has a path").clear().push("v1").extend(path);
+    url
+}
+
+fn patch(settings: &[Setting]) -> Vec<u8> {
+    let fields = settings.iter().map(|setting| match setting {
+        Setting::Replicas(replicas) => ("replicas", json!(replicas)),
+        Setting::ReplaceAfterMs(millis) => ("replace_after_ms", json!(millis)),
+    });
+    fields.collect::<Value>().to_string().into_bytes()
+}
