@@ -2,9 +2,10 @@
 //!
 //! * [`target`] has the flags of every verb.
 //! * [`data`] reads and writes rows, [`cluster`] looks at nodes and groups,
-//!   [`tool`] needs no cluster at all.
+//!   [`change`] changes them, [`tool`] needs no cluster at all.
 //! * [`value`] parses durations, addresses and other values of flags.
 
+pub mod change;
 pub mod cluster;
 pub mod data;
 pub mod target;
@@ -13,6 +14,7 @@ pub mod value;
 
 use clap::{Parser, Subcommand};
 
+pub use change::{ChangeFlags, NodeVerb, SettingsVerb};
 pub use cluster::{
     Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, WorkloadKind,
 };
@@ -30,6 +32,7 @@ Examples:
   rdbctl get users alice                   prints its value
   rdbctl scan users --prefix a             lists rows by key
   rdbctl status                            how the cluster is, on one screen
+  rdbctl node drain db3                    moves its replicas to other nodes
   rdbctl status -e db1:8080 --cacert ca.crt
 
 Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
@@ -38,7 +41,7 @@ of those nodes. `rdbctl config` shows what is used.
 
 A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
 
-/// Reads and writes rows of an rdb cluster, and shows how the cluster is.
+/// Reads and writes rows of an rdb cluster, shows how it is, and changes its nodes.
 #[derive(Debug, Parser)]
 #[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
 pub struct Cli {

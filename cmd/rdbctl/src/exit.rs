@@ -10,8 +10,8 @@ pub const CODES: [(Exit, &str); 10] = [
     (Exit::NotFound, "not found"),
     (Exit::Unreachable, "cannot connect, or TLS"),
     (Exit::Unavailable, "cluster not available, certainly not applied"),
-    (Exit::Conflict, "conflict: the condition does not hold"),
-    (Exit::Unknown, "outcome unknown: the write may have taken effect"),
+    (Exit::Conflict, "conflict: the condition does not hold, or the cluster refuses the change"),
+    (Exit::Unknown, "outcome unknown: the write may have taken effect, or the change goes on"),
     (Exit::Limit, "over a limit, certainly not applied"),
     (Exit::Unhealthy, "unhealthy (health, status --check, bench)"),
 ];

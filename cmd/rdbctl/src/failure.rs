@@ -29,6 +29,8 @@ pub enum Asked<'a> {
     Read,
     /// A change, under this idempotency key.
     Write(&'a str),
+    /// A change of nodes or settings, which may be repeated as it is.
+    Order,
 }
 
 impl Failure {
@@ -55,7 +57,7 @@ impl Failure {
             Error::NotApplied { code, message } => not_applied(code, message),
             Error::Unknown { .. } => (Exit::Unknown, again_hint(asked)),
             Error::Garbled { .. } => match asked {
-                Asked::Write(_) => (Exit::Unknown, again_hint(asked)),
+                Asked::Write(_) | Asked::Order => (Exit::Unknown, again_hint(asked)),
                 Asked::Read => (
                     Exit::Failure,
                     "is every endpoint a node, or a proxy that asks one?".to_owned(),
@@ -114,6 +116,9 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "value_key_conflict" => {
             (Exit::Conflict, "somebody wrote other bytes under that key: delete it by key first")
         }
+        "no_such_node" => (Exit::NotFound, "`rdbctl node list` shows the nodes"),
+        "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl node list` shows the nodes"),
+        "upgrade_pending" => (Exit::Conflict, "nothing changed; ask again after the upgrade"),
         "not_text" => (Exit::Failure, "read it by the interface that wrote it"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor"),
         "idempotency_key_reused" => {
@@ -158,6 +163,7 @@ fn is_certificate_error(message: &str) -> bool {
 fn again_hint(asked: Asked<'_>) -> String {
     match asked {
         Asked::Read => STATUS.to_owned(),
+        Asked::Order => format!("the same command is safe to repeat; {STATUS}"),
         Asked::Write(key) => format!(
             "the same command with --idempotency-key {key} within {} minutes \
              takes effect at most once",

@@ -6,9 +6,9 @@
 //! * [`cli`] is the command line: verbs, flags, examples.
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
 //! * [`run`] makes the calls; with [`mod@bench`] it makes many.
-//! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`] and
-//!   [`settings`] turn answers into text, with sheets ([`sheet`]) and sizes ([`size`]); [`failure`]
-//!   turns errors into a message, a hint and one of the codes of [`exit`].
+//! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
+//!   [`change`] and [`settings`] turn answers into text, with sheets ([`sheet`]) and sizes
+//!   ([`size`]); [`failure`] turns errors into a message, a hint and one of the codes of [`exit`].
 //!
 //! # Not here
 //!
@@ -16,6 +16,7 @@
 //! Colour: no answer has any.
 
 pub mod bench;
+pub mod change;
 pub mod cli;
 mod connect;
 pub mod consent;
@@ -27,6 +28,7 @@ pub mod input;
 pub mod location;
 pub mod manual;
 mod output;
+pub mod overview;
 pub mod rows;
 pub mod run;
 pub mod settings;

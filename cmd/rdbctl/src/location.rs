@@ -18,8 +18,20 @@ pub struct Location {
     pub located: Located,
     /// The node that leads its group, if anybody knows.
     pub leader: Option<String>,
+    /// The nodes with a replica of its group, if anybody knows.
+    pub holders: Option<Vec<String>>,
     /// What each endpoint has; `None`: nobody asked them.
     pub held: Option<Vec<Held>>,
+}
+
+impl Location {
+    /// A node without a replica answers from another node's, which says nothing about it.
+    fn state_at(&self, held: &Located) -> &'static str {
+        match (&self.holders, &held.served_by) {
+            (Some(holders), Some(node)) if !holders.contains(node) => "no replica",
+            _ => state(&self.located, held),
+        }
+    }
 }
 
 /// Shows the location.
@@ -64,7 +76,7 @@ fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
         let found = located.as_ref().ok();
         let row = found.and_then(|located| located.row.as_ref());
         let state = match located {
-            Ok(located) => state(&location.located, located).to_owned(),
+            Ok(located) => location.state_at(located).to_owned(),
             Err(error) => silence(error),
         };
         sheet.add([
@@ -121,7 +133,7 @@ fn replica_object(location: &Location, held: &Held) -> Value {
             "node": located.served_by,
             "version": version(located.row.as_ref()),
             "bytes": bytes(located.row.as_ref()),
-            "state": state(&location.located, located),
+            "state": location.state_at(located),
         }),
         Err(error) => json!({"endpoint": endpoint, "silence": silence(error)}),
     }
@@ -156,6 +168,7 @@ mod tests {
             key: "alice".to_owned(),
             located: located(Some(("12345", 7)), "a"),
             leader: Some("b".to_owned()),
+            holders: None,
             held: None,
         }
     }
@@ -192,6 +205,13 @@ https://c:1  -     -        -      refused
         assert_eq!(render(&with_replicas(), Form::Table), expected);
         let alone = render(&location(), Form::Table);
         assert!(expected.starts_with(&alone) && !alone.contains("ENDPOINT"), "{alone}");
+    }
+
+    #[test]
+    fn a_node_without_a_replica_is_not_behind() {
+        let location = Location { holders: Some(vec!["a".to_owned()]), ..with_replicas() };
+        let text = render(&location, Form::Plain);
+        assert!(text.contains("a\t7\t5\tsame\n") && text.contains("3\tno replica\n"), "{text}");
     }
 
     #[test]

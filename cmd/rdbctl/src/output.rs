@@ -79,6 +79,18 @@ impl Progress {
         self.mode == Mode::Replace
     }
 
+    /// Says something that stays on the screen.
+    pub(crate) fn note(&mut self, line: &str) {
+        match self.mode {
+            Mode::Quiet => {}
+            Mode::Replace => {
+                note(format_args!("{CLEAR_LINE}{line}"));
+                self.last.clear();
+            }
+            Mode::Lines => note(line),
+        }
+    }
+
     pub(crate) fn tell(&mut self, line: &str) {
         if line == self.last {
             return;

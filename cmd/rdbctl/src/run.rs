@@ -1,6 +1,7 @@
 //! Run: does what the command line says.
 
 mod bench;
+mod change;
 mod cluster;
 mod data;
 

@@ -66,6 +66,11 @@ impl Round {
         for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
             self.met.insert(status.node.clone());
             self.known.extend(status.nodes.iter().map(|node| node.name.clone()));
+            // A replica that has moved away takes no snapshot any more.
+            if let Some(own) = status.cluster.as_ref().and_then(|it| it.node(&status.node)) {
+                let holds = |gid| own.replicas.iter().any(|replica| replica.gid == gid);
+                self.wanted.retain(|(node, gid), _| *node != own.name || holds(*gid));
+            }
             for group in &status.groups {
                 let Some(snapshot) = &group.snapshot else { continue };
                 let place = (status.node.clone(), group.gid);
@@ -172,6 +177,7 @@ fn object(((node, gid), Wanted { index, taken }): (&(String, u32), &Wanted)) -> 
 #[cfg(test)]
 mod tests {
     use client::Error;
+    use client::cluster::{Node, Overview, Replica};
     use client::snapshots::{Goal, Noted};
     use client::status::{GroupStatus, NodeStatus, Status};
 
@@ -222,6 +228,17 @@ a     1      9      2.0 KiB  state_9.gz
 b     1      12     2.0 KiB  state_12.gz
 ";
         assert_eq!(round.render(Form::Table), expected);
+    }
+
+    #[test]
+    fn a_replica_that_has_moved_away_is_not_waited_for() {
+        let mut round = Round::of(&[noted("a", &[(0, 5), (1, 9)]), noted("b", &[(1, 9)])]);
+        let replicas = vec![Replica::default()];
+        let nodes = vec![Node { name: "a".to_owned(), replicas, ..Node::default() }];
+        let mut drained = has("a", &[(0, 5)]);
+        drained.status.as_mut().unwrap().cluster = Some(Overview { nodes, ..Overview::default() });
+        round.look(&[drained]);
+        assert!(round.progress().starts_with("1 of 2 snapshots are there; missing: group 1 of b"));
     }
 
     #[test]

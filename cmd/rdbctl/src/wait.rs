@@ -1,21 +1,24 @@
 //! Wait: what is missing before the cluster serves? Pure.
 
 use api::limits::SHARDS;
+use client::cluster::NodeState;
 use serde_json::json;
 
+use crate::change::steps_left;
 use crate::cli::Form;
 use crate::sheet::visible;
 use crate::status::Report;
 use crate::status::report::Node;
 
 /// What is missing; `None`: nothing. `nodes`: so many ready ones are enough;
-/// without it all that are known, and an answer from every endpoint.
+/// without it all that are known, an answer from every endpoint, and no step left.
 #[must_use]
 pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
     // Reasons are the nodes' words.
     cluster(report)
         .or_else(|| groups(report))
         .or_else(|| members(report, nodes))
+        .or_else(|| steps_left(&report.steps).filter(|_| nodes.is_none()))
         .as_deref()
         .map(visible)
 }
@@ -23,6 +26,9 @@ pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
 fn cluster(report: &Report) -> Option<String> {
     if !report.has_answers() {
         return Some(format!("no endpoint answers ({})", silent(report).unwrap_or_default()));
+    }
+    if report.nodes.is_empty() {
+        return Some("only removed nodes answer; give --endpoints a member".to_owned());
     }
     if report.cluster_id.is_empty() {
         return Some(because("there is no cluster yet", report));
@@ -73,6 +79,9 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
         let absent = report.nodes.iter().find(|node| !is_ready(node));
         return Some(match absent {
             Some(Node { name, reason: Some(reason), .. }) => format!("{text}; {name}: {reason}"),
+            Some(Node { name, state: Some(NodeState::Dead), .. }) => {
+                format!("{text}; {name} is dead: start it or remove it")
+            }
             Some(Node { name, reachable: false, .. }) => format!("{text}; {name} is not reachable"),
             Some(Node { name, .. }) => format!("{text}; {name} is not"),
             None => text,
@@ -130,6 +139,7 @@ mod tests {
             endpoints: vec![endpoint],
             nodes: ["a", "b", "c"].map(node_named).into(),
             groups: vec![group(0, 0), group(1, 512), group(2, 512)],
+            ..Report::default()
         }
     }
 

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
 use crate::bench::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
+use crate::cli::change::{NodeVerb, SettingsVerb};
 use crate::cli::value::{bytes, duration, span};
 
 /// What can be done with the cluster.
@@ -19,7 +20,27 @@ pub enum ClusterVerb {
   rdbctl status --watch                   again every second, until Ctrl-C
   rdbctl status --check -o json           exit code 10 if something is wrong")]
     Status(Status),
-    /// List the nodes.
+    /// List, drain, undrain or remove nodes.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  rdbctl node list
+  rdbctl node drain db3 && rdbctl node remove db3
+
+A change waits until it is done. It goes on after Ctrl-C, and may be repeated.
+To add a node, start `rdb node` on an empty directory with a member among its peer.seeds,
+or run `rdb dev add-node`."
+    )]
+    Node(NodeVerb),
+    /// Show or change the settings of the whole cluster.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  rdbctl cluster show
+  rdbctl cluster set replicas=3 replace_after=5m"
+    )]
+    Cluster(SettingsVerb),
+    /// List the nodes with their readiness, lag and disk space.
     #[command(after_help = "Examples:
   rdbctl nodes
   rdbctl nodes -o ndjson")]
@@ -42,7 +63,8 @@ With -q only the endpoints that are not ready are shown: if all are, nothing.")]
   rdbctl wait
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
-A node that no endpoint leads to counts as ready if another node reaches it.")]
+A node that no endpoint leads to counts as ready if another node reaches it. Without --nodes
+it also waits until no replica is on the move, and for dead nodes until they are removed.")]
     Wait(Wait),
     /// Have each endpoint's node take a snapshot of its groups now, and wait until they are there.
     #[command(after_help = "Examples:

@@ -13,13 +13,16 @@ use crate::exit::Exit;
 use crate::failure::{Failure, silence};
 use crate::location::Location;
 use crate::output::{self, Progress};
-use crate::run::{Contact, Done, bench, deliver, read_failure, undelivered};
+use crate::run::{Contact, Done, bench, change, deliver, read_failure, undelivered};
 use crate::snapshot::Round;
 use crate::status::{Report, list, problem, screen};
 use crate::{health, location, wait};
 
 /// Between two looks at a cluster that is waited for: a fraction of an election.
-const WAIT_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const WAIT_PAUSE: Duration = Duration::from_millis(200);
+
+/// Nodes notice a death within this time: they greet every second, and wait a second for it.
+const NOTICED_WITHIN: Duration = Duration::from_millis(2_200);
 
 /// Does what a verb says.
 pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Done, Failure> {
@@ -27,6 +30,8 @@ pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Don
     match verb {
         ClusterVerb::Status(args) if args.watch => watch(contact, args, form).await,
         ClusterVerb::Status(args) => status(contact, args, form).await,
+        ClusterVerb::Node(verb) => change::node(contact, verb, form).await,
+        ClusterVerb::Cluster(verb) => change::settings(contact, verb, form).await,
         ClusterVerb::Nodes => Ok(list::nodes(&report(contact).await?, form).into()),
         ClusterVerb::Groups => Ok(list::groups(&report(contact).await?, form).into()),
         ClusterVerb::Health(args) => health(contact, args, form).await,
@@ -46,11 +51,23 @@ async fn status(contact: &Contact, args: &Status, form: Form) -> Result<Done, Fa
     Ok(Done { text, exit, ..Done::default() })
 }
 
-/// What the endpoints know, if any of them answers.
+/// What the endpoints know, if any of them answers. While a node may just have died, they are
+/// asked again: an address that is silent does not tell which node it was.
 async fn report(contact: &Contact) -> Result<Report, Failure> {
-    let seen = contact.client.statuses().await;
-    let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
-    all_silent(silent, "no endpoint gives a status").map_or_else(|| Ok(Report::of(&seen)), Err)
+    let started = Instant::now();
+    loop {
+        let is_last = started.elapsed() >= NOTICED_WITHIN;
+        let seen = contact.client.statuses().await;
+        let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
+        if let Some(failure) = all_silent(silent, "no endpoint gives a status") {
+            return Err(failure);
+        }
+        let report = Report::of(&seen);
+        if is_last || !report.may_miss_a_death() {
+            return Ok(report);
+        }
+        sleep(WAIT_PAUSE).await;
+    }
 }
 
 /// The failure if every endpoint failed. The first error decides code and hint.
@@ -113,7 +130,11 @@ async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failur
     let mut missing = "no endpoint answered in time".to_owned();
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
         let report = Report::of(&seen);
+        let is_early = started.elapsed() < NOTICED_WITHIN.min(args.patience / 4);
         match wait::missing(&report, args.nodes) {
+            None if is_early && report.may_miss_a_death() => {
+                missing = "an endpoint is silent, and its node may just have died".to_owned();
+            }
             None => return Ok(wait::render(&report, started.elapsed().as_millis(), form).into()),
             Some(still) => missing = still,
         }
@@ -173,6 +194,7 @@ async fn inspect(contact: &Contact, args: &InspectKey, form: Form) -> Result<Don
         collection: collection.clone(),
         key: key.clone(),
         leader: group.and_then(|group| group.leader.clone()),
+        holders: group.map(|group| group.replicas.iter().map(|it| it.node.clone()).collect()),
         located,
         held,
     };

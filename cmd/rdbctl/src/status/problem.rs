@@ -1,5 +1,6 @@
 //! Problem: what is wrong with the cluster, and what should be done?
 
+use client::cluster::{NodeState, Role, Warning, WarningCode};
 use serde::Serialize;
 
 use crate::size::short;
@@ -11,6 +12,8 @@ pub const LAG_ENTRIES_MAX: u64 = 1_000;
 /// A replica applies what nobody there waits for up to four seconds late, which is thousands of
 /// entries under load. The alert rule has the same limit.
 pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
+
+const ADD_A_NODE: &str = "`rdbctl node --help` says how to add a node";
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,12 +38,20 @@ pub fn problems(report: &Report) -> Vec<Problem> {
     for group in &report.groups {
         leadership(group, report, &mut found);
     }
+    found.extend(report.warnings.iter().filter_map(of_warning));
     nodes(report, &mut found);
     for group in &report.groups {
         lag(group, &mut found);
     }
     endpoints(report, &mut found);
     found
+}
+
+/// The problem behind a warning, if it is one. A rolling upgrade is none, and a lost majority
+/// is judged from all answers together.
+pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
+    matches!(warning.code, WarningCode::NoSpare | WarningCode::SingleVoter)
+        .then(|| Problem::new(&warning.message, ADD_A_NODE))
 }
 
 fn cluster(report: &Report, found: &mut Vec<Problem>) {
@@ -62,8 +73,7 @@ fn cluster(report: &Report, found: &mut Vec<Problem>) {
 
 fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
     let gid = group.gid;
-    let of = group.replicas.len();
-    let up = group.replicas.iter().filter(|replica| replica.up).count();
+    let (up, of) = group.voters_up();
     match (&group.leader, group.spare) {
         (_, None) => found.push(Problem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up"),
@@ -75,11 +85,7 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
         )),
         (Some(_), Some(0)) if of > 1 => found.push(Problem::new(
             format!("group {gid} cannot lose one more of its {up} replicas that are up"),
-            if up == of {
-                "found clusters of three or five nodes".to_owned()
-            } else {
-                bring_back(group, report)
-            },
+            if up == of { ADD_A_NODE.to_owned() } else { bring_back(group, report) },
         )),
         (Some(_), Some(_)) => {}
     }
@@ -88,7 +94,7 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
 /// What to do for the replicas that are not up.
 fn bring_back(group: &Group, report: &Report) -> String {
     let runs = |name: &str| report.nodes.iter().any(|node| node.name == name && node.reachable);
-    let down = group.replicas.iter().filter(|replica| !replica.up);
+    let down = group.voters().filter(|replica| !replica.up);
     let (idle, gone): (Vec<_>, Vec<_>) =
         down.map(|replica| replica.node.as_str()).partition(|name| runs(name));
     let start = (!gone.is_empty()).then(|| format!("start again: {}", gone.join(", ")));
@@ -100,11 +106,18 @@ fn bring_back(group: &Group, report: &Report) -> String {
 fn nodes(report: &Report, found: &mut Vec<Problem>) {
     for node in &report.nodes {
         let name = &node.name;
+        if node.state == Some(NodeState::Leaving) {
+            // It need not answer any more.
+            continue;
+        }
         if !node.reachable {
-            found.push(Problem::new(
-                format!("{name} is not reachable"),
-                "is its process up? its log says more",
-            ));
+            let remove = format!("start it again, or `rdbctl node remove {name}` if it is lost");
+            let (what, hint) = match node.state {
+                Some(NodeState::Dead) => ("not reachable, and counts as dead", &*remove),
+                Some(NodeState::Drained) => ("not reachable", &*remove),
+                _ => ("not reachable", "is its process up? its log says more"),
+            };
+            found.push(Problem::new(format!("{name} is {what}"), hint));
         } else if !node.unreachable_from.is_empty() && !is_idle(node, report) {
             let from = node.unreachable_from.join(", ");
             found.push(Problem::new(
@@ -142,9 +155,12 @@ fn no_room(node: &Node) -> Option<Problem> {
 
 fn lag(group: &Group, found: &mut Vec<Problem>) {
     let gid = group.gid;
-    for Replica { node, applied, lag, .. } in group.replicas.iter().filter(|replica| replica.up) {
+    let committed = group.committed.unwrap_or(0);
+    // A new replica is behind until it has copied the group.
+    let is_due = |it: &&Replica| it.up && !matches!(it.role, Role::Waiting | Role::Copying);
+    for Replica { node, applied, lag, .. } in group.replicas.iter().filter(is_due) {
         let lag = lag.unwrap_or(0);
-        let unapplied = applied.map_or(0, |applied| group.committed.saturating_sub(applied));
+        let unapplied = applied.map_or(0, |applied| committed.saturating_sub(applied));
         if lag > LAG_ENTRIES_MAX {
             found.push(Problem::new(
                 format!("{node} is {lag} entries behind in group {gid}"),
@@ -161,6 +177,12 @@ fn lag(group: &Group, found: &mut Vec<Problem>) {
 
 fn endpoints(report: &Report, found: &mut Vec<Problem>) {
     for endpoint in &report.endpoints {
+        if let Some(node) = endpoint.node.as_ref().filter(|_| endpoint.removed) {
+            found.push(Problem::new(
+                format!("{} is {node}, which was removed from the cluster", endpoint.address),
+                "stop it, and take it out of --endpoints",
+            ));
+        }
         if let Some(silence) = &endpoint.silence {
             found.push(Problem::new(
                 format!("{} gives no status: {silence}", endpoint.address),

@@ -3,10 +3,14 @@
 //! A node knows best about itself, a leader about its group. Where answers
 //! differ, the higher term is right, then the leader's own, then the one that
 //! has seen more committed.
+//! The newest overview says which nodes and replicas there are; release 0.1.0 gives none.
 
 use std::collections::BTreeMap;
 
-use client::status::{GroupStatus, ReplicaState, Seen, SnapshotStatus, Status, StorageStatus};
+use client::cluster::{self, NodeState, Overview, Role, Settings, Step, Warning, WarningCode};
+use client::status::{
+    GroupStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status, StorageStatus,
+};
 use serde::Serialize;
 
 use crate::failure::silence;
@@ -22,6 +26,12 @@ pub struct Report {
     pub nodes: Vec<Node>,
     /// All groups, by id.
     pub groups: Vec<Group>,
+    /// The cluster's settings, if a node tells them.
+    pub settings: Option<Settings>,
+    /// What is left to do until every replica is where it should be.
+    pub steps: Vec<Step>,
+    /// What the nodes warn of.
+    pub warnings: Vec<Warning>,
 }
 
 /// An address that was asked.
@@ -35,6 +45,8 @@ pub struct Endpoint {
     pub cluster_id: String,
     /// Why there was no answer.
     pub silence: Option<String>,
+    /// Its node was removed from the cluster.
+    pub removed: bool,
 }
 
 /// A node.
@@ -44,6 +56,8 @@ pub struct Node {
     pub name: String,
     /// Its id; 0 before it has one.
     pub node_id: u64,
+    /// What it is to the cluster, if a node tells.
+    pub state: Option<NodeState>,
     /// Whether it takes requests; `None` if it was not asked.
     pub ready: Option<bool>,
     /// Why not, if not.
@@ -63,12 +77,12 @@ pub struct Group {
     pub gid: u32,
     /// The node that leads it, if known.
     pub leader: Option<String>,
-    /// The current term.
-    pub term: u64,
+    /// The current term; `None` if no node with a replica was asked.
+    pub term: Option<u64>,
     /// The last index that any answer knows to be committed.
-    pub committed: u64,
+    pub committed: Option<u64>,
     /// The last index applied at whoever knows best.
-    pub applied: u64,
+    pub applied: Option<u64>,
     /// Shards it owns.
     pub shards: usize,
     /// Bytes of its state: at its leader, or else the most that a node has.
@@ -77,7 +91,7 @@ pub struct Group {
     pub snapshot: Option<SnapshotStatus>,
     /// Its replicas, in the order of their nodes' names.
     pub replicas: Vec<Replica>,
-    /// How many more nodes it may lose and go on; `None` if it has no majority now.
+    /// How many more voters it may lose and go on; `None` if it has no majority now.
     pub spare: Option<usize>,
 }
 
@@ -88,6 +102,8 @@ pub struct Replica {
     pub node: String,
     /// What it does in the group.
     pub state: ReplicaState,
+    /// Whether it votes, and why not.
+    pub role: Role,
     /// Its node takes part in the group: it says so itself, or, if it was not asked, another
     /// node that takes part reaches it.
     pub up: bool,
@@ -99,23 +115,43 @@ pub struct Replica {
 
 impl Report {
     /// The picture that `seen` makes. Only the cluster that most answers belong
-    /// to is in it; foreign endpoints stand in the list of endpoints alone.
+    /// to is in it; foreign and removed nodes stand in the list of endpoints alone.
     #[must_use]
     pub fn of(seen: &[Seen]) -> Self {
         let cluster_id = cluster_of_most(seen);
         let ours =
             |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
+        let all = || seen.iter().filter_map(|seen| seen.status.as_ref().ok()).filter(ours);
+        let overviews = all().filter_map(|status| status.cluster.as_ref());
+        let newest = overviews.max_by_key(|overview| cluster::freshness(overview));
+        let unknown = Overview::default();
+        let overview = newest.unwrap_or(&unknown);
+        let is_gone = |status: &Status| ours(&status) && has_ended(overview, status.node_id);
         // By name: several endpoints, one of them a proxy, may lead to one node.
-        let answers: BTreeMap<&str, &Status> = seen
-            .iter()
-            .filter_map(|seen| seen.status.as_ref().ok())
-            .filter(ours)
-            .map(|status| (status.node.as_str(), status))
-            .collect();
+        let answers: BTreeMap<&str, &Status> =
+            all().filter(|status| !is_gone(status)).map(|status| (&*status.node, status)).collect();
         let answers: Vec<_> = answers.into_values().collect();
-        let nodes = nodes(&answers);
-        let groups = groups(&answers, &nodes);
-        Self { cluster_id, endpoints: seen.iter().map(endpoint).collect(), nodes, groups }
+        let endpoints = seen.iter().map(|seen| endpoint(seen, is_gone)).collect();
+        if answers.is_empty() {
+            return Self { cluster_id, endpoints, ..Self::default() };
+        }
+        let nodes = nodes(&answers, overview);
+        Self {
+            cluster_id,
+            endpoints,
+            groups: groups(&answers, &nodes, overview),
+            nodes,
+            settings: newest.map(|overview| overview.settings),
+            steps: overview.steps.clone(),
+            warnings: warnings(&answers, overview),
+        }
+    }
+
+    /// Whether a silent endpoint could be a node that is up only by the word of others.
+    #[must_use]
+    pub fn may_miss_a_death(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
+            && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
     }
 
     /// Whether anybody answered at all.
@@ -131,7 +167,38 @@ impl Report {
     }
 }
 
-fn endpoint(seen: &Seen) -> Endpoint {
+impl Group {
+    /// The replicas that count in majorities.
+    pub fn voters(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|replica| replica.role == Role::Voter)
+    }
+
+    /// How many voters are up, and of how many.
+    #[must_use]
+    pub fn voters_up(&self) -> (usize, usize) {
+        (self.voters().filter(|replica| replica.up).count(), self.voters().count())
+    }
+}
+
+/// Whether the id was removed, or a later one has taken its name.
+fn has_ended(overview: &Overview, node_id: u64) -> bool {
+    let node = overview.nodes.iter().find(|node| node.node_id == node_id);
+    overview.removed.iter().any(|removed| removed.node_id == node_id)
+        || node.is_some_and(|node| overview.node(&node.name) != Some(node))
+}
+
+/// The overview's warnings, and what each node knows of seeds.
+fn warnings(answers: &[&Status], overview: &Overview) -> Vec<Warning> {
+    let mut all = overview.warnings.clone();
+    for warning in answers.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings) {
+        if warning.code == WarningCode::LoneSeeds && !all.contains(warning) {
+            all.push(warning.clone());
+        }
+    }
+    all
+}
+
+fn endpoint(seen: &Seen, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
     let address = seen.endpoint.clone();
     match &seen.status {
         Ok(status) => Endpoint {
@@ -139,6 +206,7 @@ fn endpoint(seen: &Seen) -> Endpoint {
             node: Some(status.node.clone()),
             cluster_id: status.cluster_id.clone(),
             silence: None,
+            removed: is_gone(status),
         },
         Err(error) => Endpoint { address, silence: Some(silence(error)), ..Endpoint::default() },
     }
@@ -155,7 +223,7 @@ fn cluster_of_most(seen: &[Seen]) -> String {
     most.map_or_else(String::new, |(id, _)| id.to_owned())
 }
 
-fn nodes(answers: &[&Status]) -> Vec<Node> {
+fn nodes(answers: &[&Status], overview: &Overview) -> Vec<Node> {
     let have_groups = answers.iter().any(|status| !status.groups.is_empty());
     let mut nodes: BTreeMap<&str, Node> = BTreeMap::new();
     for status in answers {
@@ -167,7 +235,7 @@ fn nodes(answers: &[&Status]) -> Vec<Node> {
         own.storage = status.storage;
         // A node that runs no group does not talk to its peers, so its view is ignored.
         let is_idle = have_groups && status.groups.is_empty();
-        for other in status.nodes.iter().filter(|_| !is_idle) {
+        for other in status.nodes.iter().filter(|it| !is_idle && !has_ended(overview, it.node_id)) {
             let node = nodes.entry(&other.name).or_default();
             node.node_id = node.node_id.max(other.node_id);
             node.reachable |= other.reachable;
@@ -176,18 +244,23 @@ fn nodes(answers: &[&Status]) -> Vec<Node> {
             }
         }
     }
+    for member in &overview.nodes {
+        let node = nodes.entry(&member.name).or_default();
+        (node.node_id, node.state) = (member.node_id, Some(member.state));
+    }
     let named = nodes.into_iter().map(|(name, node)| Node { name: name.to_owned(), ..node });
     named.collect()
 }
 
-fn groups(answers: &[&Status], nodes: &[Node]) -> Vec<Group> {
-    let mut views: BTreeMap<u32, Vec<View<'_>>> = BTreeMap::new();
+fn groups(answers: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group> {
+    let mut views: BTreeMap<u32, Vec<View<'_>>> =
+        overview.groups.iter().map(|group| (group.gid, Vec::new())).collect();
     for status in answers {
         for group in &status.groups {
             views.entry(group.gid).or_default().push(View { from: &status.node, group });
         }
     }
-    views.values().filter_map(|views| merged(views, nodes)).collect()
+    views.iter().map(|(gid, views)| merged(*gid, views, nodes, overview)).collect()
 }
 
 /// A group, seen from a node.
@@ -205,57 +278,71 @@ impl View<'_> {
     }
 }
 
-fn merged(views: &[View<'_>], nodes: &[Node]) -> Option<Group> {
-    let best = views.iter().max_by_key(|view| view.authority())?;
-    // Each replica measures itself: of several, the leader's counts.
-    let leader = views.iter().find(|view| Some(view.from) == best.group.leader.as_deref());
-    let heard = || leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
-    let committed = views.iter().map(|view| view.group.committed).max().unwrap_or(0);
-    let mut replicas: Vec<_> = best.group.replicas.iter().collect();
-    replicas.sort_by(|a, b| a.node.cmp(&b.node));
-    let replicas: Vec<_> = replicas
-        .into_iter()
-        .map(|replica| {
-            let own = views.iter().find(|view| view.from == replica.node).map(|view| view.group);
-            let itself = own
-                .and_then(|group| group.replicas.iter().find(|other| other.node == replica.node));
-            let known = itself.unwrap_or(replica);
-            let node = nodes.iter().find(|node| node.name == replica.node);
-            let was_asked = node.is_some_and(|node| node.ready.is_some());
-            // What a node had before it was wiped is no replica.
-            let is_there = own.is_some() || !was_asked;
-            let applied = known.applied.filter(|_| is_there);
-            // What it knows to be committed is in its log, even if it has yet to apply it.
-            let has = own.map(|group| group.committed).or(applied);
-            Replica {
-                node: known.node.clone(),
-                state: known.state,
-                up: is_there && node.is_some_and(|node| node.reachable),
-                applied,
-                lag: has.map(|has| committed.saturating_sub(has)),
-            }
-        })
-        .collect();
-    Some(Group {
-        gid: best.group.gid,
-        leader: best.group.leader.clone(),
-        term: best.group.term,
-        committed,
-        applied: best.group.applied,
-        shards: best.group.shards,
-        state_bytes: heard().filter_map(|group| group.state_bytes).max(),
-        snapshot: heard()
-            .filter_map(|group| group.snapshot.as_ref())
-            .max_by_key(|it| it.index)
-            .cloned(),
-        spare: spare(&replicas),
-        replicas,
-    })
+fn best<'a>(views: &[View<'a>]) -> Option<&'a GroupStatus> {
+    views.iter().max_by_key(|view| view.authority()).map(|view| view.group)
 }
 
-/// How many of the voters that are up could go before there is no majority.
-fn spare(replicas: &[Replica]) -> Option<usize> {
-    let voters = || replicas.iter().filter(|replica| replica.state != ReplicaState::Learner);
-    let majority = api::majority::of(voters().count());
-    voters().filter(|replica| replica.up).count().checked_sub(majority)
+fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> Group {
+    let best = best(views);
+    let listed = overview.groups.iter().find(|group| group.gid == gid);
+    let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
+    // Each replica measures itself: of several, the leader's counts.
+    let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
+    let heard = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
+    let mut group = Group {
+        gid,
+        leader,
+        term: best.map(|it| it.term),
+        committed: views.iter().map(|view| view.group.committed).max(),
+        applied: best.map(|it| it.applied),
+        shards: best.map(|it| it.shards).or(listed.map(|it| it.shards)).unwrap_or(0),
+        state_bytes: heard().filter_map(|group| group.state_bytes).max(),
+        snapshot: heard().filter_map(|it| it.snapshot.as_ref()).max_by_key(|it| it.index).cloned(),
+        ..Group::default()
+    };
+    for node in &overview.nodes {
+        let Some(held) = node.replicas.iter().find(|held| held.gid == gid) else { continue };
+        group.replicas.push(if has_ended(overview, node.node_id) {
+            Replica { node: node.name.clone(), role: held.role, ..Replica::default() }
+        } else {
+            replica(&group, &node.name, held.role, views, nodes)
+        });
+    }
+    for held in best.filter(|_| listed.is_none()).iter().flat_map(|it| &it.replicas) {
+        let role = if held.state == ReplicaState::Learner { Role::Learner } else { Role::Voter };
+        group.replicas.push(replica(&group, &held.node, role, views, nodes));
+    }
+    group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
+    let (up, of) = group.voters_up();
+    Group { spare: up.checked_sub(api::majority::of(of)), ..group }
+}
+
+/// The replica of `group` on the node of this name.
+fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[Node]) -> Replica {
+    let own = views.iter().find(|view| view.from == name).map(|view| view.group);
+    // A wiped node's new id comes after its old one.
+    let known: Option<&ReplicaStatus> = (own.into_iter().chain(best(views)))
+        .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
+    let node = nodes.iter().find(|node| node.name == name);
+    let was_asked = node.is_some_and(|node| node.ready.is_some());
+    // What a node had before it was wiped is no replica.
+    let is_there = own.is_some() || !was_asked;
+    let applied = known.and_then(|known| known.applied).filter(|_| is_there);
+    // What it knows to be committed is in its log, even if it has yet to apply it.
+    let has = own.map(|view| view.committed).or(applied);
+    let state = match (known, group.leader.as_deref()) {
+        _ if role != Role::Voter => ReplicaState::Learner,
+        (Some(known), _) => known.state,
+        (None, Some(leader)) if leader == name => ReplicaState::Leader,
+        (None, Some(_)) => ReplicaState::Follower,
+        (None, None) => ReplicaState::Unknown,
+    };
+    Replica {
+        node: name.to_owned(),
+        state,
+        role,
+        up: is_there && node.is_some_and(|node| node.reachable),
+        applied,
+        lag: has.zip(group.committed).map(|(has, committed)| committed.saturating_sub(has)),
+    }
 }

@@ -3,12 +3,14 @@
 //! For people one table of nodes, with a column per group for the replicas'
 //! lag, and one of groups, within about 100 columns. Programs get everything.
 
+use client::cluster::{Step, Warning, WarningCode};
 use serde::Serialize;
 
+use crate::change::steps_left;
 use crate::cli::Form;
 use crate::sheet::{Sheet, or_dash, plain_line, visible};
 use crate::size::shown;
-use crate::status::problem::Problem;
+use crate::status::problem::{Problem, of_warning};
 use crate::status::report::{Group, Node, Report};
 
 /// Groups whose lag has a column of its own: more do not fit a screen.
@@ -41,6 +43,9 @@ pub fn render(report: &Report, problems: &[Problem], form: Form) -> String {
 
 fn screen(report: &Report, problems: &[Problem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
+    if let Some(left) = steps_left(&report.steps) {
+        text += &format!("replicas are moving; {}\n", visible(&left));
+    }
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_sheet(report).table());
     }
@@ -51,7 +56,16 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
         let (what, hint) = (visible(&problem.what), visible(&problem.hint));
         text += &format!("\nproblem: {what}\n   hint: {hint}\n");
     }
+    for warning in mere_warnings(report) {
+        text += &format!("\nwarning: {}\n", visible(&warning.message));
+    }
     text
+}
+
+/// The warnings that no problem covers.
+fn mere_warnings(report: &Report) -> impl Iterator<Item = &Warning> {
+    let all = report.warnings.iter();
+    all.filter(|warning| warning.code != WarningCode::NoMajority && of_warning(warning).is_none())
 }
 
 fn cluster_line(report: &Report) -> String {
@@ -84,7 +98,9 @@ fn node_sheet(report: &Report) -> Sheet {
     let lagging = || report.groups.iter().take(LAG_COLUMNS_MAX);
     let columns = ["NODE", "ID", "READY", "REACHABLE", "LOG", "FREE"].map(str::to_owned);
     let lags = lagging().map(|group| format!("LAG {}", group.gid));
-    let mut sheet = Sheet::new(columns.into_iter().chain(lags));
+    let has_states = report.nodes.iter().any(|node| node.state.is_some());
+    let state = has_states.then(|| "STATE".to_owned());
+    let mut sheet = Sheet::new(columns.into_iter().chain(lags).chain(state));
     for node in &report.nodes {
         let cells = [
             node.name.clone(),
@@ -94,7 +110,8 @@ fn node_sheet(report: &Report) -> Sheet {
             log_size(node, Form::Table),
             free_size(node, Form::Table),
         ];
-        sheet.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))));
+        let state = has_states.then(|| or_dash(node.state));
+        sheet.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
     }
     sheet
 }
@@ -127,7 +144,7 @@ pub(super) fn free_size(node: &Node, form: Form) -> String {
 
 /// `-`: no replica there. `?`: nobody who answered can know.
 fn lag(group: &Group, node: &Node) -> String {
-    match group.replicas.iter().find(|replica| replica.node == node.name) {
+    match group.replicas.iter().rfind(|replica| replica.node == node.name) {
         None => "-".to_owned(),
         Some(replica) => replica.lag.map_or("?".to_owned(), |lag| lag.to_string()),
     }
@@ -143,15 +160,20 @@ pub(super) fn group_sheet(report: &Report, form: Form) -> Sheet {
             0 => "0 (meta)".to_owned(),
             gid => gid.to_string(),
         };
-        let up = group.replicas.iter().filter(|replica| replica.up).count();
+        let (up, voters) = group.voters_up();
+        let learners = match group.replicas.len() - voters {
+            0 => String::new(),
+            1 => ", 1 learner".to_owned(),
+            many => format!(", {many} learners"),
+        };
         sheet.add([
             gid,
             or_dash(group.leader.clone()),
-            group.term.to_string(),
-            group.committed.to_string(),
-            group.applied.to_string(),
+            or_dash(group.term),
+            or_dash(group.committed),
+            or_dash(group.applied),
             group.shards.to_string(),
-            format!("{up} of {}", group.replicas.len()),
+            format!("{up} of {voters}{learners}"),
             state_size(group, form),
             snapshot(group),
         ]);
@@ -183,15 +205,16 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
             log_size(node, Form::Plain),
             free_size(node, Form::Plain),
         ]);
+        lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
     }
     for group in &report.groups {
         lines.push(vec![
             "group".to_owned(),
             group.gid.to_string(),
             or_dash(group.leader.clone()),
-            group.term.to_string(),
-            group.committed.to_string(),
-            group.applied.to_string(),
+            or_dash(group.term),
+            or_dash(group.committed),
+            or_dash(group.applied),
             group.shards.to_string(),
             state_size(group, Form::Plain),
             snapshot(group),
@@ -206,6 +229,12 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
                 or_dash(replica.lag),
             ]);
         }
+    }
+    for Step { gid, node, action, .. } in &report.steps {
+        lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
+    }
+    for Warning { code, message } in mere_warnings(report) {
+        lines.push(vec!["warning".to_owned(), code.to_string(), message.clone()]);
     }
     for problem in problems {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);

@@ -53,6 +53,7 @@ fn status(me: &str, reached: &[&str], committed: u64) -> Status {
         node_id: place as u64 + 1,
         ready: true,
         reason: None,
+        cluster: None,
         storage: Some(StorageStatus {
             log_bytes: Some(70 << 20),
             free_bytes: 5 << 30,
@@ -186,7 +187,10 @@ fn of_two_views_the_higher_term_is_right() {
     new.groups[1].leader = Some("b".to_owned());
     let report = Report::of(&[seen(status("a", &NAMES, 60)), seen(new)]);
     let group = &report.groups[1];
-    assert_eq!((group.leader.as_deref(), group.term, group.committed), (Some("b"), 3, 60));
+    assert_eq!(
+        (group.leader.as_deref(), group.term, group.committed),
+        (Some("b"), Some(3), Some(60))
+    );
 }
 
 #[test]
@@ -313,7 +317,7 @@ fn two_clusters_are_not_mixed() {
     foreign.cluster_id = "c2".to_owned();
     let all = [seen(status("a", &NAMES, 9)), seen(foreign), seen(status("b", &NAMES, 9))];
     assert_eq!(wrongs(&all), ["https://c:1 is of another cluster: c2"]);
-    assert_eq!(Report::of(&all).groups[1].committed, 9);
+    assert_eq!(Report::of(&all).groups[1].committed, Some(9));
 }
 
 #[test]

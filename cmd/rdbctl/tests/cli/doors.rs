@@ -82,6 +82,7 @@ pub fn whole() -> Status {
         node_id: 1,
         ready: true,
         reason: None,
+        cluster: None,
         storage: Some(StorageStatus {
             log_bytes: Some(3 << 20),
             free_bytes: 5 << 30,

@@ -9,7 +9,7 @@ use rdbctl::cli::{Collections, DataVerb, Form, Order, Verb};
 use crate::process::ran;
 
 /// What is promised, in the order of --help.
-const VERBS: [&str; 20] = [
+const VERBS: [&str; 22] = [
     "put",
     "get",
     "del",
@@ -19,6 +19,8 @@ const VERBS: [&str; 20] = [
     "find",
     "collections",
     "status",
+    "node",
+    "cluster",
     "nodes",
     "groups",
     "health",
