@@ -40,8 +40,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: >-
-            {{ $labels.instance }} has not answered a scrape for a minute. Two of five nodes may be
-            down before groups lose their majority.
+            {{ $labels.instance }} has not answered a scrape for a minute. Its groups need a
+            majority of their voters; rdbctl status says how many more nodes may fail.
           runbook: docs/operations.md#lose-a-node
 
       - alert: RdbNodeNotReady
@@ -118,6 +118,51 @@ groups:
             it broke off or was refused several times within half an hour.
           runbook: docs/operations.md#snapshots-fail
 
+  # Only nodes with the newest view count: one that is cut off keeps reporting what it knew.
+  - name: rdb-membership
+    rules:
+      - alert: RdbNoSpareNode
+        expr: |
+          max(rdb_cluster_warnings{code="no_spare"}
+            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "No spare node can replace a dead one"
+          description: >-
+            A node is dead or leaving, and no other has room for its replicas. Start it again,
+            or add a node. rdbctl status names it.
+          runbook: docs/operations.md#lose-a-node
+
+      - alert: RdbUpgradePending
+        expr: |
+          max(rdb_cluster_warnings{code="upgrade_pending"}
+            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "An upgrade is not finished"
+          description: >-
+            Some nodes may still run an older release; until they are upgraded or removed, no
+            node joins or is replaced. rdbctl status names them.
+          runbook: docs/operations.md#upgrade
+
+      - alert: RdbChangeStalls
+        expr: |
+          max(rdb_cluster_steps_pending
+            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Replicas have been moving for an hour"
+          description: >-
+            A join, drain or replacement is not done. rdbctl status shows the steps that are
+            left, and what they wait for.
+          runbook: docs/operations.md#a-replica-is-behind
+
   - name: rdb-storage
     rules:
       - alert: RdbDiskNearlyFull
@@ -129,7 +174,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} is nearly full"
           description: >-
             {{ $value | humanize1024 }}B are free on {{ $labels.instance }}, less than twice its
-            reserve. Writes are refused unless a majority of the nodes is above theirs.
+            reserve. Writes are refused unless most voters of their group are above theirs.
           runbook: docs/operations.md#the-disk-fills-up
 
       - alert: RdbFsyncSlow

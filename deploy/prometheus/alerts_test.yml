@@ -118,8 +118,8 @@ tests:
             exp_annotations:
               summary: n0 does not answer
               description: >-
-                n0 has not answered a scrape for a minute. Two of five nodes may be down before
-                groups lose their majority.
+                n0 has not answered a scrape for a minute. Its groups need a majority of their
+                voters; rdbctl status says how many more nodes may fail.
               runbook: docs/operations.md#lose-a-node
 
   - name: a node answers and is not ready
@@ -245,8 +245,8 @@ tests:
             exp_annotations:
               summary: The disk of n0 is nearly full
               description: >-
-                900B are free on n0, less than twice its reserve. Writes are refused unless a
-                majority of the nodes is above theirs.
+                900B are free on n0, less than twice its reserve. Writes are refused unless most
+                voters of their group are above theirs.
               runbook: docs/operations.md#the-disk-fills-up
 
   - name: the disk is slow
@@ -305,3 +305,78 @@ tests:
                 It is valid for 10d 0h 0m 0s more. After that no connection that depends on it is
                 made.
               runbook: docs/operations.md#certificates
+
+  - name: a dead node has no spare
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_warnings{code="no_spare", instance="n0"}'
+        values: '1x80'
+      - series: 'rdb_cluster_version{instance="n0"}'
+        values: '7x80'
+      # It ends, and n0 does not learn of that.
+      - series: 'rdb_cluster_version{instance="n1"}'
+        values: '7x70 8x9'
+      - series: 'rdb_cluster_warnings{code="no_spare", instance="n1"}'
+        values: '1x70 0x9'
+    alert_rule_test:
+      - { eval_time: 75m, alertname: RdbNoSpareNode }
+      - eval_time: 3m
+        alertname: RdbNoSpareNode
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: No spare node can replace a dead one
+              description: >-
+                A node is dead or leaving, and no other has room for its replicas. Start it again,
+                or add a node. rdbctl status names it.
+              runbook: docs/operations.md#lose-a-node
+
+  - name: an old node is left
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_warnings{code="upgrade_pending", instance="n0"}'
+        values: '1x80'
+      - series: 'rdb_cluster_version{instance="n0"}'
+        values: '7x80'
+      # It ends, and n0 does not learn of that.
+      - series: 'rdb_cluster_version{instance="n1"}'
+        values: '7x70 8x9'
+      - series: 'rdb_cluster_warnings{code="upgrade_pending", instance="n1"}'
+        values: '1x70 0x9'
+    alert_rule_test:
+      - { eval_time: 75m, alertname: RdbUpgradePending }
+      - eval_time: 65m
+        alertname: RdbUpgradePending
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: An upgrade is not finished
+              description: >-
+                Some nodes may still run an older release; until they are upgraded or removed, no
+                node joins or is replaced. rdbctl status names them.
+              runbook: docs/operations.md#upgrade
+
+  - name: a change does not end
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_steps_pending{instance="n0"}'
+        values: '1x80'
+      - series: 'rdb_cluster_version{instance="n0"}'
+        values: '7x80'
+      # It ends, and n0 does not learn of that.
+      - series: 'rdb_cluster_version{instance="n1"}'
+        values: '7x70 8x9'
+      - series: 'rdb_cluster_steps_pending{instance="n1"}'
+        values: '1x70 0x9'
+    alert_rule_test:
+      - { eval_time: 75m, alertname: RdbChangeStalls }
+      - eval_time: 65m
+        alertname: RdbChangeStalls
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: Replicas have been moving for an hour
+              description: >-
+                A join, drain or replacement is not done. rdbctl status shows the steps that are
+                left, and what they wait for.
+              runbook: docs/operations.md#a-replica-is-behind

@@ -1,4 +1,4 @@
-# Scrapes the five nodes of a cluster and watches them with alerts.yml.
+# Scrapes the nodes of a cluster and watches them with alerts.yml.
 #
 # ca_file is the authority that signs the nodes' certificates for clients.
 # Each node is asked by itself, not through the proxy: a scrape of "some node"
@@ -17,10 +17,7 @@ scrape_configs:
     scheme: https
     tls_config:
       ca_file: /etc/prometheus/rdb/ca.crt
-    static_configs:
-      - targets:
-          - rdb_replica_0:8080
-          - rdb_replica_1:8080
-          - rdb_replica_2:8080
-          - rdb_replica_3:8080
-          - rdb_replica_4:8080
+    # startupDev.sh keeps this file current. Elsewhere, list your nodes in it:
+    # [{"targets": ["db1:8080", "db2:8080", "db3:8080"]}]
+    file_sd_configs:
+      - files: [/etc/prometheus/rdb/nodes/prometheus.json]
