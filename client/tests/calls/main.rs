@@ -12,5 +12,6 @@ mod cluster;
 mod endpoints;
 #[path = "../../../server/tests/doors/fake.rs"]
 mod fake;
+mod orders;
 mod retries;
 mod streams;

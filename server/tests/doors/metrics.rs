@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::cluster::{NodeState, Overview, Warning, WarningCode};
 use api::figures::{
     Figures, GroupFigures, LogFigures, RaftFigures, ScrubFigures, SpaceFigures, StateFigures,
 };
@@ -92,6 +93,23 @@ async fn figures_have_their_names_and_what_is_unknown_is_absent() {
     ] {
         assert_eq!(samples.get(series), Some(&value), "{series} in {samples:?}");
     }
+}
+
+#[tokio::test]
+async fn a_node_counts_states_steps_and_warnings_until_it_is_removed() {
+    let node = start().await;
+    node.fake.becomes(NodeState::Draining);
+    let change = |how: fn(&mut Overview)| {
+        how(node.fake.known.lock().as_mut().unwrap().cluster.as_mut().unwrap());
+    };
+    change(|it| it.warnings.push(Warning { code: WarningCode::NoSpare, message: String::new() }));
+    let samples = scrape(&node).await;
+    assert_eq!(samples[r#"rdb_cluster_nodes{state="draining"}"#], 1.0);
+    assert_eq!(samples[r#"rdb_cluster_nodes{state="dead"}"#], 0.0);
+    assert_eq!(samples[r#"rdb_cluster_warnings{code="no_spare"}"#], 1.0);
+    assert_eq!(samples["rdb_cluster_steps_pending"], 1.0);
+    change(|it| it.nodes.clear());
+    assert!(!scrape(&node).await.keys().any(|series| series.starts_with("rdb_cluster")));
 }
 
 fn figures() -> Figures {

@@ -117,6 +117,19 @@ async fn what_the_proxy_repeats_is_never_said_to_be_not_applied() {
     }
 }
 
+#[tokio::test]
+async fn an_order_that_the_proxy_repeats_keeps_its_id_and_may_have_been_applied() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, authority) = mutual(folder.path()).await;
+    for (role, applied) in [(Some("proxy"), "unknown"), (None, "no")] {
+        let request = authority.caller(&node, role).delete(node.url("/v1/nodes/n9"));
+        let request = request.header("rdb-proxy-request", "1700000000000-a");
+        let answer = request.header("rdb-proxy-repeat", "true").send().await.unwrap();
+        assert_eq!(answer.headers()["rdb-applied"], applied);
+        assert_eq!(node.fake.last_call.lock().unwrap().request_id.is_some(), role.is_some());
+    }
+}
+
 /// Sends a call, and says how it was refused, if it was.
 async fn call(
     node: &Node,

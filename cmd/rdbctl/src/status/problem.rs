@@ -1,5 +1,7 @@
 //! Problem: what is wrong with the cluster, and what should be done?
 
+use std::collections::BTreeMap;
+
 use client::cluster::{NodeState, Role, Warning, WarningCode};
 use serde::Serialize;
 
@@ -91,16 +93,20 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
     }
 }
 
-/// What to do for the replicas that are not up.
+/// What to do for the voters that are not up.
 fn bring_back(group: &Group, report: &Report) -> String {
-    let runs = |name: &str| report.nodes.iter().any(|node| node.name == name && node.reachable);
-    let down = group.voters().filter(|replica| !replica.up);
-    let (idle, gone): (Vec<_>, Vec<_>) =
-        down.map(|replica| replica.node.as_str()).partition(|name| runs(name));
-    let start = (!gone.is_empty()).then(|| format!("start again: {}", gone.join(", ")));
-    let repair = (!idle.is_empty())
-        .then(|| format!("runs and takes no part, for the reason below: {}", idle.join(", ")));
-    start.into_iter().chain(repair).collect::<Vec<_>>().join("; ")
+    let mut hints: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for replica in group.voters().filter(|replica| !replica.up) {
+        let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
+            Some(Node { state: Some(NodeState::Joining), reachable: true, .. })
+            | Some(Node { state: Some(NodeState::Leaving), .. }) => "its replica is being replaced",
+            Some(Node { reachable: true, .. }) => "runs and takes no part, for the reason below",
+            _ => "start again",
+        };
+        hints.entry(hint).or_default().push(&replica.node);
+    }
+    let hints = hints.iter().rev().map(|(hint, names)| format!("{hint}: {}", names.join(", ")));
+    hints.collect::<Vec<_>>().join("; ")
 }
 
 fn nodes(report: &Report, found: &mut Vec<Problem>) {

@@ -1,6 +1,9 @@
 //! Tests of the status screen: from nodes' answers to the text.
 
 use client::Error;
+use client::cluster::{
+    self, Action, NodeState, Overview, Removed, Role, Step, Warning, WarningCode,
+};
 use client::status::{
     GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status,
     StorageStatus,
@@ -327,4 +330,91 @@ fn before_there_is_a_cluster_that_is_the_news() {
     let start = "cluster (none): 1 nodes, 0 groups, 0 shards\n2 problems\n";
     assert!(text.starts_with(start), "{text}");
     assert!(text.contains("problem: no node that answered is part of a cluster yet\n"), "{text}");
+}
+
+fn member(name: &str, node_id: u64, state: NodeState, roles: &[Role]) -> cluster::Node {
+    let replicas = roles.iter().zip(0..).map(|(&role, gid)| cluster::Replica { gid, role });
+    let (name, replicas) = (name.to_owned(), replicas.collect());
+    cluster::Node { name, node_id, state, reachable: true, replicas, ..<_>::default() }
+}
+
+/// Three voters, and the spare `d`.
+fn overview() -> Overview {
+    let voter = |(name, id)| member(name, id, NodeState::Active, &[Role::Voter; 2]);
+    let spare = member("d", 4, NodeState::Spare, &[Role::Learner]);
+    let group = |gid, shards| cluster::Group { gid, leader: Some("a".to_owned()), shards };
+    let nodes = NAMES.into_iter().zip(1..).map(voter).chain([spare]).collect();
+    Overview { nodes, groups: vec![group(0, 0), group(1, 1024)], ..Overview::default() }
+}
+
+/// What `me` says if it knows this overview.
+fn knowing(me: &str, overview: &Overview) -> Seen {
+    let own = overview.node(me).unwrap();
+    let nodes = overview.nodes.iter().cloned();
+    let listed =
+        |cluster::Node { name, node_id, reachable, .. }| NodeStatus { name, node_id, reachable };
+    seen(Status {
+        node: me.to_owned(),
+        node_id: own.node_id,
+        nodes: nodes.map(listed).collect(),
+        groups: own.replicas.iter().map(|held| group(me, held.gid, 9_000)).collect(),
+        cluster: Some(overview.clone()),
+        ..status("a", &NAMES, 0)
+    })
+}
+
+#[test]
+fn a_spare_shows_all_groups_and_adds_no_tolerance() {
+    let seen = [knowing("d", &overview())];
+    let expected = "\
+cluster c1: 4 nodes, 2 groups, 1024 shards
+healthy; tolerates the loss of 1 more node
+
+NODE  ID  READY      REACHABLE  LOG       FREE     LAG 0  LAG 1  STATE
+a     1   not asked  yes        -         -        ?      ?      active
+b     2   not asked  yes        -         -        ?      ?      active
+c     3   not asked  yes        -         -        ?      ?      active
+d     4   yes        yes        70.0 MiB  5.0 GiB  0      -      spare
+
+GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     SNAPSHOT
+0 (meta)  a       2     9000       9000     0       3 of 3, 1 learner  2.0 MiB  -
+1         a       -     -          -        1024    3 of 3             -        -
+";
+    assert_eq!(shown(&seen, Form::Table), expected);
+    assert_eq!(missing(&Report::of(&seen), None), None);
+}
+
+#[test]
+fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
+    let mut overview = overview();
+    (overview.nodes[2].state, overview.nodes[2].reachable) = (NodeState::Leaving, false);
+    overview.nodes.push(member("c", 5, NodeState::Joining, &[Role::Learner, Role::Copying]));
+    overview.steps.push(Step { gid: 1, node: "c".into(), node_id: 5, action: Action::Copy });
+    let mut seen = ["a", "c"].map(|me| knowing(me, &overview));
+    seen[1].status.as_mut().unwrap().groups[1].committed = 1;
+    let at_risk = |gid| format!("group {gid} cannot lose one more of its 2 replicas that are up");
+    assert_eq!(wrongs(&seen), [0, 1].map(at_risk));
+    let report = Report::of(&seen);
+    assert_eq!(problems(&report)[0].hint, "its replica is being replaced: c");
+    assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
+    assert_eq!(missing(&report, Some(3)), None);
+}
+
+#[test]
+fn a_removed_node_is_no_member_whatever_it_believes() {
+    let removed = vec![Removed { name: "d".to_owned(), node_id: 4 }];
+    let mut newer = Overview { version: 1, removed, ..overview() };
+    newer.nodes.pop();
+    let seen = [knowing("a", &newer), knowing("b", &overview()), knowing("d", &overview())];
+    assert_eq!(wrongs(&seen), ["https://d:1 is d, which was removed from the cluster"]);
+    assert_eq!(Report::of(&seen).nodes.len(), 3);
+}
+
+#[test]
+fn a_missing_spare_is_a_problem_and_an_upgrade_only_a_warning() {
+    let warning = |code: WarningCode| Warning { code, message: code.to_string() };
+    let warnings = [WarningCode::NoSpare, WarningCode::UpgradePending].map(warning).into();
+    let seen = [knowing("a", &Overview { warnings, ..overview() })];
+    assert_eq!(wrongs(&seen), ["no_spare"]);
+    assert!(shown(&seen, Form::Table).ends_with("\nwarning: upgrade_pending\n"));
 }

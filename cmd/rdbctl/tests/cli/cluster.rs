@@ -9,7 +9,7 @@ use crate::doors::{Doors, whole};
 use crate::process::{nobody, ran, started};
 
 /// Sends the signal of a Ctrl-C.
-fn interrupt(process: u32) {
+pub(crate) fn interrupt(process: u32) {
     // The shell's own: not every machine has another.
     let sent = Command::new("sh").args(["-c", &format!("kill -INT {process}")]).status().unwrap();
     assert!(sent.success());
@@ -43,6 +43,23 @@ n2    3   not asked  yes        -      0    -        -
     }
     let (code, out, err) = ran(&["nodes", "-e", &nobody()], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
+}
+
+#[test]
+fn a_node_that_has_just_died_is_not_counted() {
+    let doors = Doors::open(1);
+    let mut known = whole();
+    known.nodes[1].reachable = false;
+    doors.knows(known.clone());
+    let endpoints = format!("{},{}", doors.endpoints, nobody());
+    let mut status = started(&["status", "-v", "-o", "json", "-e", &endpoints]);
+    let mut trace = BufReader::new(status.stderr.take().unwrap()).lines().map(Result::unwrap);
+    // The first round of answers counted it.
+    assert!(trace.by_ref().filter(|line| line.starts_with("ask ")).nth(2).is_some());
+    known.nodes[2].reachable = false;
+    doors.knows(known);
+    let json: Value = serde_json::from_slice(&status.wait_with_output().unwrap().stdout).unwrap();
+    assert_eq!(json.get("spare"), Some(&Value::Null));
 }
 
 #[test]

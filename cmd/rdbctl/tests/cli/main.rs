@@ -8,6 +8,7 @@
 
 mod answers;
 mod bench;
+mod change;
 mod cluster;
 mod dev;
 mod doors;

@@ -1,0 +1,112 @@
+//! Cluster: the routes for nodes and settings.
+
+use std::time::Duration;
+
+use api::cluster::{NodeState, Order, Setting};
+use api::service::{Failure, OutsideId};
+use api::{GroupId, Refusal, RequestId};
+use serde_json::json;
+
+use crate::fake::Mishap;
+use crate::harness::{Answer, Node, start, start_with};
+
+const DRAIN: &str = "POST /v1/nodes/n1/drain";
+const SET: &str = "PATCH /v1/cluster/settings";
+
+async fn ask(node: &Node, line: &str, body: &str, headers: &[(&str, &str)]) -> Answer {
+    let (method, path) = line.split_once(' ').unwrap();
+    let mut request = node.http.request(method.parse().unwrap(), node.url(path));
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    Answer::read(request.body(body.to_owned()).send().await.unwrap()).await
+}
+
+#[tokio::test]
+async fn a_member_shows_nodes_and_settings() {
+    let node = start().await;
+    assert_eq!(node.get("/v1/cluster").await.header("rdb-error"), Some("not_ready"));
+    node.fake.becomes(NodeState::Spare);
+    let all = node.get("/v1/cluster").await.json();
+    assert_eq!(all["nodes"][0]["state"], "spare");
+    assert_eq!(node.get("/v1/nodes").await.json(), json!({"nodes": all["nodes"]}));
+    assert_eq!(node.get("/v1/cluster/settings").await.json(), all["settings"]);
+}
+
+#[tokio::test]
+async fn each_route_gives_its_order() {
+    let node = start().await;
+    node.fake.becomes(NodeState::Draining);
+    for (line, body, order) in [
+        (DRAIN, "", Order::Drain("n1".into())),
+        ("POST /v1/nodes/n1/undrain", "{}", Order::Undrain("n1".into())),
+        ("DELETE /v1/nodes/n1", "", Order::Remove("n1".into())),
+        (SET, r#"{"replicas":3}"#, Order::Set(vec![Setting::Replicas(3)])),
+        (SET, r#"{"replace_after_ms":null}"#, Order::Set(vec![Setting::ReplaceAfterMs(None)])),
+    ] {
+        for (query, dry_run, status) in [("", false, 202), ("?dry_run=true", true, 200)] {
+            let answer = ask(&node, &format!("{line}{query}"), body, &[]).await;
+            assert_eq!((answer.status, &answer.json()["dry_run"]), (status, &json!(dry_run)));
+            assert_eq!(node.fake.orders.lock().pop(), Some((order.clone(), dry_run)));
+        }
+    }
+    ask(&node, DRAIN, "", &[("idempotency-key", "k")]).await;
+    let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
+    assert_eq!(node.fake.last_call.lock().unwrap().request_id, Some(id));
+}
+
+#[tokio::test]
+async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
+    let node = start().await;
+    for query in ["dry-run=true", "dry_run=ture", "dry_run=", "dry_run&dry_run=false", "wait=5s"] {
+        assert_eq!(ask(&node, &format!("{DRAIN}?{query}"), "", &[]).await.status, 400, "{query}");
+    }
+    for (line, body, status) in [
+        (DRAIN, r#"{"dry_run":true}"#, 400),
+        (SET, r#"{"replicas":3,"dry_run":true}"#, 400),
+        (SET, r#"{"replicas":3,"replicas":5}"#, 400),
+        (SET, r#"{"replicas":null}"#, 400),
+        (SET, "[3]", 400),
+        (SET, "{}", 400),
+        ("GET /v1/nodes/n1/drain", "", 405),
+        ("DELETE /v1/nodes/n1/drain", "", 405),
+        ("DELETE /v1/nodes", "", 405),
+    ] {
+        let answer = ask(&node, line, body, &[]).await;
+        assert_eq!((answer.status, answer.header("rdb-applied")), (status, Some("no")), "{body}");
+    }
+    assert_eq!(ask(&node, DRAIN, "", &[("origin", "https://other.invalid")]).await.status, 403);
+    assert_eq!(node.fake.calls(), 0);
+}
+
+#[tokio::test]
+async fn a_refusal_has_its_status_and_code() {
+    let node = start().await;
+    for (failure, status) in [
+        (Failure::NoSuchNode { name: "x".into(), nodes: vec![] }, 404),
+        (Failure::ChangeRefused("add a node".into()), 409),
+        (Failure::UpgradePending { nodes: vec!["n2".into()] }, 409),
+        (Refusal::NoLeader { group: GroupId(0) }.into(), 503),
+    ] {
+        node.fake.plan([Mishap::Fail(failure.clone())]);
+        let answer = ask(&node, DRAIN, "", &[]).await;
+        assert_eq!((answer.status, answer.header("rdb-error")), (status, Some(failure.code())));
+    }
+}
+
+#[tokio::test]
+async fn a_wait_holds_a_permit_until_the_work_is_done_or_its_time_is_over() {
+    let node = start_with(|options| options.requests_max = 1).await;
+    node.fake.becomes(NodeState::Draining);
+    let line = format!("{DRAIN}?wait=true");
+    let late = ask(&node, &line, "", &[("rdb-timeout-ms", "50")]).await;
+    assert_eq!((late.status, &late.json()["steps"][0]["action"]), (202, &json!("drop")));
+    let (done, ()) = tokio::join!(ask(&node, &line, "", &[]), async {
+        while node.fake.calls() < 2 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        assert_eq!(ask(&node, DRAIN, "", &[]).await.status, 429);
+        node.fake.becomes(NodeState::Drained);
+    });
+    assert_eq!((done.status, &done.json()["steps"]), (200, &json!([])));
+}
