@@ -4,6 +4,7 @@
 //!
 //! * [`directory`] finds identity, log and the groups' folders.
 //! * [`log`] and [`state`] read them through `wal` and `state`.
+//! * [`topology`] shows nodes and replicas, from the identity or the meta group.
 //! * [`sheet`] is what all of them fill, printed as tables or as JSON.
 //!
 //! Damaged data is listed as a problem, and any problem gives the exit code of a storage fault.
@@ -13,6 +14,7 @@ pub mod entry;
 pub mod log;
 pub mod sheet;
 pub mod state;
+pub mod topology;
 
 use std::path::PathBuf;
 
@@ -50,13 +52,13 @@ pub struct InspectArgs {
 /// What to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum What {
-    /// Identity, and a line per group.
+    /// Identity, topology, and a line per group that this node holds.
     Summary,
     /// The entries of the log.
     Log,
-    /// The votes.
+    /// The votes, also in groups that this node has left.
     Votes,
-    /// Applied index, members, tables, collections.
+    /// Applied index, members, tables, collections, and the meta group's topology.
     State,
     /// The snapshot files.
     Snapshots,
@@ -69,7 +71,7 @@ pub enum What {
 pub enum Form {
     /// For people.
     Table,
-    /// For programs: one object, a list of objects per table.
+    /// For programs: one JSON object.
     Json,
 }
 
@@ -81,6 +83,9 @@ pub fn run(args: &InspectArgs) -> Exit {
         output::error(format_args!("{path} is not a data directory: nothing in it is a node's"));
         return Exit::NotFound;
     };
+    if let Some(group) = args.group.filter(|_| directory.groups().is_empty()) {
+        output::warning(format_args!("this directory holds no state of group {group}"));
+    }
     let mut findings = Findings::default();
     match args.what {
         What::Summary => {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::dev::process;
 use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::topology;
 
 /// A node's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ impl Directory {
         groups
     }
 
-    /// Shows the identity, and the pid of the node if it runs.
+    /// Shows the identity with its topology, and the pid of the node if it runs.
     pub fn describe(&self, findings: &mut Findings) {
         let mut sheet = Sheet::new("identity", &["field", "value"]);
         sheet.add(["process".into(), process::holder(&self.path).into()]);
@@ -64,12 +65,22 @@ impl Directory {
             let parse = |text: Vec<u8>| serde_json::from_slice::<Value>(&text);
             text.map(parse).transpose().map_err(|error| error.to_string())
         });
+        let mut recorded = None;
         match identity {
-            Ok(Some(identity)) => fields("", &identity, &mut sheet),
+            Ok(Some(mut identity)) => {
+                let adopted = identity.get_mut("adopted").and_then(Value::as_object_mut);
+                recorded = adopted.and_then(|adopted| adopted.remove("topology"));
+                fields("", &identity, &mut sheet);
+            }
             Ok(None) => sheet.add(["identity".into(), Value::Null]),
             Err(error) => findings.problem("identity", None, error),
         }
         findings.add(sheet);
+        match recorded.map(serde_json::from_value) {
+            Some(Ok(recorded)) => topology::show(&recorded, self, findings),
+            Some(Err(error)) => findings.problem("identity", None, error),
+            None => {}
+        }
     }
 }
 

@@ -5,9 +5,11 @@
 
 use api::codec::Malformed;
 use api::wire::peer;
-use api::{Command, Content, GroupId, MetaCommand, MetaOperation, Payload};
+use api::{Command, Content, GroupId, MetaCommand, MetaOperation, NodeId, Payload};
 use bytes::Bytes;
 use prost::Message;
+
+use crate::inspect::topology;
 
 // So many commands of an entry are shown; the count says how many there are.
 const COMMANDS_SHOWN: usize = 4;
@@ -36,7 +38,8 @@ pub fn describe(group: GroupId, body: &[u8]) -> Result<Described, String> {
     let mut described = match entry.content.ok_or("entry without content")? {
         peer::entry::Content::Blank(_) => Described { kind: "blank", ..Described::default() },
         peer::entry::Content::Membership(membership) => {
-            Described { kind: "membership", detail: voters(&membership), ..Described::default() }
+            let detail = voters(&membership) + &learners(&membership);
+            Described { kind: "membership", detail, ..Described::default() }
         }
         peer::entry::Content::Payload(payload) => {
             describe_payload(group, &Payload(payload)).map_err(|error| error.to_string())?
@@ -55,6 +58,12 @@ pub fn voters(membership: &peer::Membership) -> String {
         ids.join(",")
     });
     sets.collect::<Vec<_>>().join(" -> ")
+}
+
+fn learners(membership: &peer::Membership) -> String {
+    let votes = |id: &u64| membership.configs.iter().any(|voters| voters.ids.contains(id));
+    let ids = membership.members.iter().map(|member| member.id).filter(|id| !votes(id));
+    topology::ids("learners", &ids.map(NodeId).collect())
 }
 
 fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malformed> {
@@ -89,7 +98,7 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
     if group == GroupId::META {
         let command = MetaCommand::decode(form.clone())?;
         return Ok(match command.operation {
-            MetaOperation::Change(change) => format!("{change:?}"),
+            MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Found { cluster, groups, members, .. } => {
                 format!("found {cluster}, {groups} groups, {} members", members.len())
             }

@@ -17,12 +17,16 @@ use crate::inspect::sheet::{Findings, Sheet};
 
 const PART: &str = "log";
 
-/// A line per group: how far its log goes.
+/// A line per group: how far its log goes. A deleted replica has only its vote left, and no line.
 pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "first", "last", "entries", "bytes", "purged", "committed"];
     let mut sheet = Sheet::new("log", columns);
     with_log(directory, findings, |log, gid, findings| {
         let found = log.summary(gid)?;
+        let has_state = directory.groups().iter().any(|(held, _)| *held == gid);
+        if !has_state && found.entries == 0 && found.purged.is_none() && found.committed.is_none() {
+            return Ok(());
+        }
         let purged = index(gid, found.purged, findings);
         let committed = index(gid, found.committed, findings);
         sheet.add([

@@ -5,8 +5,8 @@ use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
 
 use crate::inspect::directory::Directory;
-use crate::inspect::entry;
 use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::{entry, topology};
 
 const PART: &str = "state";
 const SNAPSHOT: &str = "snapshot";
@@ -46,8 +46,11 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
     let mut members = Sheet::new("members", &["group", "id", "name", "peer"]);
     let mut tables = Sheet::new("tables", &["group", "table", "entries", "depth", "bytes"]);
     let mut collections = Sheet::new("collections", &["name", "id", "dropping", "indexed"]);
-    each(directory, Depth::Glance, findings, |gid, report, _| {
+    each(directory, Depth::Glance, findings, |gid, report, findings| {
         let Some(environment) = &report.environment else { return };
+        if let Some(meta) = &environment.meta {
+            topology::show(&meta.topology, directory, findings);
+        }
         sizes.add([
             gid.0.into(),
             environment.cluster.map(|cluster| cluster.to_string()).into(),
@@ -160,6 +163,8 @@ fn each(
     for (gid, folder) in directory.groups() {
         match state::inspect::look(&folder, depth) {
             Ok(report) => show(gid, &report, findings),
+            // A running node has deleted this replica meanwhile.
+            Err(_) if matches!(folder.try_exists(), Ok(false)) => {}
             Err(error) => findings.problem(PART, Some(gid.0), error),
         }
     }

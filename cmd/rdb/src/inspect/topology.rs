@@ -1,0 +1,91 @@
+//! Topology: nodes and replicas as a directory has them on record, and the changes in its log.
+
+use std::collections::BTreeSet;
+
+use api::NodeId;
+use api::cluster::Setting;
+use api::topology::{Change, Move, Topology};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::inspect::directory::Directory;
+use crate::inspect::sheet::{Findings, Sheet};
+
+/// Level and settings, a line per node, and a line per replica.
+pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {
+    let mut cluster = Sheet::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
+    cluster.add([
+        topology.version.into(),
+        topology.level.into(),
+        topology.settings.replicas.into(),
+        topology.settings.replace_after_ms.into(),
+    ]);
+    let mut nodes = Sheet::new("nodes", &["id", "name", "peer", "state", "incarnation"]);
+    for (id, node) in &topology.nodes {
+        nodes.add([
+            id.0.into(),
+            node.member.name.as_str().into(),
+            node.member.peer.as_str().into(),
+            json!(node.state),
+            node.member.incarnation.to_string().into(),
+        ]);
+    }
+    let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
+    let mut replicas = Sheet::new("replicas", columns);
+    for (gid, placement) in topology.groups.iter().filter(|(gid, _)| directory.selects(**gid)) {
+        for (id, replica) in &placement.replicas {
+            replicas.add([
+                gid.0.into(),
+                id.0.into(),
+                json!(replica.phase),
+                replica.stay.into(),
+                placement.settled_voters.contains(id).into(),
+                placement.voters.contains(id).into(),
+            ]);
+        }
+    }
+    [cluster, nodes, replicas].into_iter().for_each(|sheet| findings.add(sheet));
+}
+
+/// What an entry of the meta group proposes.
+#[must_use]
+pub fn describe(change: &Change) -> String {
+    match change {
+        Change::Raise => "raise the level to 1".to_owned(),
+        Change::Set(settings) => {
+            format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
+        }
+        Change::Register { member, replaces } => {
+            let old = replaces.map(|old| format!(" in place of node {old}")).unwrap_or_default();
+            format!("register {} at {}{old}", member.name, member.peer)
+        }
+        Change::Mark { node, state } => format!("mark node {node} as {}", word(state)),
+        Change::Place(Move { group, version, voters, add, drop }) => {
+            let parts = [ids("voters", voters), ids("add", add), ids("drop", drop)].concat();
+            format!("place group {group} after version {version}{parts}")
+        }
+        Change::Settled { group, version } => format!("group {group} settled at version {version}"),
+        Change::Advance { group, node, stay, to } => {
+            let phase = to.map_or_else(|| "deleted".to_owned(), word);
+            format!("replica of group {group} on node {node} (stay {stay}): {phase}")
+        }
+    }
+}
+
+fn setting(setting: &Setting) -> String {
+    match setting {
+        Setting::Replicas(replicas) => format!("replicas={replicas}"),
+        Setting::ReplaceAfterMs(Some(ms)) => format!("replace_after={ms}ms"),
+        Setting::ReplaceAfterMs(None) => "replace_after=never".to_owned(),
+    }
+}
+
+/// `, LABEL 1,2,3`, or nothing for no nodes.
+pub(super) fn ids(label: &str, nodes: &BTreeSet<NodeId>) -> String {
+    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    if ids.is_empty() { String::new() } else { format!(", {label} {}", ids.join(",")) }
+}
+
+fn word(variant: impl Serialize) -> String {
+    json!(variant).as_str().unwrap_or_default().to_owned()
+}
