@@ -6,6 +6,7 @@ use std::{fs, io};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{self, Config, Flags, Problems};
+use crate::dev::add::AddArgs;
 use crate::dev::{self, DevArgs};
 use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
@@ -15,6 +16,7 @@ use crate::{node, output, rebuild, telemetry};
 const EXAMPLES: &str = "\
 Examples:
   rdb dev                                     five nodes on this machine, with certificates
+  rdb dev add-node                            one more, from a second terminal
   rdb node --config /etc/rdb/node.toml        one node of a cluster
   rdb config example > node.toml              a file with every setting
   rdb inspect /var/lib/rdb                    what a data directory holds";
@@ -37,11 +39,18 @@ enum Verb {
     /// Run a cluster of real nodes on this machine until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
   rdb dev
+  rdb dev --nodes 1
+  rdb dev --set cluster.replicas=3 --set cluster.replace_after=30s
   rdb dev --data-dir /tmp/cluster --fresh
   rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB
 
 Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by itself.")]
-    Dev(DevArgs),
+    Dev {
+        #[command(flatten)]
+        args: DevArgs,
+        #[command(subcommand)]
+        verb: Option<DevVerb>,
+    },
     /// Pass the requests of a proxy on to the nodes, and to another one when a node dies.
     #[command(after_help = "Example, with `server gateway abns@gateway` in haproxy.cfg:
   rdb gateway --listen gateway --cert haproxy.pem --key haproxy.pem --ca ca.crt \\
@@ -89,6 +98,19 @@ Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by its
 }
 
 #[derive(Debug, Subcommand)]
+enum DevVerb {
+    /// Add a node to the cluster of a running `rdb dev`, and wait until it has joined.
+    #[command(after_help = "Examples:
+  rdb dev add-node
+  rdb dev add-node --dry-run
+  rdb dev add-node --data-dir /tmp/cluster --no-wait -o json
+
+If it is broken off, the node joins all the same, and the next add-node waits for that node instead
+of adding another. `rdbctl node drain` and `rdbctl node remove` take a node away.")]
+    AddNode(AddArgs),
+}
+
+#[derive(Debug, Subcommand)]
 enum ConfigVerb {
     /// Say everything that is wrong with the settings, or that nothing is.
     Check(Flags),
@@ -109,7 +131,7 @@ struct ShowArgs {
 
 #[derive(Debug, Args)]
 struct RebuildArgs {
-    /// The group whose state is lost.
+    /// The group whose state is lost; one that this node has a replica of.
     #[arg(long, value_name = "GROUP")]
     group: u32,
     #[command(flatten)]
@@ -135,7 +157,13 @@ pub fn run() -> Exit {
 fn execute(verb: Verb) -> Result<Exit, Failure> {
     match verb {
         Verb::Node(flags) => Ok(node::run(configure(flags)?)),
-        Verb::Dev(args) => dev::run(&args),
+        Verb::Dev { args, verb: None } => dev::run(&args),
+        Verb::Dev { args, verb: Some(_) } if args.shapes_the_cluster() => {
+            Err(Failure::usage("of the options of `rdb dev`, add-node takes only --data-dir"))
+        }
+        Verb::Dev { args, verb: Some(DevVerb::AddNode(add)) } => {
+            dev::add::run(&args.data_dir, &add)
+        }
         Verb::Gateway(args) => gateway::run(args),
         Verb::Inspect(args) => Ok(inspect::run(&args)),
         Verb::Config(ConfigVerb::Check(flags)) => check(flags),

@@ -5,6 +5,7 @@
 //!
 //! * [`plan`] says which node has which name, port, file and directory.
 //! * [`marker`] remembers what an earlier run made, and wipes only that.
+//! * [`add`] records one more node there; [`roster`] knows which ones were removed.
 //! * [`authority`] makes the certificates; [`settings`] the nodes' files.
 //! * [`supervisor`] starts the nodes, watches them and stops them; [`process`]
 //!   finds the process that holds a data directory, whoever started it.
@@ -14,12 +15,14 @@
 //!
 //! Restarting nodes. A node that dies stays dead until someone starts it.
 
+pub mod add;
 pub mod authority;
 pub mod marker;
 pub mod plan;
 pub mod port;
 pub mod process;
 pub mod report;
+pub mod roster;
 pub mod settings;
 pub mod status;
 pub mod supervisor;
@@ -35,6 +38,7 @@ use disk::{DirectoryLock, Fault};
 use crate::config::value::duration;
 use crate::dev::marker::Marker;
 use crate::dev::plan::Plan;
+use crate::dev::roster::Roster;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
 use crate::{output, runtime};
@@ -44,9 +48,9 @@ use crate::{output, runtime};
 #[derive(Clone, Debug, Args)]
 pub struct DevArgs {
     /// Where everything is kept: certificates, configurations, logs, data.
-    #[arg(long, value_name = "DIR", default_value = "rdb-dev")]
+    #[arg(long, value_name = "DIR", default_value = "rdb-dev", global = true)]
     pub data_dir: PathBuf,
-    /// How many nodes [default: 5].
+    /// How many nodes found the cluster, 1 to 9 [default: 5].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=9))]
     pub nodes: Option<u16>,
     /// Node N serves clients on this port + N [default: 8443].
@@ -72,6 +76,17 @@ pub struct DevArgs {
     pub program: Option<PathBuf>,
 }
 
+impl DevArgs {
+    /// Whether an option is given that only the start of a cluster can follow.
+    pub(crate) fn shapes_the_cluster(&self) -> bool {
+        self.nodes.or(self.https_port).or(self.peer_port).is_some()
+            || self.groups.is_some()
+            || self.program.is_some()
+            || self.fresh
+            || !self.set.is_empty()
+    }
+}
+
 /// A file of `rdb dev` itself cannot be read or written. This is not a node's storage fault.
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
@@ -89,6 +104,7 @@ impl From<rcgen::Error> for Failure {
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     let root = directory(&args.data_dir)?;
     let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
+    let marker_lock = marker::lock(&root)?;
     let mut earlier = Marker::load(&root)?;
     if earlier.is_none() {
         marker::refuse_foreign(&root)?;
@@ -97,18 +113,27 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         marker.wipe(&root)?;
     }
     let plan = Plan::resolve(root, args, earlier.as_ref())?;
-    output::progress(format_args!("{} nodes in {}", plan.nodes.len(), plan.root.display()));
+    let roster = Roster::read(&plan);
+    let count = roster.present(&plan).count();
+    plan.refuse_other_count(args.nodes, count)?;
+    let nodes = if count == 1 { "node" } else { "nodes" };
+    output::progress(format_args!("{count} {nodes} in {}", plan.root.display()));
     let changed = earlier.as_ref() != Some(&plan.marker);
     if changed {
         marker::refuse_running(&plan, "options cannot change while nodes run")?;
     }
     disk::file::remove_if_present(&plan::report_file(&plan.root))?;
-    settings::check(&plan)?;
+    settings::check(&plan, &roster)?;
+    if let Some(earlier) = earlier.as_ref().filter(|_| roster.is_founded()) {
+        settings::too_late(&plan.marker.set, &earlier.set).for_each(output::warning);
+    }
     plan.marker.store(&plan.root)?;
     let certificates = authority::ensure(&plan)?;
     output::progress(format_args!("certificates: {certificates}"));
-    settings::write(&plan, changed)?;
-    runtime::current_thread()?.block_on(Supervisor::new(plan).run(args.timeout))
+    settings::write(&plan, &roster, changed)?;
+    drop(marker_lock);
+    let supervisor = Supervisor::new(plan, roster);
+    runtime::current_thread()?.block_on(supervisor.run(earlier.is_none(), args.timeout))
 }
 
 fn directory(named: &Path) -> Result<PathBuf, Failure> {

@@ -6,7 +6,7 @@
 //! * [`cli`] reads the command line and picks the verb.
 //! * [`config`] merges flags, environment, file and defaults into the one
 //!   [`Config`] that the program uses.
-//! * [`node`] runs one node; [`dev`] runs five of them on this machine.
+//! * [`node`] runs one node; [`dev`] runs several on this machine.
 //! * [`gateway`] keeps requests of the proxy until some node has answered them.
 //! * [`inspect`] shows what is in a data directory.
 //! * [`exit`] is the promise to scripts: which code means what.

@@ -19,6 +19,19 @@ pub(crate) fn progress(line: impl Display) {
     let _closed = writeln!(io::stderr(), "{line}");
 }
 
+/// Says on stderr what is waited for, whenever that changes.
+#[derive(Debug, Default)]
+pub(crate) struct Waiting(String);
+
+impl Waiting {
+    pub(crate) fn say(&mut self, what: &str) {
+        if self.0 != what {
+            progress(format_args!("waiting: {what}"));
+            what.clone_into(&mut self.0);
+        }
+    }
+}
+
 /// Says on stderr what went wrong.
 pub(crate) fn error(error: impl Display) {
     let _closed = writeln!(io::stderr(), "error: {error}");

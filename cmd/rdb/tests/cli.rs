@@ -178,6 +178,19 @@ fn dev_checks_settings_before_anything_starts() {
 }
 
 #[test]
+fn add_node_needs_a_running_dev_and_makes_nothing_without_one() {
+    let dir = tempfile::tempdir().unwrap();
+    for root in [dir.path(), &dir.path().join("absent")].map(text) {
+        let said = stderr(&["dev", "add-node", "--data-dir", root]);
+        assert!(said.contains(&format!("no `rdb dev` is running in {root}")), "{said}");
+        assert_eq!(stderr(&["dev", "--data-dir", root, "add-node"]), said);
+        assert_eq!(code(&["dev", "add-node", "--data-dir", root]), Some(5));
+        assert_eq!(code(&["dev", "--fresh", "add-node", "--data-dir", root]), Some(2));
+    }
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+}
+
+#[test]
 fn manual_pages_and_completions_are_written() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(stdout(&["completion", shell]).contains("raft-election-min"), "{shell}");

@@ -8,7 +8,7 @@ use std::fmt;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use certificates::Expiry;
@@ -36,6 +36,25 @@ const AUTHORITY: &str = "ca";
 const AUTHORITY_NAME: &str = "rdb dev authority";
 const NODE_ROLE: &str = "node";
 
+/// The authority, ready to sign.
+pub struct Authority {
+    directory: PathBuf,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    /// Makes a key and a certificate for the node.
+    pub fn certify_node(&self, name: &str) -> Result<(), Failure> {
+        self.certify(name, NODE_ROLE)
+    }
+
+    fn certify(&self, name: &str, role: &str) -> Result<(), Failure> {
+        let key = KeyPair::generate()?;
+        let certificate = leaf(name, role)?.signed_by(&key, &self.issuer)?;
+        Ok(store(&self.directory, name, &key.serialize_pem(), &certificate.pem())?)
+    }
+}
+
 /// What [`ensure`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ensured {
@@ -47,7 +66,14 @@ pub struct Ensured {
 pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
     let directory = plan.certificates();
     fs::create_dir_all(&directory).or_fault("make directory", &directory)?;
-    let (authority, fresh) = authority(&directory)?;
+    // Under a new authority, the old certificates are void.
+    let fresh = !is_good(&directory, AUTHORITY, LEAF_DAYS);
+    if fresh {
+        let key = KeyPair::generate()?;
+        let certificate = root()?.self_signed(&key)?;
+        store(&directory, AUTHORITY, &key.serialize_pem(), &certificate.pem())?;
+    }
+    let authority = open(plan)?;
     let nodes = plan.nodes.iter().map(|node| (node.name.as_str(), NODE_ROLE));
     let mut ensured = Ensured { made: 0, kept: 0 };
     for (name, role) in nodes.chain([("client", "client"), ("admin", "admin")]) {
@@ -55,33 +81,35 @@ pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
             ensured.kept += 1;
             continue;
         }
-        let key = KeyPair::generate()?;
-        let certificate = leaf(name, role)?.signed_by(&key, &authority)?;
-        store(&directory, name, &key.serialize_pem(), &certificate.pem())?;
+        authority.certify(name, role)?;
         ensured.made += 1;
     }
     Ok(ensured)
 }
 
-/// The authority, and whether it is a new one, under which old certificates are void.
-fn authority(directory: &Path) -> Result<(Issuer<'static, KeyPair>, bool), Failure> {
+/// The authority that is there. It makes no new one, which running nodes would not trust.
+pub fn open(plan: &Plan) -> Result<Authority, Failure> {
+    let directory = plan.certificates();
+    let path = directory.join(format!("{AUTHORITY}.key"));
+    let pem = fs::read_to_string(&path).map_err(|error| error.to_string());
+    let key = pem.and_then(|pem| KeyPair::from_pem(&pem).map_err(|error| error.to_string()));
+    let hint = "put it back, or restart `rdb dev` without that file: it then makes a new authority \
+                and new certificates, and the data stays";
+    let key = key.map_err(|error| format!("{error}\nhint: {hint}"));
+    let key =
+        key.map_err(Failure::cannot(format!("read the authority's key {}", path.display())))?;
+    // Name and key are all that a leaf takes from its issuer.
+    Ok(Authority { directory, issuer: Issuer::new(root()?, key) })
+}
+
+fn root() -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name.push(DnType::CommonName, AUTHORITY_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.not_before = (SystemTime::now() - BACKDATED).into();
     params.not_after = (SystemTime::now() + DAY * AUTHORITY_DAYS).into();
-
-    if is_good(directory, AUTHORITY, LEAF_DAYS) {
-        let path = directory.join(format!("{AUTHORITY}.key"));
-        let pem = fs::read_to_string(&path).or_fault("read key", &path)?;
-        // Name and key are all that a leaf takes from its issuer.
-        return Ok((Issuer::new(params, KeyPair::from_pem(&pem)?), false));
-    }
-    let key = KeyPair::generate()?;
-    let certificate = params.self_signed(&key)?;
-    store(directory, AUTHORITY, &key.serialize_pem(), &certificate.pem())?;
-    Ok((Issuer::new(params, key), true))
+    Ok(params)
 }
 
 fn leaf(name: &str, role: &str) -> Result<CertificateParams, rcgen::Error> {

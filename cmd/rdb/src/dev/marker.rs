@@ -3,11 +3,12 @@
 //! A marker file tells. Without it nothing is wiped and nothing is taken over:
 //! the directory may be someone's real data.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
 use disk::fault::OrFault;
+use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use crate::dev::plan::{self, Plan};
@@ -17,15 +18,17 @@ use crate::output;
 
 /// The version of the marker's form.
 pub const FORMAT: u32 = 1;
+/// Its version with added nodes, which release 0.1.0 must refuse: it would forget them.
+pub const FORMAT_GROWN: u32 = 2;
 
 const MARKER: &str = "made-by-rdb-dev.json";
 
-/// The options of the run that made the cluster.
+/// The options of the run that made the cluster, and the nodes that were added since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     /// The version of this form.
     pub format: u32,
-    /// How many nodes.
+    /// How many nodes founded the cluster.
     pub nodes: u16,
     /// Port of node 0 for clients.
     pub https_port: u16,
@@ -35,6 +38,20 @@ pub struct Marker {
     pub groups: u32,
     /// Settings for every node.
     pub set: Vec<String>,
+    /// The nodes of `rdb dev add-node`, in their order. Removed ones stay, for `--fresh` to wipe.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added: Vec<Added>,
+}
+
+/// A node that is no founder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Added {
+    /// The number in its name.
+    pub number: u16,
+    /// Its port for clients.
+    pub https_port: u16,
+    /// Its port for the other nodes.
+    pub peer_port: u16,
 }
 
 impl Marker {
@@ -46,9 +63,9 @@ impl Marker {
             read => read.or_fault("read marker", &path)?,
         };
         match serde_json::from_str::<Self>(&text) {
-            Ok(made) if made.format == FORMAT => Ok(Some(made)),
+            Ok(made) if matches!(made.format, FORMAT | FORMAT_GROWN) => Ok(Some(made)),
             Ok(made) => Err(Failure::refused(format!(
-                "{} has format {}, this release knows {FORMAT}",
+                "{} has format {}, this release knows up to {FORMAT_GROWN}",
                 path.display(),
                 made.format
             ))),
@@ -66,22 +83,30 @@ impl Marker {
     /// the nodes runs. The certificates stay, so that command lines with their
     /// paths go on working; the marker stays, because they are ours.
     pub fn wipe(&self, root: &Path) -> Result<(), Failure> {
-        let names: Vec<_> = (0..self.nodes).map(plan::node_name).collect();
-        let running = names.iter().filter_map(|name| process::holder(&root.join(name)));
+        let nodes = Plan::new(root.to_owned(), self.clone(), String::new()).nodes;
+        let running = nodes.iter().filter_map(|node| process::holder(&node.data));
         refuse(running, root, "--fresh wipes only what no node uses")?;
         disk::file::remove_if_present(&plan::report_file(root))?;
-        for (n, name) in names.iter().enumerate() {
-            let data = root.join(name);
-            match fs::remove_dir_all(&data) {
+        for node in &nodes {
+            match fs::remove_dir_all(&node.data) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                removed => removed.or_fault("wipe data directory", &data)?,
+                removed => removed.or_fault("wipe data directory", &node.data)?,
             }
-            disk::file::remove_if_present(&root.join(format!("node-{n}.toml")))?;
-            disk::file::remove_if_present(&root.join(format!("node-{n}.log")))?;
+            for file in [&node.config, &node.log, &node.adding()] {
+                disk::file::remove_if_present(file)?;
+            }
         }
         output::progress(format_args!("wiped the old cluster in {}", root.display()));
         Ok(())
     }
+}
+
+/// Waits for the right to load, change and store the marker: `rdb dev` and any number of
+/// `rdb dev add-node` do that.
+pub fn lock(root: &Path) -> Result<Flock<File>, Failure> {
+    let directory = File::open(root).or_fault("open directory", root)?;
+    let held = Flock::lock(directory, FlockArg::LockExclusive);
+    Ok(held.map_err(|(_, errno)| io::Error::from(errno)).or_fault("lock directory", root)?)
 }
 
 /// Refuses a directory without marker that holds what looks like nodes.
@@ -122,8 +147,7 @@ mod tests {
     use super::*;
 
     fn made() -> Marker {
-        let (https_port, peer_port) = (8443, 7420);
-        Marker { format: FORMAT, nodes: 2, https_port, peer_port, groups: 2, set: Vec::new() }
+        Marker { nodes: 2, ..plan::DEFAULT }
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! Plan: which node has which name, port, file and directory?
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::dev::DevArgs;
-use crate::dev::marker::{self, Marker};
+use crate::dev::marker::{self, Added, Marker};
+use crate::dev::port::PORTS_END;
 use crate::exit::Failure;
 
 /// The options of a first run without arguments.
@@ -14,21 +16,19 @@ pub(super) const DEFAULT: Marker = Marker {
     peer_port: 7420,
     groups: 2,
     set: Vec::new(),
+    added: Vec::new(),
 };
-
-// From here on the system hands out ports to outgoing connections, so that a
-// node might find its own taken after a restart.
-const PORTS_END: u16 = 32_768;
 
 /// A cluster on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// Where everything is kept. Absolute.
     pub root: PathBuf,
-    /// The nodes, node N at index N.
+    /// The founders, then the added nodes; removed ones too.
     pub nodes: Vec<NodePlan>,
     /// The options that a later run takes over.
     pub marker: Marker,
+    program: String,
 }
 
 /// One node of it.
@@ -59,35 +59,55 @@ impl Plan {
         earlier: Option<&Marker>,
     ) -> Result<Self, Failure> {
         if let Some(earlier) = earlier {
-            refuse_other(&root, "nodes", args.nodes, earlier.nodes)?;
             refuse_other(&root, "peer-port", args.peer_port, earlier.peer_port)?;
             refuse_other(&root, "groups", args.groups, earlier.groups)?;
         }
-        let earlier = earlier.cloned().unwrap_or(DEFAULT);
+        let first = Marker { nodes: args.nodes.unwrap_or(DEFAULT.nodes), ..DEFAULT };
+        let earlier = earlier.cloned().unwrap_or(first);
         let marker = Marker {
-            format: marker::FORMAT,
-            nodes: args.nodes.unwrap_or(earlier.nodes),
             https_port: args.https_port.unwrap_or(earlier.https_port),
             peer_port: args.peer_port.unwrap_or(earlier.peer_port),
             groups: args.groups.unwrap_or(earlier.groups),
             set: if args.set.is_empty() { earlier.set } else { args.set.clone() },
+            ..earlier
         };
         check_ports(marker.https_port, marker.peer_port, marker.nodes)?;
-        let program = program(args)?;
-        let node = |n| {
-            let config = root.join(format!("node-{n}.toml"));
-            let command = [&program, "node", "--config", &config.display().to_string()];
-            NodePlan {
-                name: node_name(n),
-                https_port: marker.https_port + n,
-                peer_port: marker.peer_port + n,
-                data: root.join(node_name(n)),
-                log: root.join(format!("node-{n}.log")),
-                command: command.map(str::to_owned).into(),
-                config,
-            }
-        };
-        Ok(Self { nodes: (0..marker.nodes).map(node).collect(), root, marker })
+        let plan = Self::new(root, marker, program(args)?);
+        let mut seen = BTreeSet::new();
+        if let Some(port) = plan.nodes.iter().flat_map(NodePlan::ports).find(|p| !seen.insert(*p)) {
+            let message = format!("an added node has port {port}; choose another --https-port");
+            return Err(Failure::usage(message));
+        }
+        Ok(plan)
+    }
+
+    /// The cluster that the marker records, with nodes that `program` runs.
+    #[must_use]
+    pub fn new(root: PathBuf, marker: Marker, program: String) -> Self {
+        let founders = (0..marker.nodes).map(|number| Added {
+            number,
+            https_port: marker.https_port.saturating_add(number),
+            peer_port: marker.peer_port.saturating_add(number),
+        });
+        let all = founders.chain(marker.added.iter().copied());
+        let nodes = all.map(|node| NodePlan::new(&root, node, &program)).collect();
+        Self { root, nodes, marker, program }
+    }
+
+    /// Plans one more node. The marker is not stored.
+    pub fn add(&mut self, added: Added) -> &NodePlan {
+        self.marker.format = marker::FORMAT_GROWN;
+        self.marker.added.push(added);
+        self.nodes.push(NodePlan::new(&self.root, added, &self.program));
+        self.nodes.last().expect("one was just pushed")
+    }
+
+    /// Refuses a `--nodes` that is neither the number of founders nor that of `present` nodes.
+    pub fn refuse_other_count(&self, given: Option<u16>, present: usize) -> Result<(), Failure> {
+        let given = given.filter(|given| usize::from(*given) != present);
+        refuse_other(&self.root, "nodes", given, self.marker.nodes).map_err(|refused| {
+            Failure::usage(format!("{refused}\nhint: `rdb dev add-node` grows a running cluster"))
+        })
     }
 
     /// Where the certificates are.
@@ -104,6 +124,32 @@ impl Plan {
 }
 
 impl NodePlan {
+    fn new(root: &Path, Added { number, https_port, peer_port }: Added, program: &str) -> Self {
+        let config = root.join(format!("node-{number}.toml"));
+        let command = [program, "node", "--config", &config.display().to_string()];
+        Self {
+            name: node_name(number),
+            https_port,
+            peer_port,
+            data: root.join(node_name(number)),
+            log: root.join(format!("node-{number}.log")),
+            command: command.map(str::to_owned).into(),
+            config,
+        }
+    }
+
+    /// Both of its ports.
+    #[must_use]
+    pub fn ports(&self) -> [u16; 2] {
+        [self.https_port, self.peer_port]
+    }
+
+    /// The file that is there until `rdb dev add-node` has reported this node.
+    #[must_use]
+    pub fn adding(&self) -> PathBuf {
+        self.config.with_extension("adding")
+    }
+
     /// Where clients reach it.
     #[must_use]
     pub fn url(&self) -> String {
@@ -210,6 +256,18 @@ mod tests {
         let other = DevArgs { groups: Some(3), ..args() };
         let refused = Plan::resolve("/dev".into(), &other, Some(&first.marker)).unwrap_err();
         assert!(refused.to_string().contains("was made with --groups 2"), "{refused}");
+    }
+
+    #[test]
+    fn a_later_run_has_the_added_nodes_on_their_ports() {
+        let one = DevArgs { nodes: Some(1), ..args() };
+        let mut grown = Plan::resolve("/dev".into(), &one, None).unwrap();
+        grown.add(Added { number: 1, https_port: 9000, peer_port: 9001 });
+        assert_eq!(Plan::resolve("/dev".into(), &one, Some(&grown.marker)).unwrap(), grown);
+        let accepted = [1, 2, 3].map(|nodes| grown.refuse_other_count(Some(nodes), 2).is_ok());
+        assert_eq!(accepted, [true, true, false]);
+        let onto_it = DevArgs { https_port: Some(9001), ..args() };
+        assert!(Plan::resolve("/dev".into(), &onto_it, Some(&grown.marker)).is_err());
     }
 
     #[test]

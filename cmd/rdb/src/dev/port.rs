@@ -7,6 +7,11 @@ use std::time::{Duration, Instant};
 
 use crate::dev::process;
 
+/// From here on the system hands out ports to outgoing connections, so that a
+/// node might find its own taken after a restart.
+pub const PORTS_END: u16 = 32_768;
+const UNPRIVILEGED_START: u16 = 1024;
+
 // A node that was just killed keeps its sockets until its last thread is gone,
 // which takes as long as the disk takes to answer that thread.
 const FREE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -25,6 +30,14 @@ pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The first port from `wanted` on that is free and not `reserved`; else the nearest one below.
+#[must_use]
+pub fn free_from(wanted: u16, reserved: &[u16]) -> Option<u16> {
+    let below = (UNPRIVILEGED_START..wanted.min(PORTS_END)).rev();
+    let mut ports = (wanted..PORTS_END).chain(below).filter(|port| !reserved.contains(port));
+    ports.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
 }
 
 /// Why nobody can listen on the port, if so.

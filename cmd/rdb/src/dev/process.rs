@@ -18,6 +18,12 @@ pub fn holder(data: &Path) -> Option<u32> {
     has_open(pid, &lock).then_some(pid)
 }
 
+/// Whether there is a process of that pid.
+#[must_use]
+pub fn exists(pid: u32) -> bool {
+    Path::new(&format!("/proc/{pid}")).exists()
+}
+
 /// Sends a signal; a process that is gone already is as good as one that got it.
 pub fn send(pid: u32, signal: Signal) {
     if let Ok(pid) = i32::try_from(pid) {

@@ -1,102 +1,126 @@
 //! Report: what does one need to know of the running cluster? A table and a
 //! command line for people, `dev.json` for programs.
 
-use comfy_table::{Table, presets};
-use serde::Serialize;
+use std::fs;
+use std::path::Path;
 
-use crate::dev::plan::{Plan, report_file};
+use comfy_table::{Table, presets};
+use serde::{Deserialize, Serialize};
+
+use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::exit::Failure;
 
-/// A running node, as far as its process and its own answers tell.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeFacts {
-    /// Its process, or its last one.
-    pub pid: u32,
-    /// Its id; 0 as long as it has none.
-    pub node_id: u64,
-}
-
-#[derive(Debug, Serialize)]
-struct Report<'a> {
-    cluster_id: &'a str,
+/// The content of `dev.json`.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    cluster_id: String,
     ca: String,
     client_cert: String,
     client_key: String,
-    nodes: Vec<NodeReport<'a>>,
+    /// The nodes, dead ones too, but no removed ones.
+    pub nodes: Vec<NodeReport>,
+    /// The names of the removed ones; `None` from release 0.1.0.
+    pub removed: Option<Vec<String>>,
 }
 
-#[derive(Debug, Serialize)]
-struct NodeReport<'a> {
-    name: &'a str,
-    node_id: u64,
-    pid: u32,
+/// One node in it.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// Its name.
+    pub name: String,
+    /// Its id; 0 as long as it has none.
+    pub node_id: u64,
+    /// Its process, or its last one.
+    pub pid: u32,
     https: String,
     peer: String,
     data: String,
-    command: &'a [String],
+    /// What starts it.
+    pub command: Vec<String>,
+}
+
+impl Report {
+    /// The report on these nodes; the plan's other nodes are the removed ones.
+    #[must_use]
+    pub fn new(plan: &Plan, cluster_id: &str, nodes: Vec<NodeReport>) -> Self {
+        let file = |name| plan.certificates().join(name).display().to_string();
+        let names = plan.nodes.iter().map(|node| node.name.clone());
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            ca: plan.ca().display().to_string(),
+            client_cert: file("client.crt"),
+            client_key: file("client.key"),
+            removed: Some(names.filter(|name| nodes.iter().all(|it| it.name != *name)).collect()),
+            nodes,
+        }
+    }
+}
+
+impl NodeReport {
+    /// The planned node, with its id and process.
+    #[must_use]
+    pub fn new(node: &NodePlan, node_id: u64, pid: u32) -> Self {
+        Self {
+            name: node.name.clone(),
+            node_id,
+            pid,
+            https: node.url(),
+            peer: node.peer(),
+            data: node.data.display().to_string(),
+            command: node.command.clone(),
+        }
+    }
 }
 
 /// Writes `dev.json`, whole or not at all.
-pub fn write(plan: &Plan, cluster_id: &str, facts: &[NodeFacts]) -> Result<(), Failure> {
-    let file = |name| plan.certificates().join(name).display().to_string();
-    let nodes = plan.nodes.iter().zip(facts).map(|(node, facts)| NodeReport {
-        name: &node.name,
-        node_id: facts.node_id,
-        pid: facts.pid,
-        https: node.url(),
-        peer: node.peer(),
-        data: node.data.display().to_string(),
-        command: &node.command,
-    });
-    let report = Report {
-        cluster_id,
-        ca: plan.ca().display().to_string(),
-        client_cert: file("client.crt"),
-        client_key: file("client.key"),
-        nodes: nodes.collect(),
-    };
-    let text = serde_json::to_vec_pretty(&report).expect("numbers and texts make JSON");
-    Ok(disk::file::write_durably(&report_file(&plan.root), &text)?)
+pub fn write(root: &Path, report: &Report) -> Result<(), Failure> {
+    let text = serde_json::to_vec_pretty(report).expect("numbers and texts make JSON");
+    Ok(disk::file::write_durably(&report_file(root), &text)?)
+}
+
+/// Reads `dev.json`, if it is there.
+#[must_use]
+pub fn read(root: &Path) -> Option<Report> {
+    serde_json::from_slice(&fs::read(report_file(root)).ok()?).ok()
 }
 
 /// The table of nodes.
 #[must_use]
-pub fn table(plan: &Plan, facts: &[NodeFacts]) -> String {
+pub fn table(report: &Report) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(["NAME", "NODE ID", "PID", "HTTPS", "PEER", "DATA"]);
-    for (node, facts) in plan.nodes.iter().zip(facts) {
-        table.add_row([
-            node.name.clone(),
-            facts.node_id.to_string(),
-            facts.pid.to_string(),
-            node.url(),
-            node.peer(),
-            node.data.display().to_string(),
-        ]);
+    for NodeReport { name, node_id, pid, https, peer, data, .. } in &report.nodes {
+        table.add_row([name, &node_id.to_string(), &pid.to_string(), https, peer, data]);
     }
     table.trim_fmt()
 }
 
 /// A command line that writes a value, ready to be pasted.
 #[must_use]
-pub fn curl(plan: &Plan) -> String {
-    let url = plan.nodes.first().map(|node| format!("{}/command", node.url())).unwrap_or_default();
-    let ca = quoted(&plan.ca().display().to_string());
+pub fn curl(report: &Report) -> String {
+    let url = report.nodes.first().map(|it| format!("{}/command", it.https)).unwrap_or_default();
+    let ca = quoted(&report.ca);
     let body = r#"{"action":"put","payload":{"collection":"greetings","value":"hello"}}"#;
     format!("curl --cacert {ca} {url} -H 'Content-Type: application/json' -d '{body}'")
 }
 
 /// A command line that shows the status, with the flags that `rdbctl` cannot find by itself.
 #[must_use]
-pub fn rdbctl(plan: &Plan) -> String {
-    if std::fs::canonicalize("rdb-dev").is_ok_and(|found| found == plan.root) {
+pub fn rdbctl(root: &Path, report: &Report) -> String {
+    if fs::canonicalize("rdb-dev").is_ok_and(|found| found == root) {
         return "rdbctl status\nIn this directory, rdbctl finds nodes and authority by itself."
             .into();
     }
-    let urls: Vec<_> = plan.nodes.iter().map(|node| node.url()).collect();
-    let ca = quoted(&plan.ca().display().to_string());
+    let urls: Vec<_> = report.nodes.iter().map(|node| node.https.as_str()).collect();
+    let ca = quoted(&report.ca);
     format!("rdbctl status --cacert {ca} -e {}", urls.join(","))
+}
+
+/// The words as a shell command.
+#[must_use]
+pub fn command_line(words: &[String]) -> String {
+    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
 /// The text as one word of a shell command.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cluster::{Node, NodeState, WarningCode};
 use api::status::{GroupStatus, Status};
 use futures::future::join_all;
 use rustls::pki_types::CertificateDer;
@@ -79,7 +80,11 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
     let statuses: Vec<_> = answers.iter().flatten().collect();
     let led = |gid| {
         let leads = |group: &GroupStatus| group.gid == gid && group.leader.is_some();
+        // A group may have all its replicas on nodes that were started by hand.
+        let elsewhere = statuses.iter().filter(|status| status.group(gid).is_none());
+        let mut heard = elsewhere.flat_map(|status| &status.cluster).flat_map(|it| &it.groups);
         statuses.iter().any(|status| status.groups.iter().any(leads))
+            || heard.any(|group| group.gid == gid && group.leader.is_some())
     };
     let leaderless: Vec<_> = (0..=groups).filter(|gid| !led(*gid)).collect();
     let knows_leaders = |status: &Status| status.groups.iter().all(|group| group.leader.is_some());
@@ -92,6 +97,29 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
     let unfounded = all_answer && statuses.iter().all(|status| status.cluster_id.is_empty());
     let text = describe(answers.len(), &statuses, ready, &leaderless);
     Readiness { whole, serving, unfounded, text }
+}
+
+/// A new node and the version of its overview, if it answers that it has joined and that the
+/// cluster is at rest; else what is missing.
+pub fn joined(answer: Option<&Status>) -> Result<(Node, u64), String> {
+    let status = answer.ok_or("the node does not answer yet")?;
+    let reason = || status.reason.clone().unwrap_or_else(|| "the node is joining".to_owned());
+    let overview = status.cluster.as_ref().ok_or_else(reason)?;
+    if let Some(step) = overview.steps.first() {
+        let (left, action) = (overview.steps.len(), step.action);
+        let stuck = warning(std::slice::from_ref(status), WarningCode::NoMajority);
+        let stuck = stuck.map(|why| format!("; {why}")).unwrap_or_default();
+        return Err(format!("{action} group {} on {} ({left} to go){stuck}", step.gid, step.node));
+    }
+    let node = overview.node(&status.node).filter(|node| node.state != NodeState::Joining);
+    Ok((node.filter(|_| status.ready).ok_or_else(reason)?.clone(), overview.version))
+}
+
+/// The first warning of that kind.
+#[must_use]
+pub fn warning(statuses: &[Status], code: WarningCode) -> Option<&str> {
+    let mut all = statuses.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings);
+    all.find(|warning| warning.code == code).map(|warning| warning.message.as_str())
 }
 
 fn describe(nodes: usize, statuses: &[&Status], ready: usize, leaderless: &[u32]) -> String {

@@ -2,7 +2,8 @@
 //!
 //! A node may be our child, or a process that was found holding the node's
 //! data directory: left over from an earlier run, or started by hand. Both are
-//! watched and, at the end, stopped. None is ever restarted.
+//! watched and, at the end, stopped. None is ever restarted. A removed node is not started
+//! and not reported, but watched all the same: someone may wipe it and start it again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,12 +19,14 @@ use tokio::signal::unix::SignalKind;
 
 use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
+use crate::dev::marker::Marker;
 use crate::dev::plan::{NodePlan, Plan, report_file};
-use crate::dev::report::{self, NodeFacts};
+use crate::dev::report::{self, NodeReport, Report};
+use crate::dev::roster::Roster;
 use crate::dev::status::{self, Readiness, StatusClient};
-use crate::dev::{port, process};
+use crate::dev::{port, process, settings};
 use crate::exit::{self, Exit, Failure};
-use crate::output;
+use crate::output::{self, Waiting};
 use crate::runtime::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,6 +41,7 @@ const LOG_TAIL_LINES: usize = 8;
 #[derive(Debug)]
 pub struct Supervisor {
     plan: Plan,
+    roster: Roster,
     nodes: Vec<Node>,
     cluster_id: String,
 }
@@ -46,7 +50,10 @@ pub struct Supervisor {
 struct Node {
     plan: NodePlan,
     process: Process,
-    facts: NodeFacts,
+    /// Its process, or its last one.
+    pid: u32,
+    /// Its id, or its last one; 0 before the first.
+    id: u64,
 }
 
 #[derive(Debug)]
@@ -62,16 +69,16 @@ enum Process {
 impl Supervisor {
     /// A supervisor that has not started or found any process yet.
     #[must_use]
-    pub fn new(plan: Plan) -> Self {
-        let idle = |plan| Node { plan, process: Process::None, facts: NodeFacts::default() };
-        let nodes = plan.nodes.iter().cloned().map(idle);
-        Self { nodes: nodes.collect(), plan, cluster_id: String::new() }
+    pub fn new(plan: Plan, roster: Roster) -> Self {
+        let nodes = plan.nodes.iter().cloned().map(Node::idle);
+        Self { nodes: nodes.collect(), plan, roster, cluster_id: String::new() }
     }
 
     /// Starts whatever does not run, and supervises until a signal asks to stop.
-    pub async fn run(mut self, timeout: Duration) -> Result<Exit, Failure> {
+    /// `is_new` says that no node of this cluster has ever run.
+    pub async fn run(mut self, is_new: bool, timeout: Duration) -> Result<Exit, Failure> {
         let mut signals = StopSignals::listen(&[SignalKind::hangup()])?;
-        self.start().await?;
+        self.start(is_new).await?;
         let up = tokio::select! {
             up = self.wait_until_up(timeout) => up,
             () = signals.recv() => {
@@ -89,22 +96,24 @@ impl Supervisor {
         Ok(Exit::Success)
     }
 
-    async fn start(&mut self) -> Result<(), Failure> {
+    async fn start(&mut self, is_new: bool) -> Result<(), Failure> {
         let mut ports = Vec::new();
         for node in &mut self.nodes {
             match node.adopt() {
                 Some(pid) => node.say(&format!("runs already, pid {pid}")),
-                None => ports.extend([node.plan.https_port, node.plan.peer_port]),
+                None if self.roster.is_removed(&node.plan.name) => {}
+                None => ports.extend(node.plan.ports()),
             }
         }
         port::wait_until_free(&ports).await.map_err(|taken| {
             Failure::refused(format!("{taken}; choose others with --https-port and --peer-port"))
         })?;
-        for node in self.nodes.iter_mut().filter(|node| !node.runs()) {
-            let child = spawn(&node.plan)?;
-            node.facts.pid = child.id();
-            node.process = Process::Child(child);
-            node.say(&format!("started, pid {}", node.facts.pid));
+        let delay = setting::CLUSTER_FOUNDING_DELAY.name();
+        let founds = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
+        for node in &mut self.nodes {
+            if !node.runs() && !self.roster.is_removed(&node.plan.name) {
+                node.start(founds)?;
+            }
         }
         Ok(())
     }
@@ -113,19 +122,14 @@ impl Supervisor {
         let client = StatusClient::new(&self.plan.ca())?;
         let start = Instant::now();
         let mut serving_since = None;
-        let mut said = String::new();
+        let mut waiting = Waiting::default();
         loop {
             self.report_changes();
-            let answers = client.ask(self.plan.nodes.iter().map(|node| node.https_port)).await;
-            for (node, status) in self.nodes.iter_mut().zip(&answers) {
-                if let Some(status) = status {
-                    node.facts.node_id = status.node_id;
-                    if !status.cluster_id.is_empty() {
-                        self.cluster_id.clone_from(&status.cluster_id);
-                    }
-                }
+            let answers = client.ask(self.present().map(|node| node.plan.https_port)).await;
+            if let Some(status) = answers.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
+                self.cluster_id.clone_from(&status.cluster_id);
             }
-            let running: Vec<_> = self.nodes.iter().map(Node::runs).collect();
+            let running: Vec<_> = self.present().map(Node::runs).collect();
             let readiness = status::judge(self.plan.marker.groups, &running, &answers);
             if readiness.whole {
                 output::progress(format_args!("up after {:.1?}", start.elapsed()));
@@ -137,10 +141,7 @@ impl Supervisor {
                 return Ok(());
             }
             self.give_up_if_hopeless(&readiness, &running, start.elapsed() > timeout)?;
-            if readiness.text != said {
-                output::progress(format_args!("waiting: {}", readiness.text));
-                said = readiness.text;
-            }
+            waiting.say(&readiness.text);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -170,26 +171,43 @@ impl Supervisor {
         Err(Failure::new(Exit::Unavailable, message))
     }
 
-    fn announce(&self) -> Result<(), Failure> {
-        let facts = self.facts();
-        output::data(report::table(&self.plan, &facts));
-        output::data(format_args!("\nTry it:\n  {}", report::curl(&self.plan)));
-        output::data(format_args!("  {}", report::rdbctl(&self.plan)));
+    fn announce(&mut self) -> Result<(), Failure> {
+        self.report_changes();
+        let report = self.report();
+        output::data(report::table(&report));
+        output::data(format_args!("\nTry it:\n  {}", report::curl(&report)));
+        output::data(format_args!("  {}", report::rdbctl(&self.plan.root, &report)));
         output::data("\nCtrl-C stops the cluster; its data stays.");
-        report::write(&self.plan, &self.cluster_id, &facts)
+        report::write(&self.plan.root, &report)
     }
 
     async fn watch(&mut self, signals: &mut StopSignals) {
+        let mut written = self.report();
         loop {
             tokio::select! {
                 () = signals.recv() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
-            if self.report_changes()
-                && let Err(error) = report::write(&self.plan, &self.cluster_id, &self.facts())
-            {
-                output::warning(error);
+            self.report_changes();
+            self.start_added();
+            let report = self.report();
+            if report != written {
+                report::write(&self.plan.root, &report).unwrap_or_else(output::warning);
+                written = report;
             }
+        }
+    }
+
+    /// Starts the nodes that `rdb dev add-node` has recorded since the last call.
+    fn start_added(&mut self) {
+        let Ok(Some(marker)) = Marker::load(&self.plan.root) else { return };
+        for added in marker.added.into_iter().skip(self.plan.marker.added.len()) {
+            let mut node = Node::idle(self.plan.add(added).clone());
+            settings::create(&self.plan, &self.roster, &node.plan)
+                .and_then(|()| settings::update_seeds(&self.plan, &self.roster))
+                .and_then(|()| node.start(false))
+                .unwrap_or_else(|failure| node.say(&failure.to_string()));
+            self.nodes.push(node);
         }
     }
 
@@ -208,14 +226,15 @@ impl Supervisor {
             for node in &mut self.nodes {
                 if let Some(Some(status)) = node.reap()
                     && !status.success()
+                    && status.code() != Some(Exit::Removed.code().into())
                 {
-                    node.say(&format!("pid {} ended: {}", node.facts.pid, describe(Some(status))));
+                    node.say(&format!("pid {} ended: {}", node.pid, describe(Some(status))));
                 }
                 if !node.runs() && node.adopt().is_none() {
                     continue;
                 }
                 idle_polls = 0;
-                let (name, pid) = (&node.plan.name, node.facts.pid);
+                let (name, pid) = (&node.plan.name, node.pid);
                 if asked.insert(pid) {
                     process::send(pid, Signal::SIGTERM);
                 }
@@ -235,35 +254,69 @@ impl Supervisor {
         }
     }
 
-    /// Reports the nodes that died or came back, and returns whether there were any.
-    fn report_changes(&mut self) -> bool {
-        let mut changed = false;
-        for node in &mut self.nodes {
-            if let Some(status) = node.reap() {
-                node.say(&format!("pid {} died: {}", node.facts.pid, describe(status)));
-                for line in log_tail(&node.plan.log) {
-                    output::progress(format_args!("  | {line}"));
+    /// Reports the nodes that died, came back or were removed.
+    fn report_changes(&mut self) {
+        // Before the roster is read: a node writes its removal down before it ends.
+        let ends: Vec<_> = self.nodes.iter_mut().map(Node::reap).collect();
+        let before = self.roster.seeds(&self.plan);
+        self.roster.refresh(&self.plan);
+        if self.roster.seeds(&self.plan) != before {
+            settings::update_seeds(&self.plan, &self.roster).unwrap_or_else(output::warning);
+        }
+        for (node, end) in self.nodes.iter_mut().zip(ends) {
+            let name = &node.plan.name;
+            node.id = self.roster.id(name).unwrap_or(node.id);
+            let removed = self.roster.is_removed(name);
+            if removed && before.contains_key(name) {
+                node.say(&format!("was removed; {} may be deleted", node.plan.data.display()));
+            }
+            match end {
+                Some(end) if removed => {
+                    node.say(&format!("pid {} ended: {}", node.pid, describe(end)));
                 }
-                let words: Vec<_> = node.plan.command.iter().map(|it| report::quoted(it)).collect();
-                output::progress(format_args!("  start it again: {}", words.join(" ")));
-                changed = true;
+                Some(end) => node.report_death(end),
+                None => {}
             }
             if !node.runs()
                 && let Some(pid) = node.adopt()
             {
                 node.say(&format!("is back, pid {pid}"));
-                changed = true;
             }
         }
-        changed
     }
 
-    fn facts(&self) -> Vec<NodeFacts> {
-        self.nodes.iter().map(|node| node.facts).collect()
+    fn present(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| !self.roster.is_removed(&node.plan.name))
+    }
+
+    fn report(&self) -> Report {
+        let nodes = self.present().map(|node| NodeReport::new(&node.plan, node.id, node.pid));
+        Report::new(&self.plan, &self.cluster_id, nodes.collect())
     }
 }
 
 impl Node {
+    fn idle(plan: NodePlan) -> Self {
+        Self { plan, process: Process::None, pid: 0, id: 0 }
+    }
+
+    fn start(&mut self, founds: bool) -> Result<(), Failure> {
+        let child = spawn(&self.plan, founds)?;
+        self.pid = child.id();
+        self.process = Process::Child(child);
+        self.say(&format!("started, pid {}", self.pid));
+        Ok(())
+    }
+
+    fn report_death(&self, status: Option<ExitStatus>) {
+        self.say(&format!("pid {} died: {}", self.pid, describe(status)));
+        for line in log_tail(&self.plan.log) {
+            output::progress(format_args!("  | {line}"));
+        }
+        let command = report::command_line(&self.plan.command);
+        output::progress(format_args!("  start it again: {command}"));
+    }
+
     fn runs(&self) -> bool {
         !matches!(self.process, Process::None)
     }
@@ -272,7 +325,7 @@ impl Node {
     fn reap(&mut self) -> Option<Option<ExitStatus>> {
         let status = match &mut self.process {
             Process::Child(child) => Some(child.try_wait().ok().flatten()?),
-            Process::Adopted if process::holder(&self.plan.data) != Some(self.facts.pid) => None,
+            Process::Adopted if process::holder(&self.plan.data) != Some(self.pid) => None,
             Process::Adopted | Process::None => return None,
         };
         self.process = Process::None;
@@ -281,9 +334,9 @@ impl Node {
 
     /// Adopts the process that holds the data directory, if there is one, and returns its pid.
     fn adopt(&mut self) -> Option<u32> {
-        self.facts.pid = process::holder(&self.plan.data)?;
+        self.pid = process::holder(&self.plan.data)?;
         self.process = Process::Adopted;
-        Some(self.facts.pid)
+        Some(self.pid)
     }
 
     fn say(&self, what: &str) {
@@ -293,7 +346,7 @@ impl Node {
 
 /// Starts a node in its own process group, so that Ctrl-C reaches only us. Its
 /// file decides, not our environment.
-fn spawn(plan: &NodePlan) -> Result<Child, Failure> {
+fn spawn(plan: &NodePlan, founds: bool) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)
         .create(true)
@@ -306,6 +359,10 @@ fn spawn(plan: &NodePlan) -> Result<Child, Failure> {
     command.env_remove(FILE_VARIABLE);
     for setting in setting::ALL {
         command.env_remove(setting.variable());
+    }
+    if founds {
+        // There is no member whose greeting to wait for. Not in the file: later starts must wait.
+        command.env(setting::CLUSTER_FOUNDING_DELAY.variable(), "0s");
     }
     command.spawn().map_err(Failure::cannot("start a node"))
 }

@@ -7,19 +7,10 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
 use super::*;
-use crate::dev::plan::NodePlan;
+use crate::dev::marker::Marker;
 
 fn plan(root: &Path, nodes: u16) -> Plan {
-    let nodes = (0..nodes).map(|n| NodePlan {
-        name: crate::dev::plan::node_name(n),
-        https_port: 8443 + n,
-        peer_port: 7420 + n,
-        config: root.join("config"),
-        data: root.join("data"),
-        log: root.join("log"),
-        command: Vec::new(),
-    });
-    Plan { root: root.to_owned(), nodes: nodes.collect(), marker: crate::dev::plan::DEFAULT }
+    Plan::new(root.to_owned(), Marker { nodes, ..crate::dev::plan::DEFAULT }, String::new())
 }
 
 fn with_certificate(plan: &Plan, name: &str, look: impl FnOnce(&X509Certificate<'_>)) {

@@ -1,0 +1,333 @@
+//! Add: `rdb dev add-node`, one more node for the running cluster.
+//!
+//! It makes the certificate, picks ports and records the node in the marker, which the running
+//! `rdb dev` watches. After that it only waits, so the node joins whatever becomes of it.
+//!
+//! While it waits, it holds a lock on `node-N.adding`, and deletes that file at its end. Such a
+//! file without a lock is from a run that was broken off: the next one goes on with that node.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use api::cluster::{Node, WarningCode};
+use api::limits::NODES_MAX;
+use api::status::Status;
+use clap::Args;
+use disk::fault::OrFault;
+use nix::fcntl::{Flock, FlockArg};
+use serde_json::json;
+
+use crate::config::value::duration;
+use crate::dev::marker::{self, Added, Marker};
+use crate::dev::plan::{NodePlan, Plan, node_name};
+use crate::dev::report::{self, NodeReport, Report};
+use crate::dev::roster::Roster;
+use crate::dev::status::{self, StatusClient};
+use crate::dev::{authority, port, process};
+use crate::exit::{Exit, Failure};
+use crate::inspect::Form;
+use crate::output::{self, Waiting};
+use crate::runtime::{self, StopSignals};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+// Nodes greet each other once a second: what they still say after this long is not just late news.
+const NEWS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The arguments of `rdb dev add-node`.
+#[derive(Clone, Debug, Args)]
+pub struct AddArgs {
+    /// Return as soon as the node is started.
+    #[arg(long)]
+    pub no_wait: bool,
+    /// Say which node would be added, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// How long to wait. The node goes on joining after that.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    pub timeout: Duration,
+    /// How to show the node.
+    #[arg(short, long, value_enum, default_value_t = Form::Table)]
+    pub output: Form,
+}
+
+/// The node that this run is about.
+struct Choice {
+    node: NodePlan,
+    /// An earlier run recorded it.
+    resumed: bool,
+    /// Keeps other runs from taking the node for theirs.
+    _lock: Option<Flock<File>>,
+}
+
+/// Adds a node to the cluster of the `rdb dev` that runs in `directory`.
+pub fn run(directory: &Path, args: &AddArgs) -> Result<Exit, Failure> {
+    let root = fs::canonicalize(directory).map_err(|_| unsupervised(directory))?;
+    runtime::current_thread()?.block_on(async {
+        let mut signals = StopSignals::listen(&[])?;
+        let (exit, why) = tokio::select! {
+            added = add(&root, args) => return added.map(|()| Exit::Success),
+            () = signals.recv() => (Exit::Interrupted, "interrupted".to_owned()),
+            () = tokio::time::sleep(args.timeout) => {
+                (Exit::Unavailable, format!("not done after {:?}", args.timeout))
+            }
+        };
+        let hint = "a node that was recorded goes on joining; the same command waits for it again";
+        Err(Failure::new(exit, format!("{why}\nhint: {hint}")))
+    })
+}
+
+async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
+    if report(root).await?.removed.is_none() {
+        let message = "the running `rdb dev` is of release 0.1.0, which takes up no nodes; stop \
+                       it, and start that of this release";
+        return Err(Failure::new(Exit::Unavailable, message));
+    }
+    let plan = load(root)?;
+    let client = StatusClient::new(&plan.ca())?;
+    refuse_old_nodes(&plan, &client).await?;
+    let choice = choose(root, args.dry_run)?;
+    let node = &choice.node;
+    if args.dry_run {
+        show(&choice, None, None, args);
+        return Ok(());
+    }
+    output::progress(match choice.resumed {
+        true => format!("{}: recorded by an add-node that was broken off; going on", node.name),
+        false => format!("{}: recorded, with a certificate; log {}", node.name, node.log.display()),
+    });
+    let member = if args.no_wait { None } else { Some(joined(&plan, node, &client).await?) };
+    let started = started(root, node).await?;
+    disk::file::remove_if_present(&node.adding())?;
+    show(&choice, Some(&started), member.as_ref(), args);
+    Ok(())
+}
+
+fn unsupervised(root: &Path) -> Failure {
+    let root = report::quoted(&root.display().to_string());
+    let message = format!(
+        "no `rdb dev` is running in {root}; start `rdb dev --data-dir {root}` in another terminal, \
+         or name the directory of a running one with --data-dir"
+    );
+    Failure::new(Exit::Unavailable, message)
+}
+
+fn load(root: &Path) -> Result<Plan, Failure> {
+    let marker = Marker::load(root)?.ok_or_else(|| unsupervised(root))?;
+    // Which program runs the nodes is up to the running `rdb dev`.
+    Ok(Plan::new(root.to_owned(), marker, String::new()))
+}
+
+/// `dev.json` of the running `rdb dev`, as soon as its cluster is up.
+async fn report(root: &Path) -> Result<Report, Failure> {
+    let mut waiting = Waiting::default();
+    while process::holder(root).is_some() && Marker::load(root)?.is_some() {
+        if let Some(report) = report::read(root) {
+            return Ok(report);
+        }
+        waiting.say("`rdb dev` is starting its cluster");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(unsupervised(root))
+}
+
+async fn statuses(plan: &Plan, client: &StatusClient) -> Vec<Status> {
+    let running = plan.nodes.iter().filter(|node| process::holder(&node.data).is_some());
+    client.ask(running.map(|node| node.https_port)).await.into_iter().flatten().collect()
+}
+
+async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
+    let (start, mut waiting) = (Instant::now(), Waiting::default());
+    loop {
+        let statuses = statuses(plan, client).await;
+        let old = statuses.iter().filter(|status| status.ready && status.cluster.is_none());
+        let old: Vec<_> = old.map(|status| status.node.as_str()).collect();
+        let why = match status::warning(&statuses, WarningCode::UpgradePending) {
+            Some(warning) => warning.to_owned(),
+            None if old.is_empty() => return Ok(()),
+            None => format!("upgrade {} from release 0.1.0 first", old.join(", ")),
+        };
+        if !old.is_empty() || start.elapsed() > NEWS_TIMEOUT {
+            return Err(Failure::new(Exit::Unavailable, format!("no node can join: {why}")));
+        }
+        waiting.say(&why);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Takes over the node of a run that was broken off, or else records a new one.
+fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
+    let _marker = marker::lock(root)?;
+    let mut plan = load(root)?;
+    let roster = Roster::read(&plan);
+    let lock = |file| Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
+    for node in roster.present(&plan) {
+        if let Some(held) = File::open(node.adding()).ok().and_then(lock) {
+            return Ok(Choice { node: node.clone(), resumed: true, _lock: Some(held) });
+        }
+    }
+    let added = next(&plan, &roster)?;
+    let node = plan.add(added).clone();
+    let authority = authority::open(&plan)?;
+    if dry_run {
+        return Ok(Choice { node, resumed: false, _lock: None });
+    }
+    authority.certify_node(&node.name)?;
+    let held = lock(File::create(node.adding()).or_fault("make file", &node.adding())?);
+    plan.marker.store(root)?;
+    Ok(Choice { node, resumed: false, _lock: held })
+}
+
+/// A number that no node ever had, and ports that no node has, whether it runs or not.
+fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
+    let seeds = roster.seeds(plan);
+    if seeds.len() >= NODES_MAX {
+        return Err(Failure::usage(format!(
+            "a cluster has at most {NODES_MAX} nodes, dead ones included, and this one is full; \
+             make room with `rdbctl node drain NAME` and `rdbctl node remove NAME`"
+        )));
+    }
+    let is_new = |name: String| {
+        !(seeds.contains_key(&name) || roster.is_removed(&name) || plan.root.join(name).exists())
+    };
+    let number = (0..u16::MAX).find(|number| is_new(node_name(*number)));
+    let mut taken: Vec<_> = plan.nodes.iter().flat_map(NodePlan::ports).collect();
+    taken.extend(seeds.values().filter_map(|peer| peer.rsplit_once(':')?.1.parse::<u16>().ok()));
+    let added = number.and_then(|number| {
+        let https_port = port::free_from(plan.marker.https_port.saturating_add(number), &taken)?;
+        taken.push(https_port);
+        let peer_port = port::free_from(plan.marker.peer_port.saturating_add(number), &taken)?;
+        Some(Added { number, https_port, peer_port })
+    });
+    added.ok_or_else(|| Failure::refused("no two ports are free; stop what listens on them"))
+}
+
+/// The node's entry in `dev.json`, as soon as it has one. Fails if the node has ended.
+async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
+    let name = &node.name;
+    let why = loop {
+        let report = report(root).await.map_err(|failure| {
+            Failure::new(failure.exit, format!("{failure}\nhint: {name} will start with it"))
+        })?;
+        if report.removed.is_some_and(|removed| removed.contains(name)) {
+            break format!("{name} was removed meanwhile");
+        }
+        match report.nodes.into_iter().find(|listed| listed.name == *name) {
+            Some(listed) if process::exists(listed.pid) => return Ok(listed),
+            Some(listed) => {
+                let (log, command) = (node.log.display(), report::command_line(&listed.command));
+                break format!("{name} does not run; see {log}, then start it again: {command}");
+            }
+            None => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    };
+    Err(Failure::new(Exit::Unavailable, why))
+}
+
+/// Waits until the node has joined and the cluster is at rest.
+async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<Node, Failure> {
+    let mut waiting = Waiting::default();
+    let (member, version) = loop {
+        let listed = started(&plan.root, node).await?;
+        let answer = client.ask([node.https_port].into_iter()).await.pop().flatten();
+        match status::joined(answer.as_ref()) {
+            Ok((member, version)) if member.node_id == listed.node_id => break (member, version),
+            Ok(_) => {}
+            Err(missing) => waiting.say(&missing),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    // The next command may ask any node, so give the others a moment to know as much.
+    let start = Instant::now();
+    while start.elapsed() < NEWS_TIMEOUT {
+        let statuses = statuses(&load(&plan.root)?, client).await;
+        let mut overviews = statuses.iter().filter_map(|status| status.cluster.as_ref());
+        let reaches = |node: &Node| node.reachable;
+        if overviews.all(|it| it.version >= version && it.node(&member.name).is_some_and(reaches))
+            && status::warning(&statuses, WarningCode::LoneSeeds).is_none()
+        {
+            let single_voter = status::warning(&statuses, WarningCode::SingleVoter);
+            single_voter.into_iter().for_each(output::warning);
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(member)
+}
+
+fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, args: &AddArgs) {
+    let node = &choice.node;
+    let (name, https, peer, data) = (&node.name, node.url(), node.peer(), node.data.display());
+    if args.output == Form::Json {
+        let shown = json!({
+            "name": name,
+            "node_id": member.map(|member| member.node_id),
+            "pid": started.map(|started| started.pid),
+            "https": https,
+            "peer": peer,
+            "data": data.to_string(),
+            "state": member.map(|member| member.state),
+            "replicas": member.map(|member| &member.replicas),
+            "dry_run": args.dry_run,
+            "resumed": choice.resumed,
+            "done": member.is_some(),
+        });
+        return output::data(format_args!("{shown:#}"));
+    }
+    let what = match member {
+        Some(member) => format!("{name} has joined as node {}, {}", member.node_id, member.state),
+        None if !args.dry_run => format!("{name} is started, and joins by itself"),
+        None if choice.resumed => format!("would wait for {name}, whose add-node was broken off"),
+        None => format!("would add {name}"),
+    };
+    output::data(format_args!("{what}: {https}, peer {peer}, data in {data}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dev::plan::DEFAULT;
+
+    fn folder(nodes: u16) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        // The next client port is the first peer port.
+        let marker = Marker { nodes, https_port: 32_300, peer_port: 32_300 + nodes, ..DEFAULT };
+        marker.store(dir.path()).unwrap();
+        authority::ensure(&load(dir.path()).unwrap()).unwrap();
+        dir
+    }
+
+    #[test]
+    fn two_runs_at_once_get_two_nodes_and_a_repeated_one_gets_the_same() {
+        let dir = folder(7);
+        let [first, second] = [(); 2].map(|()| choose(dir.path(), false).unwrap());
+        assert_eq!([&first.node.name, &second.node.name], ["rdb_replica_7", "rdb_replica_8"]);
+        let plan = load(dir.path()).unwrap();
+        let ports = plan.nodes.iter().flat_map(NodePlan::ports);
+        assert_eq!(ports.collect::<std::collections::BTreeSet<_>>().len(), 18);
+        let full = choose(dir.path(), false).err().unwrap().to_string();
+        assert!(full.contains("at most 9 nodes"), "{full}");
+        drop(second);
+        let again = choose(dir.path(), false).unwrap();
+        assert_eq!((&*again.node.name, again.resumed), ("rdb_replica_8", true));
+    }
+
+    #[test]
+    fn a_directory_that_dev_did_not_make_is_not_taken() {
+        let dir = folder(1);
+        fs::create_dir(dir.path().join("rdb_replica_1")).unwrap();
+        assert_eq!(choose(dir.path(), false).unwrap().node.name, "rdb_replica_2");
+    }
+
+    #[test]
+    fn without_its_key_the_authority_stays_and_nothing_is_recorded() {
+        let dir = folder(1);
+        let plan = load(dir.path()).unwrap();
+        let trusted = fs::read(plan.ca()).unwrap();
+        fs::remove_file(plan.certificates().join("ca.key")).unwrap();
+        let refused = choose(dir.path(), false).err().unwrap().to_string();
+        assert!(refused.contains("ca.key") && refused.contains("restart `rdb dev`"), "{refused}");
+        assert_eq!(fs::read(plan.ca()).unwrap(), trusted);
+        assert_eq!(load(dir.path()).unwrap(), plan);
+    }
+}

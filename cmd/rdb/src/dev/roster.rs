@@ -1,0 +1,99 @@
+//! Roster: which nodes belong to the dev cluster, and which were removed?
+//!
+//! The nodes' identity files are the record: each has the newest topology that its node has heard
+//! of. So a removal is known whether or not the node, or `rdb dev`, ran at the time.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
+
+use api::topology::{State, Topology};
+use raft::membership::identity::{Adopted, Identity};
+
+use crate::config::seeds::Seeds;
+use crate::dev::plan::{NodePlan, Plan};
+
+/// What the data directories of a plan say.
+#[derive(Debug, Default)]
+pub struct Roster {
+    /// Inode and time of each identity file when it was read; a node replaces its file whole.
+    stamps: Vec<Option<(u64, SystemTime)>>,
+    /// By node name.
+    identities: BTreeMap<String, Adopted>,
+    newest: Topology,
+}
+
+impl Roster {
+    /// Reads the files. One that is damaged is for its node to complain about.
+    #[must_use]
+    pub fn read(plan: &Plan) -> Self {
+        let mut roster = Self::default();
+        roster.refresh(plan);
+        roster
+    }
+
+    /// Reads them again if one has changed.
+    pub fn refresh(&mut self, plan: &Plan) {
+        let files = plan.nodes.iter().map(|node| (node, node.data.join("identity")));
+        let stamps: Vec<_> = files.clone().map(|(_, path)| stamp(&path)).collect();
+        if stamps == self.stamps {
+            return;
+        }
+        self.stamps = stamps;
+        let read = files.filter_map(|(node, path)| Some((node.name.clone(), adopted(&path)?)));
+        self.identities = read.collect();
+        // A directory from another cluster must not speak for this one.
+        let all = || self.identities.values();
+        let fellows = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
+        let version = |of: &Adopted| of.topology.as_ref().map(|topology| topology.version);
+        if let Some(newest) = all().max_by_key(|it| (fellows(it), version(it))) {
+            self.newest = newest.topology();
+        }
+    }
+
+    /// Whether any node has belonged to a cluster.
+    #[must_use]
+    pub fn is_founded(&self) -> bool {
+        !self.newest.nodes.is_empty()
+    }
+
+    /// The id in the node's directory.
+    #[must_use]
+    pub fn id(&self, name: &str) -> Option<u64> {
+        self.identities.get(name).map(|adopted| adopted.node_id.0)
+    }
+
+    /// Whether the id in the node's directory has ended; without one, the last id of its name.
+    #[must_use]
+    pub fn is_removed(&self, name: &str) -> bool {
+        let state = match self.identities.get(name) {
+            Some(adopted) => self.newest.state(adopted.node_id),
+            None => self.newest.named(name).map(|(_, node)| node.state),
+        };
+        state == Some(State::Removed)
+    }
+
+    /// The plan's nodes that are not removed.
+    pub fn present<'a>(&self, plan: &'a Plan) -> impl Iterator<Item = &'a NodePlan> {
+        plan.nodes.iter().filter(|node| !self.is_removed(&node.name))
+    }
+
+    /// Those, and the members that someone else has started.
+    #[must_use]
+    pub fn seeds(&self, plan: &Plan) -> Seeds {
+        let members = self.newest.members().filter(|(_, member)| !self.is_removed(&member.name));
+        let members = members.map(|(_, member)| (member.name.clone(), member.peer.clone()));
+        members.chain(self.present(plan).map(|node| (node.name.clone(), node.peer()))).collect()
+    }
+}
+
+fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
+    let file = fs::metadata(path).ok()?;
+    Some((file.ino(), file.modified().ok()?))
+}
+
+fn adopted(path: &Path) -> Option<Adopted> {
+    serde_json::from_slice::<Identity>(&disk::sealed::read(path).ok()??).ok()?.adopted
+}
