@@ -2,11 +2,12 @@
 
 use oracle::{Fault as FaultLine, Line};
 
+use crate::changes::Operator;
 use crate::faults::{Fault, Planned};
 use crate::stand::{DOWN, Stand, nanos};
 
 /// Breaks what the plan says until the run is over.
-pub fn break_things(stand: &mut Stand<'_>) {
+pub fn break_things(stand: &mut Stand<'_>, operator: &mut Operator) {
     let mut at_work: Vec<Planned> = Vec::new();
     let mut waiting = stand.plan.faults.clone().into_iter().peekable();
     while stand.sim.elapsed() < stand.plan.run && !stand.ended {
@@ -17,6 +18,9 @@ pub fn break_things(stand: &mut Stand<'_>) {
         while let Some(planned) = waiting.next_if(|planned| planned.begin <= now) {
             begin(stand, &planned);
             at_work.push(planned);
+        }
+        if stand.is_time_to_poll() {
+            operator.work(stand);
         }
         stand.step();
     }

@@ -157,17 +157,18 @@ impl Client {
         Ok(())
     }
 
-    /// Reads every one of these rows, until it is answered.
-    pub async fn read_all(mut self, keys: Vec<String>) -> turmoil::Result {
+    /// Reads every one of these rows through `node`, until it is answered.
+    pub async fn read_all(mut self, node: usize, keys: Vec<String>) -> turmoil::Result {
+        self.connect_to(node);
         for key in keys {
             self.insist(&key, Action::Get, Phase::Final).await;
         }
         Ok(())
     }
 
-    /// Reads every replica's own copy of every one of these rows.
-    pub async fn read_replicas(mut self, keys: Vec<String>) -> turmoil::Result {
-        for node in 0..self.stage.nodes.len() {
+    /// Reads these rows at each of `nodes`, from its own replica if it has one.
+    pub async fn read_replicas(mut self, nodes: Vec<usize>, keys: Vec<String>) -> turmoil::Result {
+        for node in nodes {
             self.connect_to(node);
             for key in &keys {
                 self.insist(key, Action::GetStale, Phase::Replica).await;

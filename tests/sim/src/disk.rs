@@ -5,7 +5,7 @@
 //! in a directory of the machine; when the power fails they count as torn, as they
 //! would be (the boot id changes), and are built again from snapshot and log.
 //!
-//! A disk can be slow, break at a chosen write, and run full.
+//! A disk can be slow, break at a chosen write, run full, and be wiped or put back from a copy.
 
 use std::fs;
 use std::io;
@@ -41,6 +41,14 @@ const PAGE_BYTES: usize = 4096;
 #[derive(Clone, Default)]
 pub struct SimDisk {
     inner: Arc<Mutex<Inner>>,
+}
+
+/// A copy of a data directory; by default of an empty one.
+#[derive(Default)]
+pub struct Backup {
+    log: MemoryStore,
+    folders: Vec<PathBuf>,
+    files: Vec<(PathBuf, Vec<u8>)>,
 }
 
 struct Inner {
@@ -115,6 +123,30 @@ impl SimDisk {
     /// What is free from now on; `None`: plenty.
     pub fn set_free_bytes(&self, bytes: Option<u64>) {
         self.inner.lock().free_bytes = bytes.unwrap_or(ROOM_BYTES);
+    }
+
+    /// Copies the directory `data`, whose node is down.
+    pub fn back_up(&self, data: &Path) -> io::Result<Backup> {
+        let mut backup = Backup { log: self.inner.lock().log.copy(), ..Backup::default() };
+        let mut paths = list(data)?;
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(list(&path)?);
+                backup.folders.push(path);
+            } else {
+                let bytes = fs::read(&path)?;
+                backup.files.push((path, bytes));
+            }
+        }
+        Ok(backup)
+    }
+
+    /// Puts a copy in its place.
+    pub fn restore(&self, data: &Path, backup: &Backup) -> io::Result<()> {
+        self.inner.lock().log = backup.log.copy();
+        fs::remove_dir_all(data)?;
+        backup.folders.iter().try_for_each(fs::create_dir_all)?;
+        backup.files.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))
     }
 
     /// The power fails under the node in `data`, which is down: what was not synced is

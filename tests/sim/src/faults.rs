@@ -66,7 +66,7 @@ pub struct Planned {
 }
 
 /// What faults are called in histories.
-pub const KINDS: [&str; 17] = [
+pub const KINDS: [&str; 22] = [
     "kill",
     "kill-all",
     "power-loss",
@@ -84,6 +84,11 @@ pub const KINDS: [&str; 17] = [
     "broken-state",
     "full-disk",
     "clock",
+    "join",
+    "drain",
+    "remove",
+    "remove-dead",
+    "wipe",
 ];
 
 impl Fault {
@@ -119,7 +124,8 @@ impl Fault {
     }
 
     /// The nodes that have no other fault meanwhile.
-    fn nodes(&self) -> &[usize] {
+    #[must_use]
+    pub fn nodes(&self) -> &[usize] {
         match self {
             Self::Kill(nodes) | Self::PowerLoss(nodes) => nodes,
             Self::Stop(node)
@@ -151,12 +157,12 @@ pub fn plan(dice: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Pla
     planned
 }
 
-/// By how much each node's wall clock is off all the time: up to two are slow. So their
+/// By how much each node's wall clock is off all the time: up to `most` are slow. So their
 /// groups' time is wrong from the founding on, if they lead, until they die.
 #[must_use]
-pub fn skews(dice: &mut SmallRng, nodes: usize) -> Vec<i64> {
+pub fn skews(dice: &mut SmallRng, nodes: usize, most: usize) -> Vec<i64> {
     let mut slow = shuffled(dice, nodes);
-    slow.truncate(dice.random_range(0..=2));
+    slow.truncate(dice.random_range(0..=most));
     let mut skew = |n| if slow.contains(&n) { dice.random_range(-SKEW_MS_MAX..0) } else { 0 };
     (0..nodes).map(&mut skew).collect()
 }
@@ -192,7 +198,8 @@ fn between(dice: &mut SmallRng, from_ms: u64, to_ms: u64) -> Duration {
     Duration::from_millis(dice.random_range(from_ms..to_ms))
 }
 
-fn shuffled(dice: &mut SmallRng, nodes: usize) -> Vec<usize> {
+/// The nodes in any order.
+pub fn shuffled(dice: &mut SmallRng, nodes: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..nodes).collect();
     order.shuffle(dice);
     order

@@ -12,7 +12,7 @@ use clap::Parser;
 use sim::many::Many;
 use sim::one::One;
 
-/// Runs a simulated cluster of five nodes, breaks it, and judges what clients saw.
+/// Runs a simulated cluster, breaks it, and judges what clients saw.
 #[derive(Debug, Parser)]
 struct Args {
     /// Plays one of the named scenarios.

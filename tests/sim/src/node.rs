@@ -1,20 +1,23 @@
 //! Node: one simulated node, from a start to a crash.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use api::GroupId;
+use api::cluster::{self, Order, Overview};
+use api::service::{Call, Failure, Service};
 use parking_lot::Mutex;
 use raft::node::clock::{Clock, Entropy};
-use raft::transport::BoxFuture;
+use raft::node::group::Group;
+use raft::node::storage::STATE_FOLDER;
 use raft::{Claim, Fatal, Node, Options, Router, SnapshotTrigger, StorageOptions, Timers, World};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
-use crate::disk::SimDisk;
+use crate::disk::{Backup, SimDisk};
 use crate::door;
 use crate::net::{SimTransport, Up};
 use crate::wire::Wire;
@@ -32,11 +35,22 @@ pub const EPOCH_MS: u64 = 1_800_000_000_000;
 /// Long against a run, so that runs with and without the scrubber are the same.
 const SCRUB_WINDOW: Duration = Duration::from_secs(86_400);
 
+/// How long an empty node listens for members before it founds a cluster, as in production.
+const FOUNDING_DELAY: Duration = Duration::from_secs(3);
+
+/// How long a node is given for an order.
+const ORDER_MAX: Duration = Duration::from_secs(1);
+
+/// What a node answers to an order.
+pub type Ordered = Result<cluster::Plan, Failure>;
+
 /// What all nodes of a cluster are told.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Data groups.
     pub groups: u32,
+    /// What the cluster is founded with.
+    pub cluster: cluster::Settings,
     /// Elections and heartbeats.
     pub timers: Timers,
     /// A snapshot is taken after this much log, or at least as much as the last one has.
@@ -59,15 +73,17 @@ pub struct SimNode {
     pub disk: SimDisk,
     /// How far its wall clock is off, milliseconds; wraps below zero.
     skew_ms: AtomicU64,
-    /// What a scenario has the node do on its own host.
-    errands: Mutex<Vec<BoxFuture<'static, ()>>>,
-    has_errands: Notify,
+    /// Orders that wait to be given on the node's own host.
+    orders: Mutex<Vec<(Order, oneshot::Sender<Ordered>)>>,
+    has_orders: Notify,
+    /// In this life it has learned that it is removed, and has stopped.
+    removed: AtomicBool,
     /// Tells the node to stop.
     pub stop: Notify,
     up: Up,
     wire: Wire,
     settings: Settings,
-    seeds: BTreeMap<String, String>,
+    seeds: Mutex<Vec<String>>,
     data: PathBuf,
     seed: u64,
     lives: AtomicU64,
@@ -76,7 +92,7 @@ pub struct SimNode {
 }
 
 impl SimNode {
-    /// A node that has never run. `names` are all nodes of the cluster.
+    /// A node that has never run. `names` are its seeds.
     #[must_use]
     pub fn new(
         (name, names): (&str, &[String]),
@@ -85,18 +101,18 @@ impl SimNode {
         settings: Settings,
         seed: u64,
     ) -> Self {
-        let seeds = names.iter().map(|name| (name.clone(), format!("{name}:{PEER_PORT}")));
         Self {
             name: name.to_owned(),
             disk: SimDisk::default(),
             skew_ms: AtomicU64::new(0),
-            errands: Mutex::default(),
-            has_errands: Notify::new(),
+            orders: Mutex::default(),
+            has_orders: Notify::new(),
+            removed: AtomicBool::new(false),
             stop: Notify::new(),
             up,
             wire,
             settings,
-            seeds: seeds.collect(),
+            seeds: Mutex::new(names.to_vec()),
             data,
             seed,
             lives: AtomicU64::new(0),
@@ -111,7 +127,7 @@ impl SimNode {
         let entropy = Arc::new(SeededEntropy::new(self.seed ^ life.wrapping_mul(0x9e37_79b9)));
         let transport =
             SimTransport::listen(&self.name, self.up.clone(), self.wire.clone()).await?;
-        let claim = Claim::take(self.options(), &*entropy)?;
+        let claim = Claim::take(self.options(life), &*entropy)?;
         let nonce = entropy.number();
         let fatal = Arc::clone(&self.fatal);
         let world = World {
@@ -128,29 +144,79 @@ impl SimNode {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         *self.running.lock() = Some(Arc::clone(&node));
         node.start(Arc::clone(&router));
-        tokio::select! {
+        let removed = tokio::select! {
             biased;
-            () = self.stop.notified() => {}
-            () = self.run_errands() => {}
-            served = door::serve(router) => return Ok(served?),
-        }
+            () = self.stop.notified() => false,
+            _ = node.removed() => true,
+            () = self.give_orders(&router) => false,
+            served = door::serve(Arc::clone(&router)) => return Ok(served?),
+        };
         self.up.set(&self.name, false);
         node.stop().await;
+        self.removed.store(removed, Ordering::Relaxed);
         // The host lives on, as a machine does.
         std::future::pending().await
     }
 
-    /// Starts a task on the node's host.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.errands.lock().push(Box::pin(task));
-        self.has_errands.notify_one();
+    /// Gives the node an order. No answer comes if it dies.
+    pub fn order(&self, order: Order) -> oneshot::Receiver<Ordered> {
+        let (answer, answered) = oneshot::channel();
+        self.orders.lock().push((order, answer));
+        self.has_orders.notify_one();
+        answered
     }
 
-    async fn run_errands(&self) {
+    async fn give_orders(&self, router: &Arc<Router>) {
         loop {
-            self.has_errands.notified().await;
-            self.errands.lock().drain(..).for_each(|errand| drop(tokio::spawn(errand)));
+            self.has_orders.notified().await;
+            for (order, answer) in self.orders.lock().drain(..) {
+                let router = Arc::clone(router);
+                let call = Call { request_id: None, timeout: ORDER_MAX };
+                tokio::spawn(async move {
+                    let _gone = answer.send(Service::order(&*router, call, order, false).await);
+                });
+            }
         }
+    }
+
+    /// Whom it knows at its next start, beside itself.
+    pub fn set_seeds(&self, names: Vec<String>) {
+        *self.seeds.lock() = names;
+    }
+
+    /// Copies the directory of the node, which is down.
+    #[must_use]
+    pub fn back_up(&self) -> Backup {
+        self.disk.back_up(&self.data).expect("the simulated disks' files can be read")
+    }
+
+    /// Puts a copy in its place.
+    pub fn restore(&self, backup: &Backup) {
+        self.disk.restore(&self.data, backup).expect("the simulated disks' files can be written");
+    }
+
+    /// Whether a state of the group lies in its directory.
+    #[must_use]
+    pub fn stores(&self, gid: GroupId) -> bool {
+        self.data.join(STATE_FOLDER).join(gid.to_string()).exists()
+    }
+
+    /// Its replica of a group, while that is open.
+    #[must_use]
+    pub fn replica(&self, gid: GroupId) -> Option<Arc<Group>> {
+        self.running()?.cluster().ok()?.group(gid).ok()
+    }
+
+    /// What it knows of nodes and replicas, while it serves.
+    #[must_use]
+    pub fn overview(&self) -> Option<Overview> {
+        self.running().filter(|node| node.cluster().is_ok())?.status().cluster
+    }
+
+    /// Whether it has stopped because it is removed.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.removed.load(Ordering::Relaxed)
     }
 
     /// The machine under the node, which is down, loses its power.
@@ -173,6 +239,8 @@ impl SimNode {
     pub fn dies(&self) {
         self.up.set(&self.name, false);
         *self.running.lock() = None;
+        self.orders.lock().clear();
+        self.removed.store(false, Ordering::Relaxed);
     }
 
     /// Why the node wants to end its process, if it does.
@@ -186,12 +254,15 @@ impl SimNode {
         self.fatal.lock().is_some()
     }
 
-    fn options(&self) -> Options {
+    fn options(&self, life: u64) -> Options {
+        let names = self.seeds.lock().clone().into_iter().chain([self.name.clone()]);
         let settings = &self.settings;
         Options {
             name: self.name.clone(),
             data: self.data.clone(),
-            seeds: self.seeds.clone(),
+            seeds: names.map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
+            settings: settings.cluster,
+            founding_delay: if life == 0 { Duration::ZERO } else { FOUNDING_DELAY },
             groups: settings.groups,
             timers: settings.timers,
             storage: StorageOptions {

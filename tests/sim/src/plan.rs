@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+use api::cluster;
 use raft::Timers;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::changes::{self, Change};
 use crate::client::Load;
 use crate::faults::{self, Planned};
 use crate::node::{MAP_BYTES, Settings};
 
-/// Nodes of a cluster that a seed decides.
+/// Founders of a cluster that a seed decides.
 pub const NODES: usize = 5;
+/// The nodes change in the runs of seeds that are multiples of this.
+const CHANGING_EVERY: u64 = 4;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
@@ -38,6 +42,10 @@ pub struct Plan {
     pub latency: (Duration, Duration),
     /// How long each node's log takes to sync; there are as many nodes.
     pub syncs: Vec<Duration>,
+    /// How many of them found the cluster; the others start when they are added.
+    pub founders: usize,
+    /// Which nodes come and go.
+    pub changes: Vec<Change>,
     /// What breaks.
     pub faults: Vec<Planned>,
     /// By how many milliseconds each node's wall clock is off all the time.
@@ -57,6 +65,7 @@ impl Plan {
         let election = dice.random_range(250..=400);
         let settings = Settings {
             groups: dice.random_range(1..=3),
+            cluster: cluster::Settings::default(),
             timers: Timers {
                 heartbeat,
                 election_min: ms(election),
@@ -75,7 +84,9 @@ impl Plan {
             timeout: ms(dice.random_range(500..=3_000)),
         };
         let least = Duration::from_micros(dice.random_range(50..=1_000));
-        Self {
+        let mut plan = Self {
+            founders: NODES,
+            changes: Vec::new(),
             seed,
             run,
             settings,
@@ -84,9 +95,30 @@ impl Plan {
             latency: (least, least + ms(dice.random_range(1..=10))),
             syncs: (0..NODES).map(|_| ms(dice.random_range(0..=8))).collect(),
             faults: faults::plan(&mut dice, NODES, FOUNDING.min(run)..run),
-            skews_ms: faults::skews(&mut dice, NODES),
+            skews_ms: faults::skews(&mut dice, NODES, 2),
             ops_min: OPS_MIN,
+        };
+        if seed.is_multiple_of(CHANGING_EVERY) && run > FOUNDING {
+            plan.add_changes(&mut dice);
         }
+        plan
+    }
+
+    /// Three replicas, a sixth node, and nodes that go.
+    fn add_changes(&mut self, dice: &mut SmallRng) {
+        // So short that many faults outlast it.
+        let replace_after_ms = dice.random_bool(0.5).then(|| dice.random_range(1_000..=3_000));
+        self.settings.cluster = cluster::Settings { replicas: Some(3), replace_after_ms };
+        self.syncs.push(Duration::from_millis(dice.random_range(0..=8)));
+        // Four nodes may be left, and most clocks must be right.
+        self.skews_ms = faults::skews(dice, self.syncs.len(), 1);
+        self.changes = changes::plan(dice, NODES, FOUNDING..self.run);
+        self.faults = faults::plan(dice, self.syncs.len(), FOUNDING..self.run);
+        self.faults.retain(|planned| {
+            let is_away = |n: &usize| self.changes.iter().any(|it| it.keeps_away(*n, planned));
+            let nodes = planned.fault.nodes();
+            nodes.is_empty() || !nodes.iter().all(is_away)
+        });
     }
 
     /// What a run must reach to count.
@@ -94,6 +126,7 @@ impl Plan {
     pub fn goal(&self) -> oracle::Plan {
         let certain = self.faults.iter().filter(|planned| planned.fault.is_certain());
         let kinds = certain.map(|planned| planned.fault.kind());
+        let kinds = kinds.chain(self.changes.iter().map(|change| change.kind));
         oracle::Plan::asking(self.ops_min, [oracle::Outcome::Ok], kinds)
     }
 }

@@ -1,7 +1,7 @@
 //! Run: one cluster, one seed, from founding to the last read.
 //!
 //! First things break while clients write. Then everything is healed, and the
-//! cluster has a bounded time to serve again and to make its replicas equal. Then
+//! cluster has a bounded time to serve again, to come to rest and to make its replicas equal. Then
 //! every row is read, through the cluster and from every replica, and every replica's
 //! whole state is checked and compared.
 
@@ -11,12 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oracle::{Header, History};
+use rand::seq::IndexedRandom;
 
 use crate::breaking::break_things;
+use crate::changes::Operator;
 use crate::client::Client;
 use crate::plan::Plan;
-use crate::replicas;
 use crate::stand::Stand;
+use crate::{replicas, rest};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -43,16 +45,22 @@ pub fn run(plan: &Plan, data: &Path) -> Ran {
     disk::blocking::inline_on_this_thread();
     raft::node::runtime::seed_this_thread(plan.seed);
     let mut stand = Stand::new(plan, data);
-    break_things(&mut stand);
-    heal(&mut stand);
+    let mut operator = Operator::new(&plan.changes);
+    break_things(&mut stand, &mut operator);
+    heal(&mut stand, &mut operator);
     let keys = stand.stage.all_keys();
     read_back(&mut stand, &keys);
     into_ran(stand)
 }
 
 /// Nothing breaks any more: the cluster must serve and its replicas become equal.
-fn heal(stand: &mut Stand<'_>) {
+fn heal(stand: &mut Stand<'_>, operator: &mut Operator) {
     stand.start_all();
+    poll(stand, |stand| {
+        operator.work(stand);
+        operator.check_done()
+    });
+    come_to_rest(stand);
     wait(stand, HEALING, "every group has one leader for everyone", |stand| {
         are_equal(stand).is_some()
     });
@@ -70,20 +78,38 @@ fn heal(stand: &mut Stand<'_>) {
 pub fn settle(stand: &mut Stand<'_>) {
     stand.start_all();
     wait_clients(stand, HEALING, "the clients end");
+    come_to_rest(stand);
     wait(stand, HEALING, "the replicas become equal", |stand| are_equal(stand) == Some(true));
 }
 
 /// Reads these rows, through the cluster and from every replica, and compares the
 /// replicas.
 pub fn read_back(stand: &mut Stand<'_>, keys: &[String]) {
+    let nodes = stand.present();
+    let entry = nodes.choose(&mut stand.dice).copied().unwrap_or_default();
     let reader = Client::new(Arc::clone(&stand.stage), stand.plan.seed);
-    stand.sim.client("reader", reader.read_all(keys.to_vec()));
+    stand.sim.client("reader", reader.read_all(entry, keys.to_vec()));
     wait_clients(stand, READING, "every row is read");
     let reader = Client::new(Arc::clone(&stand.stage), stand.plan.seed);
-    stand.sim.client("replica-reader", reader.read_replicas(keys.to_vec()));
+    stand.sim.client("replica-reader", reader.read_replicas(nodes, keys.to_vec()));
     wait_clients(stand, READING, "every replica is read");
     wait(stand, HEALING, "the replicas are still equal", |stand| are_equal(stand) == Some(true));
     replicas::compare(stand);
+}
+
+fn come_to_rest(stand: &mut Stand<'_>) {
+    poll(stand, |stand| rest::check(stand, &stand.present()));
+}
+
+/// Steps until `check` misses nothing; too late is a violation.
+pub fn poll(stand: &mut Stand<'_>, mut check: impl FnMut(&mut Stand<'_>) -> Result<(), String>) {
+    let deadline = stand.sim.elapsed() + HEALING;
+    while check(stand).is_err_and(|missing| !is_over(stand, deadline, &missing)) {
+        stand.step();
+        while !stand.is_time_to_poll() && !stand.ended {
+            stand.step();
+        }
+    }
 }
 
 /// Steps until `reached`; too late is a violation.
@@ -116,8 +142,8 @@ fn is_over(stand: &mut Stand<'_>, deadline: Duration, what: &str) -> bool {
 pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
     let mut equal = true;
     let mut seen = BTreeMap::new();
-    for node in &stand.nodes {
-        let cluster = node.running()?.cluster().ok()?;
+    for n in stand.present() {
+        let cluster = stand.node(n).running()?.cluster().ok()?;
         for group in cluster.view().groups.values() {
             let leader = group.leadership.borrow().leader?;
             let last = group.applied.borrow().last;

@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use api::cluster;
 use raft::Timers;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -30,8 +31,14 @@ const TURN: Duration = Duration::from_secs(1);
 pub struct Scenario {
     /// What it is called.
     pub name: &'static str,
-    /// How many nodes it has.
+    /// How many nodes found its cluster.
     pub nodes: usize,
+    /// How many more it may add.
+    pub joiners: usize,
+    /// How many replicas a group has.
+    pub replicas: usize,
+    /// How many data groups there are.
+    pub groups: u32,
     /// Whether nodes take snapshots by themselves.
     pub snapshots: bool,
     /// What happens, and what must hold.
@@ -50,20 +57,38 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
 }
 
 impl Scenario {
-    /// One without snapshots.
+    /// One without snapshots, whose one data group is on every node.
     #[must_use]
     pub const fn new(
         name: &'static str,
         nodes: usize,
         play: fn(&mut Scene<'_, '_>) -> Held,
     ) -> Self {
-        Self { name, nodes, snapshots: false, play }
+        Self { name, nodes, joiners: 0, replicas: nodes, groups: 1, snapshots: false, play }
     }
 
     /// One in which nodes take a snapshot after little log.
     #[must_use]
     pub const fn with_snapshots(self) -> Self {
         Self { snapshots: true, ..self }
+    }
+
+    /// One with nodes that start later.
+    #[must_use]
+    pub const fn with_joiners(self, joiners: usize) -> Self {
+        Self { joiners, ..self }
+    }
+
+    /// One with another number of replicas.
+    #[must_use]
+    pub const fn with_replicas(self, replicas: usize) -> Self {
+        Self { replicas, ..self }
+    }
+
+    /// One with more data groups.
+    #[must_use]
+    pub const fn with_groups(self, groups: u32) -> Self {
+        Self { groups, ..self }
     }
 
     /// Plays it in `data`, which is empty.
@@ -89,7 +114,8 @@ impl Scenario {
         let mut dice = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let settings = Settings {
-            groups: 1,
+            groups: self.groups,
+            cluster: cluster::Settings { replicas: Some(self.replicas), replace_after_ms: None },
             timers: Timers { heartbeat: ms(100), election_min: ms(300), election_max: ms(600) },
             snapshot_log_bytes: if self.snapshots { SNAPSHOT_LOG_BYTES } else { 1 << 40 },
             // Logs stay as short as that, however large the state is.
@@ -108,7 +134,9 @@ impl Scenario {
             load,
             clients: 0,
             latency: (least, least + ms(dice.random_range(1..=3))),
-            syncs: (0..self.nodes).map(|_| ms(dice.random_range(0..=4))).collect(),
+            syncs: (0..self.nodes + self.joiners).map(|_| ms(dice.random_range(0..=4))).collect(),
+            founders: self.nodes,
+            changes: Vec::new(),
             faults: Vec::new(),
             skews_ms: Vec::new(),
             ops_min: 1,

@@ -4,6 +4,7 @@
 //! Time passes only while it waits.
 
 pub mod group;
+pub mod members;
 pub mod network;
 pub mod writing;
 
@@ -68,7 +69,7 @@ impl<'s, 'p> Scene<'s, 'p> {
     /// A cluster that is founded and has served a write.
     pub fn begin(stand: &'s mut Stand<'p>) -> Held<Self> {
         let connected = Reach::default();
-        *connected.lock() = (0..stand.nodes.len()).collect();
+        *connected.lock() = stand.present();
         let mut dice = SmallRng::seed_from_u64(stand.plan.seed ^ 0x5ce0e);
         let own = hire(stand, 0, dice.random(), connected.clone());
         let runner = hire(stand, 1, dice.random(), connected.clone());
@@ -86,7 +87,8 @@ impl<'s, 'p> Scene<'s, 'p> {
         scene.until(FOUNDING, "the cluster is founded", |scene| {
             run::are_equal(scene.stand) == Some(true)
         })?;
-        scene.agree(scene.size())?;
+        scene.rest()?;
+        scene.agree(scene.holders().len())?;
         Ok(scene)
     }
 
@@ -115,7 +117,7 @@ impl<'s, 'p> Scene<'s, 'p> {
         self.stand.plan.settings.snapshot_log_bytes == SNAPSHOT_LOG_BYTES
     }
 
-    /// How many nodes there are.
+    /// How many nodes there are, with those that start later.
     #[must_use]
     pub fn size(&self) -> usize {
         self.stand.nodes.len()
@@ -172,7 +174,7 @@ impl<'s, 'p> Scene<'s, 'p> {
 
     fn note_connected(&self) {
         let is_there = |n: &usize| !self.cut.contains(n) && !self.down.contains(n);
-        *self.connected.lock() = (0..self.size()).filter(is_there).collect();
+        *self.connected.lock() = self.stand.present().into_iter().filter(is_there).collect();
     }
 
     /// The nodes that are up and connected.

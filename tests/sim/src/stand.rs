@@ -1,6 +1,6 @@
 //! Stand: the nodes, the clients and the links of one run, tick by tick.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
 use crate::client::{Client, Stage};
+use crate::disk::Backup;
 use crate::net::Up;
 use crate::node::SimNode;
 use crate::plan::{Plan, TICK};
@@ -19,6 +20,9 @@ use crate::wire::Wire;
 
 /// How long a node that stopped by itself stays down.
 pub const DOWN: Duration = Duration::from_millis(500);
+
+/// How often nodes are asked for their status.
+const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Longer than any run: whatever takes too long is found to by the run itself.
 const SIMULATION_MAX: Duration = Duration::from_secs(86_400);
@@ -44,6 +48,8 @@ pub struct Stand<'a> {
     watch: Watch,
     /// The nodes that are down, and when they come back.
     down: BTreeMap<usize, Duration>,
+    /// The nodes that were not added yet, or are gone for good. Nothing starts them.
+    absent: BTreeSet<usize>,
 }
 
 impl<'a> Stand<'a> {
@@ -62,12 +68,13 @@ impl<'a> Stand<'a> {
             .enable_random_order()
             .build();
         let mut dice = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
+        let founders: Vec<String> = names.iter().take(plan.founders).cloned().collect();
         let mut nodes = Vec::new();
         let (up, wire) = (Up::default(), Wire::new(plan.seed));
         for (name, sync) in names.iter().zip(&plan.syncs) {
             let (its_data, settings) = (data.join(name), plan.settings.clone());
             let node = Arc::new(SimNode::new(
-                (name, &names),
+                (name, &founders),
                 (up.clone(), wire.clone()),
                 its_data,
                 settings,
@@ -78,6 +85,7 @@ impl<'a> Stand<'a> {
             sim.host(name.as_str(), move || Arc::clone(&living).live());
             nodes.push(node);
         }
+        names.iter().skip(plan.founders).for_each(|name| sim.crash(name.as_str()));
         for (node, skew_ms) in nodes.iter().zip(&plan.skews_ms) {
             node.set_skew_ms(*skew_ms);
         }
@@ -97,6 +105,7 @@ impl<'a> Stand<'a> {
             dice,
             watch: Watch::default(),
             down: BTreeMap::new(),
+            absent: (plan.founders..plan.syncs.len()).collect(),
         }
     }
 
@@ -153,10 +162,48 @@ impl<'a> Stand<'a> {
 
     /// Starts the node again.
     pub fn start(&mut self, n: usize) {
-        let Some(node) = self.nodes.get(n) else { return };
+        self.down.remove(&n);
+        let Some(node) = self.nodes.get(n).filter(|_| !self.absent.contains(&n)) else { return };
         self.stage.trace.add_event(self.sim.elapsed(), &node.name, "comes up");
         self.sim.bounce(node.name.as_str());
-        self.down.remove(&n);
+    }
+
+    /// Starts an absent node, which knows these others.
+    pub fn add(&mut self, n: usize, seeds: &[usize]) {
+        self.node(n).set_seeds(seeds.iter().map(|seed| self.node(*seed).name.clone()).collect());
+        self.absent.remove(&n);
+        self.start(n);
+    }
+
+    /// Takes the node down for good.
+    pub fn discard(&mut self, n: usize) {
+        self.crash(n, Duration::ZERO);
+        self.absent.insert(n);
+    }
+
+    /// The node dies, and comes back with an empty directory.
+    pub fn wipe(&mut self, n: usize) {
+        self.crash(n, Duration::ZERO);
+        self.stage.trace.add_event(self.sim.elapsed(), &self.node(n).name, "is wiped");
+        self.node(n).restore(&Backup::default());
+    }
+
+    /// The nodes that should be in the cluster, up or down.
+    #[must_use]
+    pub fn present(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|n| !self.absent.contains(n)).collect()
+    }
+
+    /// The node of this number.
+    #[must_use]
+    pub fn node(&self, n: usize) -> &SimNode {
+        self.nodes.get(n).expect("plans and scenarios name only their own nodes")
+    }
+
+    /// Whether this is one of the ticks at which to look at what is costly to find out.
+    #[must_use]
+    pub fn is_time_to_poll(&self) -> bool {
+        self.sim.elapsed().as_millis().is_multiple_of(POLL_EVERY.as_millis())
     }
 
     /// Starts every node that is down.

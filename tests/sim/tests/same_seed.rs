@@ -9,12 +9,14 @@ use tempfile::TempDir;
 const TICKS: &str = "9000";
 /// A seed that cuts links and takes power away within that time.
 const SEED: &str = "7";
+/// One whose nodes change.
+const CHANGING_SEED: &str = "4";
 
 /// The trace and the last line of a run in a process of its own.
-fn run(directory: &TempDir, name: &str) -> (String, String) {
+fn run(directory: &TempDir, seed: &str, name: &str) -> (String, String) {
     let trace = directory.path().join(name);
     let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-        .args(["--seed", SEED, "--ticks", TICKS, "--trace"])
+        .args(["--seed", seed, "--ticks", TICKS, "--trace"])
         .arg(&trace)
         .output()
         .expect("start the simulation");
@@ -31,9 +33,18 @@ fn word<'t>(last: &'t str, start: &str) -> &'t str {
 
 #[test]
 fn one_seed_in_two_processes_gives_one_trace() {
-    let directory = TempDir::new().unwrap();
-    let (one, one_last) = run(&directory, "one");
-    let (other, other_last) = run(&directory, "other");
+    assert_one_trace(SEED);
+}
+
+#[test]
+fn nodes_come_and_go_in_the_same_way_in_two_processes() {
+    assert_one_trace(CHANGING_SEED);
+}
+
+fn assert_one_trace(seed: &str) {
+    let directory = TempDir::new().expect("make a directory");
+    let (one, one_last) = run(&directory, seed, "one");
+    let (other, other_last) = run(&directory, seed, "other");
     for (number, (one, other)) in one.lines().zip(other.lines()).enumerate() {
         assert_eq!(one, other, "line {} is the first that differs", number + 1);
     }

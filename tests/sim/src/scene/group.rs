@@ -33,8 +33,7 @@ impl Scene<'_, '_> {
     /// The node's replica of the data group, if it runs.
     #[must_use]
     pub fn replica(&self, n: usize) -> Option<Arc<Group>> {
-        let cluster = self.stand.nodes.get(n)?.running()?.cluster().ok()?;
-        cluster.view().groups.get(&GROUP).cloned()
+        self.stand.nodes.get(n)?.replica(GROUP)
     }
 
     /// The node's id, if it runs.

@@ -86,6 +86,16 @@ impl Scene<'_, '_> {
         self.stand.links(&[n], back_from, |_, from, to| self.stand.stage.wire.hold(from, to));
     }
 
+    /// What the node says and hears waits, as if it were frozen; but its timers run.
+    pub fn freeze(&self, n: usize) {
+        self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.hold(a, b));
+    }
+
+    /// All of it arrives.
+    pub fn thaw(&self, n: usize) {
+        self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.release(a, b));
+    }
+
     /// The node dies.
     pub fn crash(&mut self, n: usize) {
         self.stand.crash(n, FOR_EVER);

@@ -1,0 +1,122 @@
+//! Changes: which nodes come and go in a run, and the operator who sees to it.
+//!
+//! Changes overlap with each other and with all faults. Only one node of a run loses its data
+//! unprepared: a group of three that loses two is gone.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use api::cluster::Order;
+use oracle::{Fault, Line};
+use rand::RngExt;
+use rand::rngs::SmallRng;
+
+use crate::faults::{self, Planned};
+use crate::order::Asking;
+use crate::stand::{Stand, nanos};
+
+/// What happens to one node.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// What it is called in histories.
+    pub kind: &'static str,
+    node: usize,
+    begin: Duration,
+    /// Each begins when the one before is done.
+    acts: &'static [Act],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Act {
+    Add,
+    Drain,
+    Undrain,
+    Remove,
+    Discard,
+    Wipe,
+}
+
+impl Change {
+    /// Whether node `n` may be absent during the fault because of this.
+    #[must_use]
+    pub fn keeps_away(&self, n: usize, fault: &Planned) -> bool {
+        let is_early = self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::REST;
+        let is_late = self.acts.contains(&Act::Discard) && self.begin <= fault.end;
+        n == self.node && (is_early || is_late)
+    }
+}
+
+/// One node joins, one is drained and one is lost, each from some time in the first half of `span`.
+#[must_use]
+pub fn plan(dice: &mut SmallRng, founders: usize, span: Range<Duration>) -> Vec<Change> {
+    let drained: (_, &[Act]) = match dice.random() {
+        true => ("drain", &[Act::Drain, Act::Undrain]),
+        false => ("remove", &[Act::Drain, Act::Remove, Act::Discard]),
+    };
+    let lost: (_, &[Act]) = match dice.random() {
+        true => ("wipe", &[Act::Wipe]),
+        false => ("remove-dead", &[Act::Discard, Act::Remove]),
+    };
+    let nodes = [founders].into_iter().chain(faults::shuffled(dice, founders));
+    let changes = nodes.zip([("join", [Act::Add].as_slice()), drained, lost]);
+    let mut begin = || dice.random_range(span.start..=(span.start + span.end) / 2);
+    changes.map(|(node, (kind, acts))| Change { kind, node, begin: begin(), acts }).collect()
+}
+
+/// Carries changes out. Holds what is left of each, and the order that it waits for.
+pub struct Operator(Vec<(Change, Option<Asking>)>);
+
+impl Operator {
+    /// Nothing is done yet.
+    #[must_use]
+    pub fn new(changes: &[Change]) -> Self {
+        Self(changes.iter().map(|change| (change.clone(), None)).collect())
+    }
+
+    /// Takes the next step of every change that is due, and notes those that are over.
+    pub fn work(&mut self, stand: &mut Stand<'_>) {
+        let now = stand.sim.elapsed();
+        self.0.retain_mut(|(change, asking)| {
+            let mut is_open =
+                |it: &mut Asking| !(it.ask(stand, &stand.present()) && it.is_done(stand));
+            if now < change.begin || asking.as_mut().is_some_and(&mut is_open) {
+                return true;
+            }
+            if let Some(act) = change.acts.split_off_first() {
+                *asking = begin(stand, *act, change.node).map(Asking::new);
+                return true;
+            }
+            stand.stage.note(Line::Fault(Fault {
+                kind: change.kind.to_owned(),
+                target: stand.node(change.node).name.clone(),
+                begin_ns: nanos(change.begin),
+                end_ns: Some(nanos(now)),
+                installed: true,
+            }));
+            false
+        });
+    }
+
+    /// Says what is not done yet, if anything.
+    pub fn check_done(&self) -> Result<(), String> {
+        match self.0.first() {
+            Some((_, Some(asking))) => Err(asking.to_string()),
+            Some((change, None)) => Err(format!("{change:?} is left")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Does it, or returns the order that does.
+fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<Order> {
+    let name = stand.node(n).name.clone();
+    match act {
+        Act::Add => stand.add(n, &stand.present()),
+        Act::Discard => stand.discard(n),
+        Act::Wipe => stand.wipe(n),
+        Act::Drain => return Some(Order::Drain(name)),
+        Act::Undrain => return Some(Order::Undrain(name)),
+        Act::Remove => return Some(Order::Remove(name)),
+    }
+    None
+}

@@ -1,0 +1,73 @@
+//! Order: what an operator asks for, repeated at one node after the other until it is taken.
+
+use std::fmt;
+use std::time::Duration;
+
+use api::cluster::{Order, Plan};
+use api::service::Failure;
+use rand::seq::IndexedRandom;
+use tokio::sync::oneshot::Receiver;
+
+use crate::node::Ordered;
+use crate::stand::Stand;
+
+/// After this long without a plan the order is given again.
+const AGAIN: Duration = Duration::from_millis(1_200);
+
+/// An order on its way.
+pub struct Asking {
+    order: Order,
+    again: Duration,
+    answer: Option<Receiver<Ordered>>,
+    plan: Option<Plan>,
+    failure: Option<Failure>,
+}
+
+impl Asking {
+    /// Nobody was asked yet.
+    #[must_use]
+    pub fn new(order: Order) -> Self {
+        Self { order, again: Duration::ZERO, answer: None, plan: None, failure: None }
+    }
+
+    /// Asks one of `nodes`, if it is time. Returns whether the cluster has taken the order.
+    pub fn ask(&mut self, stand: &mut Stand<'_>, nodes: &[usize]) -> bool {
+        let now = stand.sim.elapsed();
+        if let Some(answer) = self.answer.as_mut().and_then(|answer| answer.try_recv().ok()) {
+            stand.stage.trace.add_event(
+                now,
+                "operator",
+                format_args!("{:?} {answer:?}", self.order),
+            );
+            match answer {
+                Ok(plan) => self.plan = Some(plan),
+                Err(failure) => self.failure = Some(failure),
+            }
+        }
+        if self.plan.is_none()
+            && now >= self.again
+            && let Some(n) = nodes.choose(&mut stand.dice)
+            && stand.node(*n).overview().is_some()
+        {
+            self.answer = Some(stand.node(*n).order(self.order.clone()));
+            self.again = now + AGAIN;
+        }
+        self.plan.is_some()
+    }
+
+    /// Whether any node says that it is carried out.
+    #[must_use]
+    pub fn is_done(&self, stand: &Stand<'_>) -> bool {
+        let mut overviews = stand.nodes.iter().filter_map(|node| node.overview());
+        self.plan.as_ref().is_some_and(|plan| overviews.any(|it| it.has_done(&self.order, plan)))
+    }
+}
+
+impl fmt::Display for Asking {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.plan {
+            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.order),
+            None => write!(f, "{:?} is not taken: {:?}", self.order, self.failure),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Rest: has the cluster nothing left to do, and is it what its status says?
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use api::cluster::{NodeState, Overview, Role};
+use api::{GroupId, NodeId};
+
+use crate::node::SimNode;
+use crate::stand::Stand;
+
+/// Says what keeps these nodes from being at rest, if anything.
+pub fn check(stand: &Stand<'_>, nodes: &[usize]) -> Result<(), String> {
+    let mut version = None;
+    for node in nodes.iter().map(|n| stand.node(*n)) {
+        check_node(stand, node, &mut version)
+            .map_err(|what| format!("{} is not at rest: {what}", node.name))?;
+    }
+    Ok(())
+}
+
+fn check_node(stand: &Stand<'_>, node: &SimNode, version: &mut Option<u64>) -> Result<(), String> {
+    let status = node.running().ok_or("it is down")?.status();
+    same("why it is not ready", status.reason, None)?;
+    let overview = status.cluster.ok_or("it has no cluster")?;
+    same("steps", overview.steps.as_slice(), &[])?;
+    same("level", overview.level, 1)?;
+    same("version", overview.version, *version.get_or_insert(overview.version))?;
+    let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();
+    names.sort();
+    same("nodes", names, stand.present().iter().map(|n| &stand.node(*n).name).collect())?;
+    let is_dead = overview.node(&node.name).is_some_and(|it| it.state == NodeState::Dead);
+    same("taken for dead", is_dead, false)?;
+    (0..=stand.plan.settings.groups).map(GroupId).try_for_each(|gid| {
+        check_group(node, NodeId(status.node_id), &overview, gid)
+            .map_err(|what| format!("group {gid}: {what}"))
+    })
+}
+
+/// The overview has the replicas that the settings ask for; disk and membership agree with it.
+fn check_group(
+    node: &SimNode,
+    me: NodeId,
+    overview: &Overview,
+    gid: GroupId,
+) -> Result<(), String> {
+    let [voters, learners] = [Role::Voter, Role::Learner].map(|role| {
+        let replica = api::cluster::Replica { gid: gid.0, role };
+        let nodes = overview.nodes.iter().filter(|node| node.replicas.contains(&replica));
+        nodes.map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
+    });
+    let usable = overview.nodes.iter().filter(|node| node.state != NodeState::Drained).count();
+    let replicas = usable.min(overview.settings.replicas.unwrap_or(usable));
+    same("voters", voters.len(), replicas - usize::from(replicas.is_multiple_of(2)))?;
+    let members = if gid == GroupId::META { overview.nodes.len() } else { replicas };
+    same("members", voters.len() + learners.len(), members)?;
+    let is_member = voters.contains(&me) || learners.contains(&me);
+    let replica = node.replica(gid);
+    same("open and on disk", [replica.is_some(), node.stores(gid)], [is_member; 2])?;
+    let Some(replica) = replica else { return Ok(()) };
+    let stored = replica.handle.metrics().membership_config;
+    same("voters in its log", stored.get_joint_config().clone(), vec![voters])?;
+    same("learners in its log", stored.membership().learner_ids().collect(), learners)
+}
+
+fn same<T: Debug + PartialEq>(what: &str, found: T, expected: T) -> Result<(), String> {
+    if found == expected { Ok(()) } else { Err(format!("{what}: {found:?}, not {expected:?}")) }
+}

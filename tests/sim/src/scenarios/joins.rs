@@ -1,0 +1,111 @@
+//! Joins: does an empty node get an id and its replicas, whatever happens meanwhile?
+
+use std::time::Duration;
+
+use api::GroupId;
+use api::cluster::{NodeState, Order, WarningCode};
+
+use crate::scenario::Scenario;
+use crate::scene::group::GROUP;
+use crate::scene::members::CHANGE_MAX;
+use crate::scene::{Held, Scene, ensure};
+
+/// Data groups, where a node takes several.
+const GROUPS: u32 = 3;
+
+/// Nodes that come.
+pub const ALL: [Scenario; 4] = [
+    Scenario::new("join_while_one_is_dead", 3, |scene| scene.under_load(join_while_one_is_dead))
+        .with_joiners(3)
+        .with_replicas(5)
+        .with_snapshots(),
+    Scenario::new("joiner_wiped", 3, joiner_wiped).with_joiners(1).with_replicas(5),
+    Scenario::new("one_copy_at_a_time", 3, |scene| scene.under_load(one_copy_at_a_time))
+        .with_joiners(1)
+        .with_replicas(5)
+        .with_groups(GROUPS),
+    Scenario::new("two_nodes", 1, two_nodes).with_joiners(1).with_replicas(5),
+];
+
+/// While each founder in turn is dead, a node joins: a learner, a fifth voter, a spare.
+fn join_while_one_is_dead(scene: &mut Scene<'_, '_>) -> Held {
+    for (dead, joiner) in (0..3).zip(3..) {
+        scene.crash(dead);
+        scene.add(joiner, dead + 1);
+        scene.rest()?;
+        scene.serves(joiner)?;
+        scene.start(dead);
+        scene.rest()?;
+    }
+    scene.shows(0, 5, NodeState::Spare)
+}
+
+/// A node loses its directory as soon as it is registered. That id ends, and it gets the next.
+fn joiner_wiped(scene: &mut Scene<'_, '_>) -> Held {
+    let leader = scene.leader_of(GroupId::META)?;
+    scene.add(3, 0);
+    scene.until(CHANGE_MAX, "it is registered", |scene| {
+        scene.stand.node(leader).overview().is_some_and(|it| it.nodes.len() == 4)
+    })?;
+    scene.pass_some(0..30)?;
+    scene.stand.wipe(3);
+    scene.rest()?;
+    let id = scene.id(3).map(|id| id.0);
+    ensure(id == Some(5), || format!("its id is {id:?}"))?;
+    scene.serves(3)
+}
+
+/// A slow node that every group wants gets the next replica when the last has caught up. So it
+/// does again after it was drained.
+fn one_copy_at_a_time(scene: &mut Scene<'_, '_>) -> Held {
+    scene.stand.node(3).disk.set_sync(Duration::from_millis(40));
+    scene.add(3, 0);
+    watch_copies(scene, 3)?;
+    scene.carry_out(Order::Drain(scene.name(3)))?;
+    scene.rest()?;
+    scene.order(Order::Undrain(scene.name(3)))?;
+    watch_copies(scene, 3)
+}
+
+/// Goes by the groups' own logs, not by what the meta group says.
+fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Held {
+    // For each group that has added the node: whether it has applied that entry.
+    let caught_up = |scene: &Scene<'_, '_>| -> Vec<bool> {
+        let groups = (1..=GROUPS).map(GroupId).filter_map(|gid| {
+            let membership = scene.membership(0, gid);
+            membership.get_node(&scene.id(n)?)?;
+            let added = membership.log_id().as_ref()?.index;
+            Some(scene.stand.node(n).replica(gid).is_some_and(|it| it.applied_index() >= added))
+        });
+        groups.collect()
+    };
+    let copying = |scene: &Scene<'_, '_>| caught_up(scene).iter().filter(|is| !**is).count();
+    scene.until(CHANGE_MAX, "a copy begins", |scene| copying(scene) > 0)?;
+    scene.until(CHANGE_MAX, "all are copied", |scene| {
+        copying(scene) > 1 || caught_up(scene) == [true; GROUPS as usize]
+    })?;
+    ensure(copying(scene) == 0, || format!("{n} copies {} replicas at once", copying(scene)))
+}
+
+/// Of two nodes one votes. It serves alone, also after a restart; the other never does, until
+/// a drain hands it the vote.
+fn two_nodes(scene: &mut Scene<'_, '_>) -> Held {
+    scene.add(1, 0);
+    scene.rest()?;
+    ensure(scene.voters(1, GROUP) == [0], || "the founder is not the one voter".to_owned())?;
+    scene.warns(1, WarningCode::SingleVoter)?;
+    scene.crash(1);
+    scene.restart(0);
+    scene.agree(1)?;
+    scene.start(1);
+    scene.rest()?;
+    scene.crash(0);
+    scene.warns(1, WarningCode::NoMajority)?;
+    scene.pass(Duration::from_secs(2))?;
+    scene.no_leader(&[1])?;
+    scene.refuses(1)?;
+    scene.start(0);
+    scene.carry_out(Order::Drain(scene.name(0)))?;
+    scene.remove(0)?;
+    scene.serves(1)
+}

@@ -1,0 +1,167 @@
+//! Swaps: does a replica get from one node to another, whoever fails on the way?
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::cluster::{NodeState, Order};
+use api::{GroupId, NodeId};
+
+use crate::scenario::Scenario;
+use crate::scene::group::GROUP;
+use crate::scene::members::{CHANGE_MAX, one_of};
+use crate::scene::writing::COMMIT_MAX;
+use crate::scene::{Held, Scene, ensure};
+
+const META: GroupId = GroupId::META;
+
+/// Longer than any election timeout with a lease before it.
+const TIMEOUTS: Duration = Duration::from_secs(2);
+
+/// Replicas that move.
+pub const ALL: [Scenario; 7] = [
+    with_spare("groups_close_and_open", |scene| scene.under_load(groups_close_and_open))
+        .with_snapshots(),
+    with_spare("swap_leader_dies", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Kill))),
+    with_spare("swap_leader_freezes", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Freeze))),
+    with_spare("swap_meta_leader_dies", |scene| scene.under_load(|it| swap(it, META, Blow::Kill))),
+    with_spare("swap_meta_leader_freezes", |scene| {
+        scene.under_load(|it| swap(it, META, Blow::Freeze))
+    }),
+    with_spare("swap_without_meta", |scene| scene.under_load(swap_without_meta)),
+    Scenario::new("founder_returns", 1, founder_returns).with_joiners(3).with_replicas(5),
+];
+
+const fn with_spare(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Scenario {
+    Scenario::new(name, 4, play).with_replicas(3)
+}
+
+/// The leader or a follower gives its replica to the node that gave one away before. Both
+/// answer every request meanwhile.
+fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
+    for of_leader in [true, false, true] {
+        let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
+        let old = if of_leader { leader } else { one_of(&holders, &[leader])? };
+        let new = one_of(&scene.connected(), &holders)?;
+        let drain = scene.order(Order::Drain(scene.name(old)))?;
+        let deadline = scene.stand.sim.elapsed() + CHANGE_MAX;
+        while !drain.is_done(scene.stand) {
+            ensure(scene.stand.sim.elapsed() < deadline, || drain.to_string())?;
+            [old, new].into_iter().try_for_each(|n| scene.serves(n))?;
+        }
+        scene.rest()?;
+        ensure(scene.holders() == scene.all_but(&[old]), || format!("{old} has the group"))?;
+        scene.serves(old)?;
+        scene.carry_out(Order::Undrain(scene.name(old)))?;
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy)]
+enum Blow {
+    Kill,
+    Freeze,
+}
+
+/// How far a group's leader has got with a swap.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Step {
+    voters: Vec<BTreeSet<NodeId>>,
+    members: usize,
+    committed: bool,
+    /// Of the topology, if this is the meta group.
+    version: Option<u64>,
+}
+
+fn step(scene: &Scene<'_, '_>, gid: GroupId) -> Option<Step> {
+    let leader = scene.newest_leader(gid)?;
+    let (replica, membership) =
+        (scene.stand.node(leader).replica(gid)?, scene.membership(leader, gid));
+    Some(Step {
+        voters: membership.get_joint_config().clone(),
+        members: membership.nodes().count(),
+        committed: replica.committed() >= *membership.log_id(),
+        version: replica.store.meta().map(|meta| meta.borrow().topology.version),
+    })
+}
+
+/// Drains a voter. Whenever the group's leader has got to a step that none had before, it is
+/// away until another one leads.
+fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
+    let old = one_of(&scene.holders(), &scene.all_but(&scene.voters(0, META)))?;
+    let drain = scene.order(Order::Drain(scene.name(old)))?;
+    let mut seen = BTreeSet::new();
+    loop {
+        let new_step = |scene: &Scene<'_, '_>| step(scene, gid).filter(|it| !seen.contains(it));
+        scene.until(CHANGE_MAX, "the swap goes on", |scene| {
+            new_step(scene).is_some() || scene.stand.is_time_to_poll() && drain.is_done(scene.stand)
+        })?;
+        let Some(step) = new_step(scene) else { break };
+        seen.insert(step);
+        let leader = scene.leader_of(gid)?;
+        match blow {
+            Blow::Kill => scene.crash(leader),
+            Blow::Freeze => scene.freeze(leader),
+        }
+        scene.until(COMMIT_MAX, "another node leads", |scene| {
+            scene.newest_leader(gid).is_some_and(|next| next != leader)
+        })?;
+        match blow {
+            Blow::Kill => scene.start(leader),
+            Blow::Freeze => scene.thaw(leader),
+        }
+    }
+    let was_joint = seen.iter().any(|step| step.voters.len() == 2);
+    ensure(was_joint && seen.len() >= 5, || format!("leaders failed only in {seen:?}"))
+}
+
+/// The meta group loses its majority when the new replica was just added. The old one stays,
+/// and the swap ends when the majority is back.
+fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
+    let leader = scene.leader_of(GROUP)?;
+    let old = one_of(&scene.holders(), &[leader])?;
+    scene.order(Order::Drain(scene.name(old)))?;
+    scene.until(CHANGE_MAX, "a learner is added", |scene| {
+        scene.membership(leader, GROUP).nodes().count() == 4
+    })?;
+    // These two vote in the meta group before its own swap and after it.
+    let away = scene.all_but(&[old, leader]);
+    away.iter().for_each(|n| scene.crash(*n));
+    scene.pass(2 * TIMEOUTS)?;
+    scene.shows(leader, old, NodeState::Draining)?;
+    scene.serves(old)?;
+    ensure(scene.voters(leader, GROUP).contains(&old), || format!("{old} lost its vote"))?;
+    scene.start_all();
+    scene.shows(leader, old, NodeState::Drained)
+}
+
+/// A node comes back to the group that it founded alone, and is cut off when its new replica says
+/// that it is the only voter. It must not lead, nor after a restart.
+fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
+    // Whoever copies the group begins with this snapshot.
+    scene.trim()?;
+    (1..4).for_each(|n| scene.add(n, 0));
+    scene.rest()?;
+    scene.carry_out(Order::Drain(scene.name(0)))?;
+    scene.rest()?;
+    scene.order(Order::Undrain(scene.name(0)))?;
+    let is_alone = |scene: &Scene<'_, '_>| scene.voters(0, GROUP) == [0];
+    scene.until(CHANGE_MAX, "it has the first membership", is_alone)?;
+    scene.cut(0);
+    stays_quiet(scene)?;
+    // It needs a majority of the nodes to start, and must not hear the leader.
+    let leader = scene.leader_of(GROUP)?;
+    scene.crash(0);
+    scene.join(0);
+    scene.stand.links(&[0], &[leader], |sim, a, b| sim.partition(a, b));
+    scene.start(0);
+    scene.until(CHANGE_MAX, "it has the first membership again", is_alone)?;
+    stays_quiet(scene)
+}
+
+fn stays_quiet(scene: &mut Scene<'_, '_>) -> Held {
+    scene.serves(1)?;
+    scene.pass(TIMEOUTS)?;
+    scene.reads(0)?;
+    ensure(scene.voters(0, GROUP) == [0], || "it was cut off too late".to_owned())?;
+    scene.no_leader(&[0])
+}

@@ -1,0 +1,179 @@
+//! Members: how a scenario adds, drains and removes nodes, and who is what to a group.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::GroupId;
+use api::cluster::{NodeState, Order, WarningCode};
+use oracle::workload::{self, Action};
+use raft::node::binding::StoredMembership;
+
+use crate::order::Asking;
+use crate::scene::writing::{COMMIT_MAX, ROW};
+use crate::scene::{Broken, Held, Scene, ensure};
+use crate::stand::Stand;
+use crate::{rest, run};
+
+/// How long a change of members may take. A wiped node waits ten seconds for its name.
+pub const CHANGE_MAX: Duration = Duration::from_secs(30);
+
+/// How long a node is given for a read that it may be unable to answer.
+const READ_MAX: Duration = Duration::from_millis(500);
+
+/// The first of these nodes that is none of those.
+pub fn one_of(nodes: &[usize], but: &[usize]) -> Held<usize> {
+    let found = nodes.iter().copied().find(|n| !but.contains(n));
+    found.ok_or_else(|| Broken(format!("{nodes:?} has no node but {but:?}")))
+}
+
+impl Scene<'_, '_> {
+    /// Starts a node that is not in the cluster, with one other as its seed.
+    pub fn add(&mut self, n: usize, seed: usize) {
+        self.stand.add(n, &[seed]);
+        self.down.remove(&n);
+        self.note_connected();
+    }
+
+    /// The node goes for good.
+    pub fn discard(&mut self, n: usize) {
+        self.stand.discard(n);
+        self.note_connected();
+    }
+
+    /// The node's name.
+    #[must_use]
+    pub fn name(&self, n: usize) -> String {
+        self.stand.node(n).name.clone()
+    }
+
+    /// Gives an order, and returns in the tick in which it is taken.
+    pub fn order(&mut self, order: Order) -> Held<Asking> {
+        let (mut asking, nodes) = (Asking::new(order), self.connected());
+        let deadline = self.stand.sim.elapsed() + CHANGE_MAX;
+        while !asking.ask(self.stand, &nodes) {
+            ensure(self.stand.sim.elapsed() < deadline, || asking.to_string())?;
+            self.tick()?;
+        }
+        Ok(asking)
+    }
+
+    /// Gives an order, and waits until it is carried out.
+    pub fn carry_out(&mut self, order: Order) -> Held {
+        let asking = self.order(order)?;
+        self.poll(|stand| asking.is_done(stand).then_some(()).ok_or_else(|| asking.to_string()))
+    }
+
+    /// Removes a drained node, which must stop by itself.
+    pub fn remove(&mut self, n: usize) -> Held {
+        self.carry_out(Order::Remove(self.name(n)))?;
+        self.see_off(n)
+    }
+
+    /// Waits until the node has stopped because it is removed.
+    pub fn see_off(&mut self, n: usize) -> Held {
+        self.until(CHANGE_MAX, "a removed node stops", |scene| scene.stand.node(n).is_removed())?;
+        self.discard(n);
+        Ok(())
+    }
+
+    /// Waits until the connected nodes are at [`mod@rest`].
+    pub fn rest(&mut self) -> Held {
+        let nodes = self.connected();
+        self.poll(|stand| rest::check(stand, &nodes))
+    }
+
+    /// Waits until node `at` shows node `n` in this state.
+    pub fn shows(&mut self, at: usize, n: usize, state: NodeState) -> Held {
+        let name = self.name(n);
+        self.poll(|stand| {
+            let shown = stand.node(at).overview().and_then(|it| Some(it.node(&name)?.state));
+            (shown == Some(state)).then_some(()).ok_or(format!("{n} is {shown:?}, not {state}"))
+        })
+    }
+
+    /// Waits until the node's status has this warning.
+    pub fn warns(&mut self, n: usize, code: WarningCode) -> Held {
+        self.poll(|stand| {
+            let overview = stand.node(n).running().and_then(|node| node.status().cluster);
+            let warnings = overview.unwrap_or_default().warnings;
+            let found = warnings.iter().any(|warning| warning.code == code);
+            found.then_some(()).ok_or(format!("{n} warns of {warnings:?}, not of {code}"))
+        })
+    }
+
+    fn poll(&mut self, check: impl FnMut(&mut Stand<'_>) -> Result<(), String>) -> Held {
+        run::poll(self.stand, check);
+        ensure(!self.stand.ended, || "the simulation ended".to_owned())
+    }
+
+    /// Plays something while a client reads and writes through the connected nodes.
+    pub fn under_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
+        self.clerks += 1;
+        let clerk =
+            super::hire(self.stand, self.clerks, self.stand.plan.seed, self.connected.clone());
+        clerk.work((0..8).map(|n| workload::key(n, &n.to_string())).collect());
+        play(self)?;
+        clerk.rest();
+        self.until(CHANGE_MAX, "the client rests", |_| clerk.is_idle()).map(drop)
+    }
+
+    /// Reads the scenario's row through one node. Returns whether that was answered.
+    pub fn reads(&mut self, n: usize) -> Held<bool> {
+        let read = self.runner.submit(n, ROW, Action::Get, READ_MAX);
+        self.until(COMMIT_MAX, "the read ends", |_| read.get().is_some())?;
+        Ok(read.is_done())
+    }
+
+    /// The node answers a write and a read.
+    pub fn serves(&mut self, n: usize) -> Held {
+        let written = self.submit_for(n, COMMIT_MAX);
+        self.all_done(&[written], COMMIT_MAX)?;
+        let read = self.runner.submit(n, ROW, Action::Get, COMMIT_MAX);
+        self.all_done(&[read], COMMIT_MAX)
+    }
+
+    /// The node answers neither.
+    pub fn refuses(&mut self, n: usize) -> Held {
+        let written = self.submit_for(n, READ_MAX);
+        let read = self.reads(n)?;
+        self.until(COMMIT_MAX, "the write ends", |_| written.get().is_some())?;
+        ensure(!read && !written.is_done(), || format!("{n} serves without a majority"))
+    }
+
+    /// The connected nodes with a replica of the data group.
+    #[must_use]
+    pub fn holders(&self) -> Vec<usize> {
+        self.connected().into_iter().filter(|n| self.replica(*n).is_some()).collect()
+    }
+
+    /// The node that leads the group in the newest term that any connected node has.
+    #[must_use]
+    pub fn newest_leader(&self, gid: GroupId) -> Option<usize> {
+        let claims = self.connected().into_iter().filter_map(|n| {
+            let (now, id) = (*self.stand.node(n).replica(gid)?.leadership.borrow(), self.id(n));
+            Some((now.term, now.leader, (now.leader == id).then_some(n)))
+        });
+        claims.max()?.2
+    }
+
+    /// Waits until there is one.
+    pub fn leader_of(&mut self, gid: GroupId) -> Held<usize> {
+        self.until(COMMIT_MAX, "a node leads", |scene| scene.newest_leader(gid).is_some())?;
+        one_of(self.newest_leader(gid).as_slice(), &[])
+    }
+
+    /// The last membership in the node's log of the group; an empty one without a replica.
+    #[must_use]
+    pub fn membership(&self, n: usize, gid: GroupId) -> Arc<StoredMembership> {
+        let replica = self.stand.node(n).replica(gid);
+        replica.map(|group| group.handle.metrics().membership_config).unwrap_or_default()
+    }
+
+    /// The running nodes that vote in it.
+    #[must_use]
+    pub fn voters(&self, n: usize, gid: GroupId) -> Vec<usize> {
+        let membership = self.membership(n, gid);
+        let votes = |n: &usize| membership.voter_ids().any(|id| Some(id) == self.id(*n));
+        (0..self.size()).filter(votes).collect()
+    }
+}
