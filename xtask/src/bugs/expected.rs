@@ -25,6 +25,8 @@ pub(crate) enum Layer {
         /// Milliseconds in which things break, each.
         ticks: u32,
     },
+    /// The scenario of this name: its first [`SCENARIO_SEEDS`] seeds, until one notices.
+    Scenario(&'static str),
     /// One test.
     Test {
         /// Its crate's folder and the target in it.
@@ -33,6 +35,9 @@ pub(crate) enum Layer {
         name: &'static str,
     },
 }
+
+/// A scenario leaves little to its seed.
+pub(crate) const SCENARIO_SEEDS: u64 = 2;
 
 const fn sim(seeds: u64) -> Layer {
     Layer::Sim { seeds, ticks: 30_000 }
@@ -50,7 +55,7 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 17] = [
+pub(crate) const EXPECTED: [Expected; 18] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -95,11 +100,13 @@ pub(crate) const EXPECTED: [Expected; 17] = [
     },
     Expected {
         bug: "wiped-node-rejoins",
-        layer: units(
-            "raft",
-            "membership::founding::tests::an_invitation_for_another_life_is_refused",
-        ),
-        says: &["founding/tests.rs"],
+        layer: Layer::Scenario("wiped_voter"),
+        says: &["(version_order)", "(wgl)"],
+    },
+    Expected {
+        bug: "learner-counted",
+        layer: Layer::Scenario("reads_beside_a_learner"),
+        says: &["(version_order)", "(wgl)"],
     },
     Expected {
         bug: "snapshot-not-kept",
@@ -129,6 +136,7 @@ impl fmt::Display for Expected {
         write!(f, "{:<24} ", self.bug)?;
         match &self.layer {
             Layer::Sim { seeds, ticks } => write!(f, "sim, {seeds} seeds of {ticks} ms"),
+            Layer::Scenario(name) => write!(f, "sim, scenario {name}"),
             Layer::Test { target: (folder, target), name } => {
                 write!(f, "{folder}, {target}: {name}")
             }

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::thread::{available_parallelism, sleep};
 use std::time::{Duration, Instant};
 
-use super::expected::{Expected, Layer};
+use super::expected::{Expected, Layer, SCENARIO_SEEDS};
 use crate::built::Built;
 
 /// The environment variable that activates a bug.
@@ -51,7 +51,10 @@ pub(crate) struct Caught {
 /// error is one of the trial itself.
 pub(crate) fn run(lab: &Lab, expected: &Expected) -> Result<Result<Caught, String>, String> {
     match &expected.layer {
-        Layer::Sim { seeds, ticks } => simulate(lab, expected, *seeds, *ticks),
+        Layer::Sim { seeds, ticks } => {
+            simulate(lab, expected, *seeds, ["--ticks", &ticks.to_string()])
+        }
+        Layer::Scenario(name) => simulate(lab, expected, SCENARIO_SEEDS, ["--scenario", name]),
         Layer::Test { target, name } => test(lab, expected, *target, name),
     }
 }
@@ -61,12 +64,12 @@ fn simulate(
     lab: &Lab,
     expected: &Expected,
     seeds: u64,
-    ticks: u32,
+    what: [&str; 2],
 ) -> Result<Result<Caught, String>, String> {
     let program = lab.built.binary("sim")?;
     let start = |seed: u64, bug: Option<&str>| {
         let mut command = Command::new(program);
-        command.args(["--seed", &seed.to_string(), "--ticks", &ticks.to_string()]);
+        command.args(["--seed", &seed.to_string()]).args(what);
         Run::start(command, lab, &format!("{}-{seed}", expected.bug), bug)
     };
     let at_once = available_parallelism().map_or(1, usize::from);
