@@ -39,7 +39,7 @@ const SCRUB_WINDOW: Duration = Duration::from_secs(86_400);
 const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 
 /// How long a node is given for an order.
-const ORDER_MAX: Duration = Duration::from_secs(1);
+const ORDER_MAX: Duration = Duration::from_secs(3);
 
 /// What a node answers to an order.
 pub type Ordered = Result<cluster::Plan, Failure>;

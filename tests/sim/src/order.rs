@@ -7,12 +7,13 @@ use api::cluster::{Order, Plan};
 use api::service::Failure;
 use rand::seq::IndexedRandom;
 use tokio::sync::oneshot::Receiver;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::node::Ordered;
 use crate::stand::Stand;
 
-/// After this long without a plan the order is given again.
-const AGAIN: Duration = Duration::from_millis(1_200);
+/// So long after a failure the order is given again.
+const AGAIN: Duration = Duration::from_millis(300);
 
 /// An order on its way.
 pub struct Asking {
@@ -33,16 +34,15 @@ impl Asking {
     /// Asks one of `nodes`, if it is time. Returns whether the cluster has taken the order.
     pub fn ask(&mut self, stand: &mut Stand<'_>, nodes: &[usize]) -> bool {
         let now = stand.sim.elapsed();
-        if let Some(answer) = self.answer.as_mut().and_then(|answer| answer.try_recv().ok()) {
-            stand.stage.trace.add_event(
-                now,
-                "operator",
-                format_args!("{:?} {answer:?}", self.order),
-            );
+        if let Some(answer) = self.answer.as_mut().map(Receiver::try_recv) {
             match answer {
-                Ok(plan) => self.plan = Some(plan),
-                Err(failure) => self.failure = Some(failure),
+                Ok(Ok(plan)) => self.plan = Some(plan),
+                Ok(Err(failure)) => self.failure = Some(failure),
+                Err(TryRecvError::Closed) => {}
+                Err(TryRecvError::Empty) => return false,
             }
+            stand.stage.trace.add_event(now, "operator", &*self);
+            (self.answer, self.again) = (None, now + AGAIN);
         }
         if self.plan.is_none()
             && now >= self.again
@@ -50,7 +50,6 @@ impl Asking {
             && stand.node(*n).overview().is_some()
         {
             self.answer = Some(stand.node(*n).order(self.order.clone()));
-            self.again = now + AGAIN;
         }
         self.plan.is_some()
     }
