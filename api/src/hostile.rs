@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use fuzz::{Taken, Target};
 
+use crate::topology::Change;
 use crate::{
     Answer, Answers, ClusterId, CollectionId, Command, Condition, ConfigVersion, Content, Epoch,
     GroupId, Header, Incarnation, Member, MetaCommand, MetaOperation, NodeId, Operation, Outcome,
@@ -54,6 +55,8 @@ fn meta_commands() -> Vec<Bytes> {
         MetaOperation::AckFence { collection, group },
         MetaOperation::AckSwept { collection, group },
         MetaOperation::IndexValues { collection },
+        MetaOperation::Change(Change::Register { member: member(3).1, replaces: Some(NodeId(1)) }),
+        MetaOperation::Change(Change::Advance { group, node: NodeId(3), stay: 2, to: None }),
     ];
     operations.map(|operation| MetaCommand { header: Header::sample(), operation }.encode()).into()
 }

@@ -23,6 +23,7 @@ pub use change::{Change, Move};
 
 use crate::cluster::Settings;
 use crate::codec::Malformed;
+use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
 /// The highest level that this build reads. Release 0.1.0 reads 0, which has no [`Change`].
@@ -140,7 +141,9 @@ impl Topology {
         let node = |(id, member)| (id, Node { member, state: State::Active });
         Self {
             nodes: founders.into_iter().map(node).collect(),
-            groups: (0..=groups).map(|gid| (GroupId(gid), placement.clone())).collect(),
+            groups: (0..=groups.min(GROUPS_MAX))
+                .map(|gid| (GroupId(gid), placement.clone()))
+                .collect(),
             ..self
         }
     }

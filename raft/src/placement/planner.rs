@@ -13,6 +13,9 @@ use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::request::router::Router;
 
+/// How long a copy waits for a silent node if another one could take it.
+const AWAY_AFTER: Duration = Duration::from_secs(15);
+
 /// Acts whenever this node leads the meta group.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     super::repeat(cluster, || step(router, cluster)).await;
@@ -53,9 +56,11 @@ impl Node {
             let Some(peer) = view.peers.get(&id) else { continue };
             if let Some(hello) = view.answer(id) {
                 health.room.insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
-            } else if patience.is_some_and(|it| peer.contact.silence(member.incarnation) >= it) {
-                health.dead.insert(id);
+                continue;
             }
+            let silence = peer.contact.silence(member.incarnation);
+            health.away.extend((silence >= AWAY_AFTER).then_some(id));
+            health.dead.extend(patience.is_some_and(|it| silence >= it).then_some(id));
         }
         health
     }

@@ -14,11 +14,16 @@ use api::{GroupId, NodeId, majority};
 /// A new replica takes so many times its state's size: a snapshot lies beside it.
 const ROOM_FACTOR: u64 = 2;
 
+/// Far more rounds of a forecast than one group takes.
+const ROUNDS_MAX: usize = 64;
+
 /// What one node has heard of the others. It is in no log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
     /// The nodes that answer, and the bytes that each has free above its reserve.
     pub(super) room: BTreeMap<NodeId, u64>,
+    /// Those that have been silent for longer than a restart takes.
+    pub(super) away: BTreeSet<NodeId>,
     /// Those that have been silent for `cluster.replace_after`.
     pub(super) dead: BTreeSet<NodeId>,
     /// The size of each group's state.
@@ -48,16 +53,17 @@ pub(super) fn next(topology: &Topology, health: &Health) -> Option<Move> {
 /// Where the topology comes to rest if the nodes stay as they are, and groups have majorities.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = topology.clone();
-    loop {
+    for _ in 0..ROUNDS_MAX * topology.groups.len() {
         let version = future.version;
         let planned = next(&future, health).map(|step| vec![Change::Place(step)]);
         for change in planned.unwrap_or_else(|| reports(&future, health)) {
             future.apply(&change);
         }
         if future.version == version {
-            return future;
+            break;
         }
     }
+    future
 }
 
 /// What leaders and nodes report next.
@@ -135,7 +141,16 @@ impl Choice<'_> {
             }),
             _ => chosen.sort_by_cached_key(|&id| {
                 let progress = Reverse(self.placement.phase(id));
-                (dead(id), !self.holds(id), silent(id), learns(id), progress, self.load(id))
+                let is_stuck = self.health.away.contains(&id) && progress.0 < Some(Phase::Ready);
+                (
+                    dead(id),
+                    is_stuck,
+                    !self.holds(id),
+                    silent(id),
+                    learns(id),
+                    progress,
+                    self.load(id),
+                )
             }),
         }
         chosen.truncate(self.size);

@@ -1,1 +1,306 @@
-//! Tests.
+//! Tests: the topology's rules, the policy and the driver's steps together, without a network.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::cluster::Setting;
+use api::topology::{self, Change, Move, Phase, State, Topology};
+use api::{GroupId, Incarnation, Member, NodeId, Verdict, majority};
+use rand::rngs::SmallRng;
+use rand::seq::IteratorRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::driver::{self, Next};
+use super::orders::try_out;
+use super::overview::steps;
+use super::policy::{self, Health};
+
+const GROUP: GroupId = GroupId(2);
+
+fn member(name: u64, life: u64) -> Member {
+    let incarnation = Incarnation(u128::from(life).to_be_bytes());
+    Member { name: format!("n{name}"), peer: format!("n{name}:1"), incarnation }
+}
+
+fn ids<const N: usize>(ids: [u64; N]) -> BTreeSet<NodeId> {
+    ids.map(NodeId).into()
+}
+
+struct Model {
+    topology: Topology,
+    health: Health,
+}
+
+impl Model {
+    /// As release 0.1.0 founds it.
+    fn old(nodes: u64) -> Self {
+        let founders: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
+        let room = founders.keys().map(|id| (*id, 1000)).collect();
+        let health = Health { room, ..Health::default() };
+        Self { topology: Topology::default().founded(founders, 2), health }
+    }
+
+    fn new(nodes: u64, replicas: usize) -> Self {
+        let mut model = Self::old(nodes);
+        model.topology.apply(&Change::Set(vec![Setting::Replicas(replicas)]));
+        model.rest();
+        model
+    }
+
+    /// An empty node of this name starts.
+    fn start(&mut self, name: u64) -> Verdict {
+        let id = self.topology.nodes.len() as u64 + 1;
+        let replaces = self.topology.named(&format!("n{name}")).map(|(id, _)| id);
+        self.health.room.retain(|id, _| Some(*id) != replaces);
+        self.health.room.insert(NodeId(id), 1000);
+        self.topology.apply(&Change::Register { member: member(name, id), replaces })
+    }
+
+    fn kill(&mut self, id: u64) {
+        self.health.room.remove(&NodeId(id));
+        self.health.dead.insert(NodeId(id));
+    }
+
+    fn revive(&mut self, id: u64) {
+        self.health.room.insert(NodeId(id), 1000);
+        self.health.dead.remove(&NodeId(id));
+    }
+
+    fn mark(&mut self, id: u64, state: State) -> Result<(), String> {
+        let (mut next, change) = (self.topology.clone(), Change::Mark { node: NodeId(id), state });
+        try_out(&mut next, &self.health, &change, "it").map_err(|why| why.to_string())?;
+        self.topology = next;
+        Ok(())
+    }
+
+    /// Lets it come to rest. Returns the voters and learners of one data group.
+    fn rest(&mut self) -> String {
+        self.topology = policy::forecast(&self.topology, &self.health);
+        assert_eq!(policy::next(&self.topology, &self.health), None, "{:?}", self.topology);
+        let placement = &self.topology.groups[&GROUP];
+        let show =
+            |id| if placement.voters.contains(&id) { format!("{id}") } else { format!("({id})") };
+        placement.nodes(Phase::is_member).map(show).collect::<Vec<_>>().join(" ")
+    }
+
+    fn advance(&mut self, group: GroupId, node: u64, stay: u64, to: Option<Phase>) -> Verdict {
+        self.topology.apply(&Change::Advance { group, node: NodeId(node), stay, to })
+    }
+}
+
+#[test]
+fn one_node_grows_by_odd_numbers_of_voters_and_then_has_spares() {
+    let mut model = Model::new(1, 5);
+    for (name, expected) in (2..).zip(["1 (2)", "1 2 3", "1 2 3 (4)", "1 2 3 4 5", "1 2 3 4 5"]) {
+        assert_eq!(model.start(name), Verdict::Done);
+        assert_eq!(model.rest(), expected);
+    }
+    assert!(!policy::is_needed(&model.topology, NodeId(6)));
+    assert_eq!([7, 8, 9].map(|name| model.start(name)), [Verdict::Done; 3]);
+    assert_eq!(model.start(10), Verdict::TooLarge);
+    assert_eq!(model.start(9), Verdict::Done, "a wiped node is not one more");
+}
+
+#[test]
+fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare() {
+    let mut model = Model::new(5, 5);
+    model.start(6);
+    model.rest();
+    model.start(2);
+    assert_eq!(model.topology.state(NodeId(2)), Some(State::Leaving));
+    assert_eq!(model.rest(), "1 3 4 5 7");
+    assert!(model.topology.groups.values().all(|it| it.voters == ids([1, 3, 4, 5, 7])));
+    for life in [2, 7] {
+        let again = Change::Register { member: member(2, life), replaces: Some(NodeId(7)) };
+        assert_eq!(model.topology.apply(&again), Verdict::Already);
+    }
+    assert!(model.mark(2, State::Active).unwrap_err().contains("was removed"));
+    assert_eq!(model.topology.state(NodeId(2)), Some(State::Removed));
+}
+
+#[test]
+fn a_dead_node_is_replaced_only_by_one_with_room_and_counts_until_it_is_removed() {
+    let mut model = Model::new(5, 5);
+    model.kill(3);
+    assert_eq!(model.rest(), "1 2 3 4 5");
+    model.health.bytes.insert(GROUP, 600);
+    model.start(6);
+    assert_eq!(model.rest(), "1 2 3 4 5");
+    model.health.bytes.clear();
+    assert_eq!(model.rest(), "1 2 4 5 6");
+    assert!(model.mark(1, State::Draining).unwrap_err().contains("remove dead nodes"));
+    model.mark(3, State::Leaving).unwrap();
+    model.mark(1, State::Draining).unwrap();
+    assert_eq!(model.rest(), "2 4 5 (6)");
+    model.kill(4);
+    assert_eq!(model.rest(), "2 (4) 5 6");
+}
+
+#[test]
+fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
+    let mut model = Model::new(3, 3);
+    model.start(4);
+    model.start(5);
+    model.rest();
+    model.mark(1, State::Draining).unwrap();
+    let step = policy::next(&model.topology, &model.health).unwrap();
+    assert_eq!((step.group, &step.add), (GROUP, &ids([4])));
+    model.topology.apply(&Change::Place(step));
+    model.health.room.remove(&NodeId(4));
+    assert_eq!(model.rest(), "1 2 3");
+    model.health.away.insert(NodeId(4));
+    assert_eq!(model.rest(), "2 3 5");
+}
+
+#[test]
+fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
+    let mut model = Model::new(5, 5);
+    assert!(model.mark(1, State::Leaving).unwrap_err().contains("not drained"));
+    model.mark(1, State::Draining).unwrap();
+    model.mark(2, State::Draining).unwrap();
+    assert!(model.mark(3, State::Draining).unwrap_err().contains("too few"));
+    assert_eq!(model.rest(), "3 4 5");
+    model.kill(3);
+    assert!(model.mark(3, State::Leaving).unwrap_err().contains("too few"));
+    model.mark(1, State::Active).unwrap();
+    model.mark(3, State::Leaving).unwrap();
+    assert_eq!(model.rest(), "1 4 5");
+    assert!(Model::new(1, 5).mark(1, State::Draining).is_err());
+}
+
+#[test]
+fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
+    let mut model = Model::old(6);
+    assert_eq!(model.topology.apply(&Change::Raise), Verdict::Done);
+    assert_eq!(model.rest(), "1 2 3 4 5 6");
+    model.start(7);
+    assert_eq!(model.rest(), "1 2 3 4 5");
+}
+
+#[test]
+fn m7_a_group_takes_a_node_in_again_only_after_that_very_stay_is_deleted() {
+    let mut model = Model::new(3, 3);
+    model.start(4);
+    model.kill(1);
+    assert_eq!(model.rest(), "2 3 4");
+    let add = |model: &mut Model, voters| {
+        let version = model.topology.groups[&GROUP].version;
+        let step = Move { group: GROUP, version, voters, add: ids([1]), drop: ids([]) };
+        model.topology.apply(&Change::Place(step))
+    };
+    assert_eq!(add(&mut model, ids([2, 3, 4])), Verdict::Mismatch);
+    assert_eq!(model.advance(GROUP, 1, 9, None), Verdict::NotFound);
+    assert_eq!(model.advance(GROUP, 1, 0, None), Verdict::Done);
+    assert_eq!(add(&mut model, ids([1, 3, 4])), Verdict::Mismatch, "M6");
+    assert_eq!(add(&mut model, ids([2, 3, 4])), Verdict::Done);
+    assert_eq!(model.advance(GROUP, 1, 0, None), Verdict::NotFound, "a report that comes twice");
+}
+
+#[test]
+fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_comes_to_rest() {
+    for seed in 0..200 {
+        let mut dice = SmallRng::seed_from_u64(seed);
+        let mut model = Model::new(dice.random_range(1..=7), dice.random_range(1..=6));
+        let mut proposed = Vec::new();
+        for _ in 0..200 {
+            let id = dice.random_range(1..=model.topology.nodes.len() as u64);
+            match dice.random_range(0..40) {
+                0 => drop(model.start(dice.random_range(1..=9))),
+                1 => model.kill(id),
+                2 => drop(model.health.room.remove(&NodeId(id))),
+                3..=5 => model.revive(id),
+                6 => drop(model.mark(id, State::Draining)),
+                7 => drop(model.mark(id, State::Active)),
+                8 => drop(model.mark(id, State::Leaving)),
+                9 => proposed.push(Change::Set(vec![Setting::Replicas(dice.random_range(1..=7))])),
+                10..20 => {
+                    proposed.extend(policy::next(&model.topology, &model.health).map(Change::Place))
+                }
+                _ => proposed.extend(
+                    policy::reports(&model.topology, &model.health).into_iter().choose(&mut dice),
+                ),
+            }
+            // Late, twice, or never.
+            if let Some(change) = proposed.iter().rev().take(3).choose(&mut dice) {
+                model.topology.apply(change);
+            }
+            check(&model.topology);
+        }
+        model.rest();
+        (1..=model.topology.nodes.len() as u64).for_each(|id| model.revive(id));
+        model.rest();
+        let Model { topology, health } = model;
+        let size = topology.settings.replicas.unwrap().min(topology.active().count());
+        assert_eq!(topology.groups[&GROUP].replicas.len(), size, "seed {seed}");
+        assert!(
+            topology.groups.values().all(|it| it.voters.len() == (size - 1) | 1),
+            "seed {seed}"
+        );
+        for (id, node) in topology.nodes.iter().filter(|(_, node)| node.state != State::Active) {
+            assert!(
+                node.state != State::Leaving && !policy::is_needed(&topology, *id),
+                "seed {seed}"
+            );
+        }
+        assert_eq!(steps(&topology, &policy::forecast(&topology, &health)), []);
+    }
+}
+
+fn check(topology: &Topology) {
+    for placement in topology.groups.values() {
+        let mut voters = placement.voters.union(&placement.settled_voters);
+        assert!(voters.all(|id| placement.phase(*id) == Some(Phase::Ready)), "M6: {topology:?}");
+    }
+    for (id, node) in &topology.nodes {
+        let copying = topology.replicas_of(*id).filter(|(_, it)| it.phase == Phase::Copying);
+        assert!(copying.count() <= 1, "M7: {topology:?}");
+        assert_eq!(node.state == State::Removed, topology.replicas_of(*id).count() == 0, "M5");
+    }
+}
+
+#[test]
+fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() {
+    let sets =
+        || (1..16).map(|bits| (1..=4).filter(|id| bits >> (id - 1) & 1 == 1).map(NodeId).collect());
+    let mut placement = Model::old(4).topology.groups[&GROUP].clone();
+    let pairs = sets().flat_map(|old: BTreeSet<_>| sets().map(move |new| vec![old.clone(), new]));
+    for (mut voters, wanted) in
+        pairs.flat_map(|now| sets().map(move |wanted| (now.clone(), wanted)))
+    {
+        voters.dedup();
+        placement.voters = wanted;
+        let mut members = majority::ids(&voters);
+        let mut leader = *members.first().unwrap();
+        for step in 0.. {
+            assert!(step < 8 && majority::ids(&voters).contains(&leader));
+            let near = &members - &[leader].into();
+            match driver::next(leader, (&voters, &members), &placement, &near) {
+                Next::Append(next, all, _) => {
+                    assert!(next.iter().any(|set| voters.contains(set)));
+                    (voters, members) = (next, all);
+                }
+                Next::HandOver(candidates) => leader = *candidates.first().unwrap(),
+                Next::Wait => panic!("{voters:?} wait for {placement:?}"),
+                Next::Report => break,
+            }
+        }
+        assert_eq!(voters, [placement.voters.clone()]);
+    }
+    placement.voters = ids([1, 2, 3]);
+    let next = driver::next(NodeId(1), (&[ids([1])], &ids([1, 2, 3, 4])), &placement, &ids([4]));
+    assert_eq!(next, Next::Wait, "two of the three do not keep up");
+}
+
+#[test]
+fn the_stored_form_of_a_topology_is_pinned() {
+    let topology = Topology::default().founded([(NodeId(1), member(1, 1))].into(), 0);
+    let form = concat!(
+        r#"{"version":0,"level":0,"settings":{"replicas":null,"replace_after_ms":600000},"#,
+        r#""nodes":{"1":{"member":{"name":"n1","peer":"n1:1","#,
+        r#""incarnation":"00000000000000000000000000000001"},"state":"active"}},"#,
+        r#""groups":{"0":{"version":0,"settled":true,"voters":[1],"settled_voters":[1],"#,
+        r#""replicas":{"1":{"stay":0,"phase":"ready"}}}}}"#,
+    );
+    assert_eq!(topology::decode(form.as_bytes()), Ok(topology));
+    let later = form.replace("600000", r#"600000,"zones":2"#);
+    assert!(topology::decode::<Topology>(later.as_bytes()).is_err());
+}

@@ -80,7 +80,7 @@ impl Query {
         read.map_err(|fault| node.fault(&fault))?.ok_or(Refusal::NoLeader { group: gid })
     }
 
-    pub(super) fn encode(&self, route: peer::Route, timeout_ms: u32) -> peer::ReadRequest {
+    pub(crate) fn encode(&self, route: peer::Route, timeout_ms: u32) -> peer::ReadRequest {
         let bounds = |Bounds { start, end, prefix }| peer::Bounds { start, end, prefix };
         let rows = match self.rows.clone() {
             Rows::One { shard, key } => {
@@ -123,7 +123,7 @@ fn shard(number: u32) -> Option<ShardId> {
     u16::try_from(number).ok().filter(|number| *number < SHARDS).map(ShardId)
 }
 
-pub(super) fn encode_reply(reply: Result<Reply, Refusal>) -> peer::ReadResponse {
+pub(crate) fn encode_reply(reply: Result<Reply, Refusal>) -> peer::ReadResponse {
     let row = |Row { key, value, version }| peer::Row { key, value, version };
     let served = |(shard, epoch): (ShardId, Epoch)| read_response::Served {
         shard: shard.0.into(),

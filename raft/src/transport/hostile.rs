@@ -23,7 +23,7 @@ use api::{
     ClusterId, CollectionId, Content, GroupId, Incarnation, Member, NodeId, Payload, Refusal,
 };
 use state::membership::log_id;
-use state::scan::Position;
+use state::scan::{Position, ScanPart};
 use wal::Codec as _;
 
 use crate::membership::founding;
@@ -31,6 +31,7 @@ use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::node::binding::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
 use crate::node::codec::Codec;
 use crate::request::cursor::{self, Place};
+use crate::request::query::{self, Query};
 use crate::transport::message;
 
 /// The smallest entry of a message is two bytes, and a vector doubles. What a
@@ -272,6 +273,27 @@ fn fuzz_other_messages() {
     });
 }
 
+#[test]
+fn fuzz_reads_of_other_nodes() {
+    use peer::read_request::{Get, Rows, Scan, scan};
+    let bounds = peer::Bounds { start: "a".into(), end: Some(Bytes::new()), prefix: "b".into() };
+    let after = Some(peer::Row { key: "k".into(), value: "v".into(), version: 0 });
+    let page = Scan { range: Some(scan::Range::Values(bounds)), after, limit: 10 };
+    let seeds = [Rows::One(Get { shard: 7, key: "k".into() }), Rows::Page(page)].map(|rows| {
+        peer::ReadRequest { rows: Some(rows), collection: 3, ..Default::default() }.encode_to_vec()
+    });
+    Target::new("reads", seeds).memory(MESSAGE_MEMORY).run(|input| {
+        converted(input, |read| Query::decode(read).ok_or("no read"), |it| it.encode(route(), 1))
+    });
+    let rows = vec![Row { key: "k".into(), value: "v".into(), version: 2 }];
+    let part = ScanPart { rows, served: vec![(7.into(), 1.into())], more: true };
+    let seeds = [query::encode_reply(Ok(Ok(part))).encode_to_vec()];
+    Target::new("replies", seeds).memory(MESSAGE_MEMORY).run(|input| {
+        let read = |reply| query::decode_reply(reply).ok_or("no reply");
+        converted(input, read, |reply| query::encode_reply(reply.clone()))
+    });
+}
+
 fn adopted() -> Adopted {
     let incarnation = Incarnation([3; 16]);
     let member = Member { name: "n0".into(), peer: "n0:7402".into(), incarnation };
@@ -314,8 +336,13 @@ fn fuzz_identity_files() {
         incarnation: Incarnation([3; 16]),
         adopted,
     };
-    let seeds = [identity(None), identity(Some(adopted()))]
-        .map(|identity| serde_json::to_vec_pretty(&identity).unwrap());
+    let placed = Adopted { topology: Some(adopted().topology()), ..adopted() };
+    let seeds = [
+        identity(None),
+        identity(Some(adopted())),
+        Identity { format: 2, ..identity(Some(placed)) },
+    ]
+    .map(|identity| serde_json::to_vec_pretty(&identity).unwrap());
     let words = ["\"format\":", "\"adopted\":", "null", "{", "}", "[", "]", "1e99", "\\ud800"];
     Target::new("identity files", seeds).words(words).memory(JSON_MEMORY).run(|input| {
         // A new file each time: ext4 syncs one that is written over.

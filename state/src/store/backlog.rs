@@ -132,7 +132,8 @@ impl Store {
     async fn commit_within(self, delay: Duration) {
         let end = Instant::now() + delay;
         let mut is_due = false;
-        while !is_due {
+        // A closed store is let go of at once, so that its files can be deleted.
+        while !is_due && !self.shared.health.is_closing() {
             let next = end.min(Instant::now() + APPLY_EVERY);
             let reader_came = timeout_at(next, self.backlog.reader_came.notified()).await.is_ok();
             is_due = reader_came || next == end;

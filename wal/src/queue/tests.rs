@@ -14,7 +14,7 @@ fn queue(queue_ops: usize, queue_bytes: usize) -> Queue {
 
 fn op(permit: Option<Permit>) -> Op {
     let owner = Arc::new(Owner { gid: GroupId(1), mark: Flushed::default() });
-    Op { owner, changes: vec![], bytes: 1, reached: None, sweep: None, done: None, permit }
+    Op { bytes: 1, permit, ..Op::empty(owner) }
 }
 
 fn write(index: u64) -> Change {

@@ -57,6 +57,7 @@ impl Bench {
         };
         let key = Key::entry(gid, index);
         self.shared.queue.push(Op {
+            ends_sweep: false,
             owner: Arc::clone(owner),
             changes: vec![Change::Put { table: Table::Log, key, record: Bytes::new() }],
             bytes: 10,

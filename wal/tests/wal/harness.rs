@@ -116,6 +116,11 @@ impl Node {
         logs.iter_mut().find(|log| log.gid() == GroupId(gid)).unwrap()
     }
 
+    pub(crate) fn forget(&mut self, gid: u32) {
+        self.running.as_mut().unwrap().logs.retain(|log| log.gid() != GroupId(gid));
+        self.wal().forget(GroupId(gid)).unwrap();
+    }
+
     /// Drops everything that is not on the disk.
     pub(crate) fn crash(&mut self) {
         self.running = None;

@@ -88,6 +88,8 @@ enum Command {
     State,
     /// Prints what an inspector finds.
     Disk,
+    /// Closes the group and deletes its log.
+    Forget,
     /// Closes and opens again.
     Reopen,
     /// Loses what is not on the disk, and opens again.
@@ -130,6 +132,7 @@ impl FromStr for Command {
             "read" => Self::Read { start: number(0)?, end: number(1)? },
             "state" => Self::State,
             "disk" => Self::Disk,
+            "forget" => Self::Forget,
             "reopen" => Self::Reopen,
             "crash" if rest.is_empty() => Self::Crash { next: None },
             "crash" => {
@@ -175,6 +178,7 @@ impl Stage {
             Command::Read { start, end } => self.read(*start, *end),
             Command::State => self.state(),
             Command::Disk => self.disk(),
+            Command::Forget => self.node.forget(self.gid),
             Command::Reopen => {
                 self.node.close().unwrap();
                 self.node.start(None);

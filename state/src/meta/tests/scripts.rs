@@ -3,7 +3,7 @@
 //! The vocabulary:
 //!
 //! * `found cluster groups [shards]`, `create name`, `drop name`,
-//!   `fence cid group`, `sweep cid group`, `index cid`: a command in an entry of its own.
+//!   `fence cid group`, `sweep cid group`, `index cid`, `change json`: a command in its own entry.
 //!   `name*times` repeats a name; `@number` behind a command asks under that
 //!   id, to retry or to collide
 //! * `time MS`: the time of the entries that follow
@@ -132,6 +132,7 @@ fn parse(words: &[&str]) -> MetaOperation {
             groups: number(2),
             members: (1..=3).map(member).collect(),
         },
+        "change" => MetaOperation::Change(api::topology::decode(words[1].as_bytes()).unwrap()),
         "create" => MetaOperation::CreateCollection { name: name() },
         "drop" => MetaOperation::BeginDrop { name: name() },
         "fence" => MetaOperation::AckFence {
