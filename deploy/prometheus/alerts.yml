@@ -122,8 +122,10 @@ groups:
   - name: rdb-membership
     rules:
       - alert: RdbNoSpareNode
+        # A node that is cut off takes all others for dead.
         expr: |
           max(rdb_cluster_warnings{code="no_spare"}
+            unless on (instance) rdb_cluster_warnings{code="no_majority"} > 0
             and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
         for: 1m
         labels:

@@ -17,6 +17,12 @@ tests:
       # One node loses sight of the leader, others do not.
       - series: 'rdb_raft_has_leader{group="1", instance="n1"}'
         values: '0x120'
+      - series: 'rdb_cluster_version{instance="n1"}'
+        values: '1x120'
+      - series: 'rdb_cluster_warnings{code="no_spare", instance="n1"}'
+        values: '1x120'
+      - series: 'rdb_cluster_warnings{code="no_majority", instance="n1"}'
+        values: '1x120'
       - series: 'rdb_raft_leader_changes_total{group="1", instance="n0"}'
         values: '1x60 2x60'
       - series: 'rdb_healthcheck{type="readyz", name="cluster", instance="n0"}'
@@ -60,6 +66,7 @@ tests:
       - { eval_time: 25m, alertname: RdbReplicaLags }
       - { eval_time: 25m, alertname: RdbApplyStalls }
       - { eval_time: 25m, alertname: RdbSnapshotsDoNotArrive }
+      - { eval_time: 25m, alertname: RdbNoSpareNode }
       - { eval_time: 25m, alertname: RdbDiskNearlyFull }
       - { eval_time: 25m, alertname: RdbFsyncSlow }
       - { eval_time: 25m, alertname: RdbSnapshotsDeferred }

@@ -24,6 +24,7 @@ struct Cluster {
 
 #[derive(Deserialize)]
 struct Node {
+    name: Option<String>,
     https: String,
 }
 
@@ -45,6 +46,11 @@ pub(crate) fn discover(target: &mut Target, endpoints_given: bool) {
         target.cacert = Some(ca);
         target.is_dev = true;
     }
+}
+
+/// Whether the file lists a node of this name.
+pub(crate) fn lists(name: &str) -> bool {
+    read().is_some_and(|it| it.nodes.iter().any(|node| node.name.as_deref() == Some(name)))
 }
 
 fn read() -> Option<Cluster> {

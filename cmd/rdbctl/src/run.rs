@@ -26,6 +26,7 @@ struct Contact {
     client: Client,
     form: Option<Form>,
     verbosity: Verbosity,
+    is_dev: bool,
 }
 
 /// What a verb that worked has to say.
@@ -112,7 +113,12 @@ fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
 
 impl Contact {
     fn new(target: &Target) -> Result<Self, Failure> {
-        Ok(Self { client: connect(target)?, form: target.output, verbosity: target.verbosity() })
+        Ok(Self {
+            client: connect(target)?,
+            form: target.output,
+            verbosity: target.verbosity(),
+            is_dev: target.is_dev,
+        })
     }
 
     fn form_or(&self, default: Form) -> Form {

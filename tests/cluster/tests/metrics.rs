@@ -89,6 +89,7 @@ async fn what_five_nodes_show_adds_up_to_what_was_done() {
     for (node, page) in cluster.nodes.iter().zip(&pages) {
         assert_eq!(page.names, documented(), "{}", node.name);
         assert!(page.value("rdb_wal_fsync_duration_seconds_count") > 0.0);
+        assert_eq!(page.all("rdb_cluster_nodes").sum::<f64>(), NODES as f64);
         let entries = page.value("rdb_wal_batch_entries_sum");
         let applied: f64 = page.all("rdb_raft_applied_index").sum();
         assert!(entries >= applied, "{entries} entries are durable, {applied} applied");
@@ -119,12 +120,16 @@ async fn each_group_has_one_leader_and_a_new_one_after_its_death() {
     let others: Vec<_> = cluster.running().collect();
     until("one leader of each group, seen by all", SETTLE_MAX, async || {
         let pages = futures::future::join_all(others.iter().map(|node| scrape(node))).await;
-        let of = |name: &str, gid: u32| sum(&pages, &format!("{name}{{group=\"{gid}\"}}"));
+        // One value for each node that holds the group.
+        let of = |name: &str, gid: u32| -> Vec<f64> {
+            let series = format!("{name}{{group=\"{gid}\"}}");
+            pages.iter().filter_map(|page| page.samples.get(&series).copied()).collect()
+        };
         let one = cluster.groups().into_iter().all(|gid| {
-            of("rdb_raft_is_leader", gid) == 1.0
-                && of("rdb_raft_has_leader", gid) == others.len() as f64
+            of("rdb_raft_is_leader", gid).iter().sum::<f64>() == 1.0
+                && !of("rdb_raft_has_leader", gid).contains(&0.0)
         });
-        let changed = of("rdb_raft_leader_changes_total", 1) >= 2.0 * others.len() as f64;
+        let changed = of("rdb_raft_leader_changes_total", 1).iter().all(|seen| *seen >= 2.0);
         let gone = format!("rdb_peer_reachable{{peer=\"{}\"}}", leader.name);
         let noticed = sum(&pages, &gone) == 0.0;
         if one && changed && noticed { Ok(()) } else { Err(format!("{pages:#?}")) }

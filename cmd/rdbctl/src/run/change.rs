@@ -13,13 +13,16 @@ use crate::cli::{ChangeFlags, Form, NodeVerb, SettingsVerb};
 use crate::exit::Exit;
 use crate::failure::{Asked, Failure, silence};
 use crate::output::Progress;
-use crate::overview;
 use crate::run::cluster::WAIT_PAUSE;
 use crate::run::{Contact, Done, read_failure};
 use crate::sheet::visible;
+use crate::{dev, overview};
 
 /// How long a wait goes on while no endpoint answers: enough for a node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How long `rdb dev` may take to notice a removal.
+const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) async fn node(contact: &Contact, verb: &NodeVerb, form: Form) -> Result<Done, Failure> {
     let (order, args) = match verb {
@@ -81,6 +84,13 @@ async fn carry_out(
     let patience = flags.patience.unwrap_or(Duration::MAX);
     let followed = timeout(patience, follow(contact, order, &plan, is_own_removal)).await;
     let note = followed.map_err(|_| unfinished(&format!("not done after {patience:?}")))??;
+    if let (Order::Remove(name), true) = (order, contact.is_dev) {
+        // Or the next command would take the node from dev.json, and miss its answer.
+        let until = Instant::now() + UNLISTED_WITHIN;
+        while dev::lists(name) && Instant::now() < until {
+            sleep(WAIT_PAUSE).await;
+        }
+    }
     Ok(Done { note, ..render(order, &plan, true, form).into() })
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use client::cluster::{self, NodeState, Overview, Role, Settings, Step, Warning, WarningCode};
+use client::cluster::{self, NodeState, Overview, Role, Settings, Step, Warning};
 use client::status::{
     GroupStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status, StorageStatus,
 };
@@ -143,7 +143,7 @@ impl Report {
             nodes,
             settings: newest.map(|overview| overview.settings),
             steps: overview.steps.clone(),
-            warnings: warnings(&answers, overview),
+            warnings: overview.warnings.clone(),
         }
     }
 
@@ -185,17 +185,6 @@ fn has_ended(overview: &Overview, node_id: u64) -> bool {
     let node = overview.nodes.iter().find(|node| node.node_id == node_id);
     overview.removed.iter().any(|removed| removed.node_id == node_id)
         || node.is_some_and(|node| overview.node(&node.name) != Some(node))
-}
-
-/// The overview's warnings, and what each node knows of seeds.
-fn warnings(answers: &[&Status], overview: &Overview) -> Vec<Warning> {
-    let mut all = overview.warnings.clone();
-    for warning in answers.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings) {
-        if warning.code == WarningCode::LoneSeeds && !all.contains(warning) {
-            all.push(warning.clone());
-        }
-    }
-    all
 }
 
 fn endpoint(seen: &Seen, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
