@@ -7,7 +7,7 @@
 //!
 //! * `link`: the persistent connection to one node, and its health checks.
 //! * `stream`: multiplexes small requests over one stream of that connection.
-//! * `nodes`: picks the node for the next attempt.
+//! * `nodes`: follows the list of nodes, and picks the node for the next attempt.
 //! * `asked`: a request, kept so that it can be sent again.
 //! * `relay`: the retry loop.
 //! * `answer`: reads a node's answer into memory.
@@ -49,6 +49,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ClientConfig;
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::body::Body;
 use tracing::error;
@@ -65,15 +66,24 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Serves the connections of the proxy, until dropped.
 ///
 /// Each new connection to a node presents the current certificate in `tls`. Anyone who can
-/// connect to `listener` is trusted as the proxy.
+/// connect to `listener` is trusted as the proxy. A node that leaves `nodes` gets no more
+/// requests, and answers those that it has.
 pub async fn serve(
     listener: &UnixListener,
-    nodes: Vec<Node>,
+    mut nodes: watch::Receiver<Vec<Node>>,
     tls: Arc<Reloading<ClientConfig>>,
 ) -> Infallible {
-    let relay = Arc::new(Relay::to(nodes, &tls));
+    let relay = Arc::new(Relay::new(tls));
+    relay.nodes.set(&nodes.borrow_and_update());
     loop {
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            Ok(()) = nodes.changed() => {
+                relay.nodes.set(&nodes.borrow_and_update());
+                continue;
+            }
+        };
+        match accepted {
             Ok((stream, _)) => {
                 tokio::spawn(converse(stream, Arc::clone(&relay)));
             }

@@ -9,39 +9,61 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use api::budget::MemoryBudget;
 use certificates::Reloading;
 use hyper::HeaderMap;
+use parking_lot::RwLock;
 use rustls::ClientConfig;
+use tokio::task::JoinHandle;
 
 use crate::link::{Node, NodeLink};
 
 /// Names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
 
-/// The nodes, in the order of the operator's list.
+/// The nodes, in the order in which the operator listed them.
 #[derive(Debug)]
 pub(crate) struct Nodes {
-    links: Vec<Arc<NodeLink>>,
-    /// Who led last.
+    /// Written only when the list changes. Held to pick a link, not to use it.
+    links: RwLock<Vec<Maintained>>,
+    /// Who led last. After a change of the list it may be wrong until the next answer.
     leader: AtomicUsize,
+    tls: Arc<Reloading<ClientConfig>>,
+    budget: MemoryBudget,
+}
+
+/// A link, and the task that keeps it connected. Once this is dropped, the connection lasts as
+/// long as requests hold the link.
+#[derive(Debug)]
+struct Maintained {
+    link: Arc<NodeLink>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Maintained {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
 }
 
 impl Nodes {
-    /// Begins to connect to them.
-    pub(crate) fn connect(
-        nodes: Vec<Node>,
-        tls: &Arc<Reloading<ClientConfig>>,
-        budget: &MemoryBudget,
-    ) -> Self {
-        let link = |node| Arc::new(NodeLink::to(node, Arc::clone(tls), budget.clone()));
-        let links: Vec<_> = nodes.into_iter().map(link).collect();
-        for link in &links {
-            // Lasts as long as the process.
-            tokio::spawn(Arc::clone(link).maintain());
+    /// None yet.
+    pub(crate) fn new(tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
+        Self { links: RwLock::default(), leader: AtomicUsize::new(0), tls, budget }
+    }
+
+    /// Begins to connect to those that are new. Those that stay keep their connections.
+    pub(crate) fn set(&self, nodes: &[Node]) {
+        let mut links = self.links.write();
+        links.retain(|kept| nodes.contains(&kept.link.node));
+        for node in nodes {
+            if links.iter().all(|kept| kept.link.node != *node) {
+                let link = NodeLink::to(node.clone(), Arc::clone(&self.tls), self.budget.clone());
+                let link = Arc::new(link);
+                links.push(Maintained { task: tokio::spawn(Arc::clone(&link).maintain()), link });
+            }
         }
-        Self { links, leader: AtomicUsize::new(0) }
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.links.len()
+        self.links.read().len()
     }
 
     /// Who leads, as far as is known.
@@ -52,24 +74,27 @@ impl Nodes {
     /// Takes note of whom an answer calls the leader.
     pub(crate) fn note_leader(&self, answer: &HeaderMap) {
         let Some(named) = answer.get(LEADER) else { return };
-        let is_named = |link: &Arc<NodeLink>| link.node.name.as_bytes() == named.as_bytes();
-        if self.links.get(self.leader()).is_some_and(is_named) {
+        let is_named = |kept: &Maintained| kept.link.node.name.as_bytes() == named.as_bytes();
+        let links = self.links.read();
+        if links.get(self.leader()).is_some_and(is_named) {
             return;
         }
-        if let Some(index) = self.links.iter().position(is_named) {
+        if let Some(index) = links.iter().position(is_named) {
             self.leader.store(index, Ordering::Relaxed);
         }
     }
 
     /// The first ready node from `index` on, or else the first connected one. If no node is
     /// ready, all disks may be nearly full, and reads and deletes must still get through.
-    pub(crate) fn from(&self, index: usize) -> Option<(usize, &NodeLink)> {
-        let count = self.count();
+    pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
+        let links = self.links.read();
+        let count = links.len();
         let in_turn = (index..index + count).map(|index| index % count);
-        let mut in_turn = in_turn.filter_map(|index| Some((index, &**self.links.get(index)?)));
+        let mut in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
         in_turn
             .clone()
             .find(|(_, link)| link.is_ready())
             .or_else(|| in_turn.find(|(_, link)| link.is_open()))
+            .map(|(index, link)| (index, Arc::clone(link)))
     }
 }

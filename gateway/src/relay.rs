@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::answer::Answer;
 use crate::asked::{self, PendingRequest};
-use crate::link::{Attempt, Node};
+use crate::link::Attempt;
 use crate::nodes::Nodes;
 use crate::refusal::{self, Refusal};
 
@@ -39,14 +39,14 @@ const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 /// Passes requests on.
 #[derive(Debug)]
 pub(crate) struct Relay {
-    nodes: Nodes,
+    pub(crate) nodes: Nodes,
     budget: MemoryBudget,
 }
 
 impl Relay {
-    pub(crate) fn to(nodes: Vec<Node>, tls: &Arc<Reloading<ClientConfig>>) -> Self {
+    pub(crate) fn new(tls: Arc<Reloading<ClientConfig>>) -> Self {
         let budget = MemoryBudget::new(BYTES_IN_FLIGHT);
-        Self { nodes: Nodes::connect(nodes, tls, &budget), budget }
+        Self { nodes: Nodes::new(tls, budget.clone()), budget }
     }
 
     /// A node's answer to the request, or the gateway's own error.
@@ -94,7 +94,8 @@ impl Relay {
                 break;
             }
             attempts += 1;
-            if attempts % self.nodes.count() == 0 {
+            if attempts >= self.nodes.count() {
+                attempts = 0;
                 sleep(PAUSE).await;
             }
         }

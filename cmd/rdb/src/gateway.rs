@@ -1,11 +1,15 @@
 //! Gateway: runs beside the proxy, until it is told to stop.
 
-use std::path::PathBuf;
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, future};
 
 use certificates::{Files, Reloading};
 use clap::Args;
 use gateway::Node;
 use tokio::net::UnixListener;
+use tokio::sync::watch;
 
 use crate::config::check::named_address;
 use crate::config::{Log, LogFormat};
@@ -21,6 +25,9 @@ const PROTOCOLS: [&[u8]; 1] = [b"h2"];
 /// system takes those for a part of the name.
 const ABSTRACT_BYTES: usize = 107;
 
+/// How often `--nodes-file` is read.
+const READ_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The arguments of `rdb gateway`.
 #[derive(Clone, Debug, Args)]
 pub struct GatewayArgs {
@@ -29,9 +36,13 @@ pub struct GatewayArgs {
     #[arg(long, value_name = "NAME")]
     pub listen: String,
     /// The nodes and where they serve clients.
-    #[arg(long, value_name = "NAME=HOST:PORT,...", required = true)]
+    #[arg(long, value_name = "NAME=HOST:PORT,...", required_unless_present = "nodes_file")]
     #[arg(value_delimiter = ',', value_parser = node)]
     pub nodes: Vec<Node>,
+    /// The same in a file, by commas or lines, with # for comments. Changes are taken up without
+    /// dropping a request; write a new file and rename it.
+    #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
+    pub nodes_file: Option<PathBuf>,
     /// The proxy's certificate, which nodes know by its role (OU=proxy).
     #[arg(long, value_name = "FILE")]
     pub cert: PathBuf,
@@ -49,7 +60,9 @@ pub struct GatewayArgs {
 /// Runs until SIGTERM or SIGINT. Then it ends at once: the proxy is to be stopped first.
 pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     telemetry::start(&Log { format: LogFormat::Text, level: "info".to_owned() });
-    let GatewayArgs { listen, nodes, cert, key, ca, threads } = args;
+    let GatewayArgs { listen, nodes, nodes_file, cert, key, ca, threads } = args;
+    let nodes = nodes_file.as_deref().map_or(Ok(nodes), read);
+    let (listed, nodes) = watch::channel(nodes.map_err(Failure::usage)?);
     let files = Files { chain: cert, key, authorities: Some(ca) };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
     let _limit = descriptors::raise();
@@ -60,10 +73,48 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
         let listener = listener.map_err(Failure::cannot(format!("listen on abns@{listen}")))?;
         tracing::info!(listen, "gateway is up");
         tokio::select! {
-                    never = gateway::serve(&listener, nodes, tls) => match never {},
-        () = signals.recv() => Ok(Exit::Success),
+            never = gateway::serve(&listener, nodes, tls) => match never {},
+            never = follow(nodes_file, listed) => match never {},
+            () = signals.recv() => Ok(Exit::Success),
         }
     })
+}
+
+/// Publishes each change of the file. One that cannot be used changes nothing.
+async fn follow(file: Option<PathBuf>, listed: watch::Sender<Vec<Node>>) -> Infallible {
+    let Some(file) = file else { return future::pending().await };
+    let mut last = Ok(listed.borrow().clone());
+    loop {
+        tokio::time::sleep(READ_INTERVAL).await;
+        let file = file.clone();
+        let now = tokio::task::spawn_blocking(move || read(&file)).await;
+        let now = now.unwrap_or_else(|error| Err(error.to_string()));
+        match &now {
+            _ if now == last => {}
+            Ok(nodes) => {
+                listed.send_replace(nodes.clone());
+                tracing::info!(nodes = nodes.len(), "a new list of nodes is in use");
+            }
+            Err(reason) => tracing::warn!(reason, "the old list of nodes stays: mend the file"),
+        }
+        last = now;
+    }
+}
+
+fn read(file: &Path) -> Result<Vec<Node>, String> {
+    let text = fs::read_to_string(file).map_err(|error| error.to_string());
+    let nodes = text.and_then(|text| nodes(&text));
+    nodes.map_err(|why| format!("--nodes-file {}: {why}", file.display()))
+}
+
+fn nodes(text: &str) -> Result<Vec<Node>, String> {
+    let lines = text.lines().filter_map(|line| line.split('#').next());
+    let entries = lines.flat_map(|line| line.split(',')).map(str::trim);
+    let nodes: Vec<_> = entries
+        .filter(|entry| !entry.is_empty())
+        .map(|entry| node(entry).map_err(|why| format!("`{entry}`: {why}")))
+        .collect::<Result<_, _>>()?;
+    if nodes.is_empty() { Err("it names no node".to_owned()) } else { Ok(nodes) }
 }
 
 /// The nodes, and whoever else is on this machine, need the other half.
@@ -83,6 +134,14 @@ fn node(text: &str) -> Result<Node, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_has_commas_lines_and_comments_and_is_taken_whole_or_not_at_all() {
+        let listed = nodes("# all\na=a:1, b=b:2\r\n\nc=c:3 # d=d:4\n").unwrap();
+        assert_eq!(listed, ["a=a:1", "b=b:2", "c=c:3"].map(|entry| node(entry).unwrap()));
+        assert_eq!(nodes("a=a:1\nb=b").unwrap_err(), "`b=b`: it is not name=host:port");
+        assert_eq!(nodes("# a=a:1\n").unwrap_err(), "it names no node");
+    }
 
     #[test]
     fn a_socket_has_the_name_that_haproxy_gives_it() {

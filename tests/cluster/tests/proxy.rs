@@ -1,18 +1,22 @@
 //! Proxy: do its clients get what the clients of a node get?
 
-use std::process::Command;
+use std::fs::{self, File};
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::{PutRequest, StreamRequests};
 use futures::stream::pending;
-use tests::authority::Pair;
+use tests::authority::{Authority, Pair};
 use tests::compose::printed;
 use tests::deadline::until;
-use tests::proxy::{Place, Proxy};
+use tests::proxy::{Place, Proxy, proxy_leaf};
 use tests::scrape::scrape;
 use tests::slot::Slot;
+use tests::upstream::Upstream;
 use tests::{Cluster, binary};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
@@ -82,4 +86,58 @@ async fn a_client_of_tls_1_2_finds_a_cipher_for_an_rsa_certificate() {
         if asked.status.success() { Ok(()) } else { Err(format!("{asked:?}")) }
     })
     .await;
+}
+
+/// Dropped, it is gone.
+struct Gateway(Child);
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        let _gone = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gateway_follows_its_file_and_a_node_that_goes_answers_what_it_has() {
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::found(folder.path(), "authority");
+    let (old, new) = (Upstream::start(&authority).await, Upstream::start(&authority).await);
+    let (file, log) = (folder.path().join("nodes"), folder.path().join("log"));
+    let list = |address: &str| fs::write(&file, format!("rdb_replica_0={address}\n")).unwrap();
+    list(&old.addresses[0]);
+    let Pair { cert, key } = authority.issue("proxy", &proxy_leaf());
+    let socket = format!("rdb-{}", old.addresses[0]);
+    let mut command = binary::command();
+    command.args(["gateway", "--listen", &socket, "--nodes-file"]).arg(&file);
+    command.arg("--cert").arg(cert).arg("--key").arg(key).arg("--ca").arg(&authority.ca);
+    let _gateway = Gateway(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
+    let logged = async |words: &str| {
+        until(words, Duration::from_secs(30), async || {
+            let log = fs::read_to_string(&log).unwrap();
+            if log.contains(words) { Ok(()) } else { Err(log) }
+        })
+        .await;
+    };
+    // All but the last byte. It is more than the gateway keeps, so a node has the request.
+    let begin = async || {
+        let mut stream = UnixStream::connect(format!("\0{socket:\0<107}")).await.unwrap();
+        let head = "POST / HTTP/1.1\r\nconnection: close\r\ncontent-length: 2000001\r\n\r\n";
+        stream.write_all(format!("{head}{}", "x".repeat(2_000_000)).as_bytes()).await.unwrap();
+        stream
+    };
+    let finish = async |mut stream: UnixStream| {
+        let mut answer = String::new();
+        stream.write_all(b"x").await.unwrap();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        (old.heard().len(), new.heard().len())
+    };
+    logged("connected to a node").await;
+    let begun = begin().await;
+    list(&new.addresses[0]);
+    logged("a new list of nodes is in use").await;
+    list("nowhere");
+    logged("`rdb_replica_0=nowhere`: it is not name=host:port").await;
+    assert_eq!(finish(begin().await).await, (0, 1));
+    assert_eq!(finish(begun).await, (1, 1));
 }
