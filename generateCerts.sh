@@ -18,14 +18,14 @@ readonly authority_days=3650
 readonly leaf_days=820
 # What ends sooner is made anew.
 readonly renew_days=30
-readonly nodes=5
+readonly nodes_max=9
 
 usage() {
     cat <<'TEXT'
 Usage: ./generateCerts.sh [--host NAME]... [--renew | --renew-ca]
 
 Makes the certificates of an rdb cluster under ${RDB_HOME:-$HOME}/rdb/certs.
-What is there and good for 30 more days is kept.
+What is there and good for 30 more days is kept. RDB_NODES says for how many nodes (5).
 
   --host NAME   a further DNS name or IP address by which clients reach the proxy;
                 remembered, so give it once
@@ -66,6 +66,7 @@ main() {
         esac
         shift
     done
+    [[ ${RDB_NODES:-5} == [1-$nodes_max] ]] || fail "RDB_NODES must be from 1 to $nodes_max" 2
     command -v openssl >/dev/null || fail "openssl is missing; install the package openssl"
 
     readonly certs="${RDB_HOME:-$HOME}/rdb/certs"
@@ -82,7 +83,7 @@ main() {
     ensure_leaf "$renew" haproxy/haproxy rdb_proxy proxy "$(proxy_names)"
     bundle_for_haproxy
     local n
-    for ((n = 0; n < nodes; n++)); do
+    for n in $(node_numbers); do
         ensure_leaf "$renew" "nodes/rdb_replica_$n" "rdb_replica_$n" node \
             "DNS:rdb_replica_$n,DNS:localhost,IP:127.0.0.1,IP:::1"
     done
@@ -100,6 +101,14 @@ wait_turn() {
         command -v perl >/dev/null || fail "flock is missing; install the package util-linux"
         perl -e 'use Fcntl ":flock"; open(F, ">&=9"); flock(F, LOCK_EX) or die "$!\n"'
     fi || fail "cannot lock $certs/.lock"
+}
+
+# A node that has left keeps a good certificate, for the next one of its name.
+node_numbers() {
+    local n
+    for ((n = 0; n < nodes_max; n++)); do
+        if [ $n -lt "${RDB_NODES:-5}" ] || [ -e "nodes/rdb_replica_$n.crt" ]; then echo $n; fi
+    done
 }
 
 is_host() {
@@ -249,7 +258,7 @@ fill_containers() {
     local n
     put_into rdbproxy haproxy/haproxy.pem haproxy.pem 600
     put_into rdbproxy ca.crt ca.crt 644
-    for ((n = 0; n < nodes; n++)); do
+    for n in $(node_numbers); do
         put_into "rdb_replica_$n" "nodes/rdb_replica_$n.key" node.key 600
         put_into "rdb_replica_$n" "nodes/rdb_replica_$n.crt" node.crt 644
         put_into "rdb_replica_$n" ca.crt ca.crt 644

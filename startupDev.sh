@@ -1,6 +1,6 @@
 #!/bin/sh
 # shellcheck shell=bash
-# Starts a cluster of five containers and a proxy on this machine, and waits until
+# Starts a cluster of containers and a proxy on this machine, and waits until
 # it serves. May be run again at any time: what runs and fits goes on running.
 case ${BASH:-} in */bash) ;; *)
     command -v bash >/dev/null && exec bash "$0" "$@"
@@ -12,12 +12,14 @@ set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=deploy/lib.sh
 . deploy/lib.sh
+# shellcheck source=deploy/resize.sh
+. deploy/resize.sh
 
 usage() {
     cat <<'TEXT'
 Usage: ./startupDev.sh [--binaries DIRECTORY]
 
-Makes certificates where they are missing, builds the images, starts five nodes and
+Makes certificates where they are missing, builds the images, starts the nodes and
 the proxy, waits until every group has a leader, and prints how to ask it. Nodes that run
 and have changed are started again one after the other, so that the cluster goes on serving.
 
@@ -25,6 +27,7 @@ and have changed are started again one after the other, so that the cluster goes
   --help                this text
 
 Settings, as environment variables:
+  RDB_NODES         how many nodes, 1 to 9; remembered          [default: 5]
   RDB_HOME          where data and certificates go              [default: $HOME]
   RDB_HTTPS_PORT    the proxy's port on 127.0.0.1               [default: 443]
   RDB_GROUPS        data groups of a new cluster                [default: 2]
@@ -32,6 +35,10 @@ Settings, as environment variables:
   RDB_VOLUMES       named: data in volumes of the engine        [default: on Docker Desktop]
   RDB_PROFILE       dist: the fastest build, slow to repeat     [default: incremental]
 Other settings of the nodes go into $RDB_HOME/rdb/node.env.
+
+Examples:
+  RDB_NODES=7 ./startupDev.sh    grows the running cluster
+  RDB_NODES=5 ./startupDev.sh    drains and removes two nodes, and keeps their data
 TEXT
 }
 
@@ -53,7 +60,10 @@ main() {
         shift
     done
     command -v curl >/dev/null || fail "curl is missing" "install the package curl"
+    [[ ${RDB_NODES:-5} == [1-$nodes_max] ]] ||
+        fail "RDB_NODES is '$RDB_NODES'" "give a number from 1 to $nodes_max"
     choose_home
+    [ -z "${RDB_NODES:-}" ] || keep_settings
     choose_volumes
     choose_compose
     choose_owner
@@ -61,13 +71,47 @@ main() {
     readonly ca=$RDB_HOME/rdb/certs/ca.crt
     check_home
     check_port
-    ./generateCerts.sh >&2
-    make_volumes
+    choose_nodes
+    prepare_nodes >&2
     write_variables
+    save_nodes
     build "$binaries"
     start
-    wait_until_it_serves
+    wait_for_cluster
+    resize
+    wait_for_members
     report
+}
+
+# A change of size replaces no container because a setting was not given again.
+keep_settings() {
+    local name value
+    [ -f "$RDB_HOME/rdb/compose.env" ] || return 0
+    while IFS='=' read -r name value; do
+        case $name in
+        RDB_HTTPS_PORT | RDB_GROUPS | RDB_DISK_RESERVE | RDB_LOG_FORMAT | RDB_NODE_MEMORY)
+            export "$name=${!name:-$value}"
+            ;;
+        esac
+    done <"$RDB_HOME/rdb/compose.env"
+}
+
+# A new cluster is founded at its size. Any other starts as it was, and is resized then.
+choose_nodes() {
+    local n size
+    read_nodes
+    if is_founded; then return; fi
+    size=${RDB_NODES:-$(count joining member)}
+    states=()
+    for ((n = 0; n < size; n++)); do states[n]=member; done
+}
+
+is_founded() {
+    if [ "${RDB_VOLUMES:-}" = named ]; then
+        grep -q "^${COMPOSE_PROJECT_NAME:-rdb}_rdb_replica_" <<<"$(docker volume ls --quiet)"
+    else
+        ls "$RDB_HOME"/rdb_replica_*/identity >/dev/null 2>&1 || [ -n "$(running 'rdb_replica_.')" ]
+    fi
 }
 
 # Data stays where it is. A new cluster on Docker Desktop gets named volumes: shared folders
@@ -96,11 +140,14 @@ running() {
     docker ps --quiet --filter "name=^/${RDB_PREFIX:-}$1\$"
 }
 
-make_volumes() {
-    local n volume
+# Certificates and data directories.
+prepare_nodes() {
+    local names name volume
+    names=$(nodes joining member leaving)
+    RDB_NODES=$((${names##*_} + 1)) ./generateCerts.sh
     [ "${RDB_VOLUMES:-}" != named ] || return 0
-    for ((n = 0; n < replicas; n++)); do
-        volume=$RDB_HOME/rdb_replica_$n
+    for name in $names; do
+        volume=$RDB_HOME/$name
         mkdir -p "$volume"
         if [ "$(id -u)" -eq 0 ]; then chown "$RDB_UID:$RDB_GID" "$volume"; fi
         chmod 700 "$volume"
@@ -172,7 +219,7 @@ base_images() {
 }
 
 start() {
-    local n name serving=''
+    local name serving=''
     export COMPOSE_IGNORE_ORPHANS=true
     if [ -z "$(running 'rdb_replica_.')" ]; then
         say "starting"
@@ -180,13 +227,14 @@ start() {
         return
     fi
     # Nodes that do not serve go first: the others may need them for a majority.
-    for ((n = 0; n < replicas; n++)); do
-        name=rdb_replica_$n
+    for name in $(nodes joining member leaving); do
         if serves "$name"; then serving+=" $name"; else up "$name"; fi
     done
     for name in $serving; do
         up "$name"
-        wait_for "$name"
+        eventually is_back "$name" ||
+            fail "$name does not serve again; the nodes after it are as they were" \
+                "docker logs --tail 20 ${RDB_PREFIX:-}$name"
     done
     start_proxy
 }
@@ -212,58 +260,74 @@ serves() {
     docker exec "${RDB_PREFIX:-}$1" rdbctl health --quiet --timeout 2s >/dev/null 2>&1
 }
 
-wait_for() {
+# A removal that was under way may have reached it meanwhile.
+is_back() {
+    serves "$1" || { overview=$(ask /v1/cluster) && was_removed "$1"; }
+}
+
+# first_serving STATE...
+first_serving() {
+    local name
+    for name in $(nodes "$@"); do
+        if serves "$name"; then echo "$name" && return; fi
+    done
+    return 1
+}
+
+# ask PATH [OPTION]...: through the proxy.
+ask() {
+    curl --silent --fail --max-time 5 --cacert "$ca" "${@:2}" "https://localhost:$port$1"
+}
+
+# eventually COMMAND...: whether it succeeds within two minutes.
+eventually() {
     local end=$((SECONDS + 120))
-    until serves "$1"; do
-        [ $SECONDS -lt $end ] ||
-            fail "$1 does not serve again; the nodes after it are as they were" \
-                "docker logs --tail 20 ${RDB_PREFIX:-}$1"
+    until "$@"; do
+        [ $SECONDS -lt $end ] || return 1
         sleep 0.5
     done
 }
 
-# Until all nodes serve; if some do not for ten seconds longer than the cluster, it goes
-# without them.
-wait_until_it_serves() {
-    local end=$((SECONDS + 120)) patience='' n=0 name
-    until reason=$(ready "$n" "$replicas"); do
-        n=$(((n + 1) % replicas))
-        if reason=$(ready "$n" $((replicas / 2 + 1))); then
-            patience=${patience:-$((SECONDS + 10))}
-            [ $SECONDS -lt "$patience" ] || break
-        elif [ $SECONDS -ge $end ]; then
-            "${compose[@]}" ps >&2
-            fail "the cluster does not serve: $reason" "deploy/compose.sh logs --tail 20"
-        fi
-        sleep 0.5
-    done
-    for ((n = 0; n < replicas; n++)); do
-        name=rdb_replica_$n
-        [ -z "$patience" ] || serves "$name" ||
+wait_for_cluster() {
+    local reason
+    eventually cluster_serves && return
+    "${compose[@]}" ps >&2
+    fail "the cluster does not serve: $reason" "deploy/compose.sh logs --tail 20"
+}
+
+# Whether every group has a leader and the proxy answers. If not, `reason` says why.
+cluster_serves() {
+    local name
+    reason="no node is ready"
+    name=$(first_serving member) || return 1
+    reason=$(docker exec "${RDB_PREFIX:-}$name" rdbctl wait --nodes 1 --for 5s 2>&1) || return 1
+    reason="the proxy does not answer"
+    ask /readyz >/dev/null
+}
+
+# Long enough for a wiped node to get its name back. Then it goes without those that are late.
+wait_for_members() {
+    local name
+    (rdbctl wait --endpoints "$(listed https://@:8080 member | commas)" --for 15s) 2>/dev/null &&
+        return
+    for name in $(nodes member); do
+        serves "$name" ||
             say "warning: $name does not serve; docker logs --tail 20 ${RDB_PREFIX:-}$name says why"
     done
 }
 
-# ready N NODES: whether so many nodes and the proxy serve, by what node N sees.
-ready() {
-    local all='' n
-    for ((n = 0; n < replicas; n++)); do all+=${all:+,}https://rdb_replica_$n:8080; done
-    docker exec "${RDB_PREFIX:-}rdb_replica_$1" /usr/local/bin/rdbctl wait --endpoints "$all" \
-        --nodes "$2" --for 5s 2>&1 || return 1
-    curl --silent --fail --max-time 2 --cacert "$ca" "https://localhost:$port/readyz" >/dev/null ||
-        { echo "the proxy does not answer"; return 1; }
-}
-
 report() {
-    local base=https://localhost
+    local base=https://localhost members size
+    members=$(nodes member) size="$(count member) nodes"
+    [ "$size" != "1 nodes" ] || size="1 node"
     [ "$port" = 443 ] || base+=:$port
     cat <<TEXT
-rdb serves at $base (five nodes; data in $(data_place))
+rdb serves at $base ($size; data in $(data_place))
 
 Try it:
   curl --cacert $(printf %q "$ca") $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'
 
-  docker exec ${RDB_PREFIX:-}rdb_replica_0 rdbctl status     how the cluster is
+  docker exec ${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     how the cluster is
   ./stopDev.sh                             stops it and keeps the data
 TEXT
 }

@@ -19,14 +19,14 @@ Usage: ./stopDev.sh [--volumes [--yes]]
 
 Stops the nodes, which finish their requests first, and the proxy.
 
-  --volumes  then remove the nodes' data; asks before it does
+  --volumes  then remove the nodes' data, but not what is kept of removed nodes; asks first
   --yes      does not ask
   --help     this text
 TEXT
 }
 
 main() {
-    local volumes=no yes=no
+    local volumes=no yes=no n
     while [ $# -gt 0 ]; do
         case $1 in
         --volumes) volumes=yes ;;
@@ -41,6 +41,9 @@ main() {
     done
     choose_home
     read_variables
+    # Whichever nodes there are.
+    for ((n = 0; n < nodes_max; n++)); do states[n]=member; done
+    choose_profiles
     choose_compose
     choose_owner
     [ "$volumes" = no ] || check_home
@@ -57,10 +60,10 @@ remove_volumes() {
         [[ $answer =~ ^[yY]$ ]] || { say "kept"; return; }
     fi
     "${compose[@]}" down --volumes >&2
-    for ((n = 0; n < replicas; n++)); do
+    for ((n = 0; n < nodes_max; n++)); do
         rm -rf "${RDB_HOME:?}/rdb_replica_$n"
     done
-    say "removed the data of $replicas nodes"
+    say "removed the nodes' data"
 }
 
 main "$@"

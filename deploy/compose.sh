@@ -13,6 +13,7 @@ cd "$(dirname "$0")/.."
 . deploy/lib.sh
 choose_home
 read_variables
+read_nodes
 choose_compose
 choose_owner
 exec "${compose[@]}" "$@"

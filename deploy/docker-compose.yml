@@ -1,6 +1,7 @@
-# Five nodes behind a proxy on this machine, for Compose v2 and docker-compose 1.29.
+# Up to nine nodes behind a proxy on this machine, for Compose v2 and docker-compose 1.29.
 # Start it with ../startupDev.sh: that makes the certificates and directories this
 # file expects, and keeps the variables it needs in $RDB_HOME/rdb/compose.env.
+# Of those, COMPOSE_PROFILES names the nodes that the cluster has.
 
 x-node: &node
   image: ${RDB_IMAGE:-rdb:dev}
@@ -44,7 +45,7 @@ x-node-settings: &node-settings
   # For `docker exec rdb_replica_0 rdbctl status`, and the health check below.
   RDBCTL_ENDPOINTS: https://localhost:8080
   RDBCTL_CACERT: /etc/rdb/certs/ca.crt
-  RDB_PEER_SEEDS: rdb_replica_0=rdb_replica_0:7402,rdb_replica_1=rdb_replica_1:7402,rdb_replica_2=rdb_replica_2:7402,rdb_replica_3=rdb_replica_3:7402,rdb_replica_4=rdb_replica_4:7402
+  RDB_PEER_SEEDS_FILE: /etc/rdb/nodes/seeds
   RDB_CLUSTER_GROUPS: ${RDB_GROUPS:-2}
   RDB_STORAGE_DISK_RESERVE: ${RDB_DISK_RESERVE:-512MiB}
   # The proxy checks every second, and twice more when a check fails.
@@ -69,6 +70,8 @@ services:
     ports: ["127.0.0.1:${RDB_HTTPS_PORT:-443}:8443"]
     volumes:
       - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro
+      # Lists of the nodes, which change while the containers run (nodes.sh).
+      - &nodes ${RDB_HOME:?}/rdb/nodes:/etc/rdb/nodes:ro
     stop_grace_period: 25s
     mem_limit: 1g
     # Counts threads: up to 64 for each process of HAProxy, and a renewal starts another one.
@@ -84,44 +87,94 @@ services:
   rdb_replica_0:
     <<: *node
     build: {context: .., dockerfile: deploy/Dockerfile}
+    profiles: [rdb_replica_0]
     container_name: ${RDB_PREFIX:-}rdb_replica_0
     hostname: rdb_replica_0
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_0}
     volumes:
       - ${RDB_HOME:?}/rdb_replica_0:/var/lib/rdb
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_0:/etc/rdb/certs:ro
+      - *nodes
   rdb_replica_1:
     <<: *node
+    profiles: [rdb_replica_1]
     container_name: ${RDB_PREFIX:-}rdb_replica_1
     hostname: rdb_replica_1
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_1}
     volumes:
       - ${RDB_HOME:?}/rdb_replica_1:/var/lib/rdb
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_1:/etc/rdb/certs:ro
+      - *nodes
   rdb_replica_2:
     <<: *node
+    profiles: [rdb_replica_2]
     container_name: ${RDB_PREFIX:-}rdb_replica_2
     hostname: rdb_replica_2
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_2}
     volumes:
       - ${RDB_HOME:?}/rdb_replica_2:/var/lib/rdb
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_2:/etc/rdb/certs:ro
+      - *nodes
   rdb_replica_3:
     <<: *node
+    profiles: [rdb_replica_3]
     container_name: ${RDB_PREFIX:-}rdb_replica_3
     hostname: rdb_replica_3
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_3}
     volumes:
       - ${RDB_HOME:?}/rdb_replica_3:/var/lib/rdb
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_3:/etc/rdb/certs:ro
+      - *nodes
   rdb_replica_4:
     <<: *node
+    profiles: [rdb_replica_4]
     container_name: ${RDB_PREFIX:-}rdb_replica_4
     hostname: rdb_replica_4
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_4}
     volumes:
       - ${RDB_HOME:?}/rdb_replica_4:/var/lib/rdb
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_4:/etc/rdb/certs:ro
+      - *nodes
+  rdb_replica_5:
+    <<: *node
+    profiles: [rdb_replica_5]
+    container_name: ${RDB_PREFIX:-}rdb_replica_5
+    hostname: rdb_replica_5
+    environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_5}
+    volumes:
+      - ${RDB_HOME:?}/rdb_replica_5:/var/lib/rdb
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_5:/etc/rdb/certs:ro
+      - *nodes
+  rdb_replica_6:
+    <<: *node
+    profiles: [rdb_replica_6]
+    container_name: ${RDB_PREFIX:-}rdb_replica_6
+    hostname: rdb_replica_6
+    environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_6}
+    volumes:
+      - ${RDB_HOME:?}/rdb_replica_6:/var/lib/rdb
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_6:/etc/rdb/certs:ro
+      - *nodes
+  rdb_replica_7:
+    <<: *node
+    profiles: [rdb_replica_7]
+    container_name: ${RDB_PREFIX:-}rdb_replica_7
+    hostname: rdb_replica_7
+    environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_7}
+    volumes:
+      - ${RDB_HOME:?}/rdb_replica_7:/var/lib/rdb
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_7:/etc/rdb/certs:ro
+      - *nodes
+  rdb_replica_8:
+    <<: *node
+    profiles: [rdb_replica_8]
+    container_name: ${RDB_PREFIX:-}rdb_replica_8
+    hostname: rdb_replica_8
+    environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_8}
+    volumes:
+      - ${RDB_HOME:?}/rdb_replica_8:/var/lib/rdb
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_8:/etc/rdb/certs:ro
+      - *nodes
 
 networks:
   cluster:

@@ -1,19 +1,21 @@
 #!/bin/bash
 # Runs HAProxy in the container, with the gateway behind it, and takes up renewed
 # certificates: a new process of HAProxy gets the listening sockets, the old one finishes
-# its requests; the gateway reads them whenever it connects to a node. `check` asks whether
-# it serves, for the container's health check; `servers` lists the nodes.
+# its requests; the gateway reads them whenever it connects to a node. Both follow the
+# mounted list of nodes without a new process.
+# `check` asks whether it serves, for the container's health check; `servers` lists the nodes.
 set -u
 
-readonly config=/etc/haproxy/haproxy.cfg
+readonly shipped=/etc/haproxy/haproxy.cfg
+# The root file system is read-only.
+readonly config=/dev/shm/haproxy.cfg
+# A line of NAME=HOST:PORT for each node.
+readonly nodes=/etc/rdb/nodes/servers
 readonly certs=/etc/rdb/certs
-readonly look_every=5
+readonly look_every=1
 # Longer than a request takes, and shorter than the engine waits before it kills.
 readonly finish_max=15
 export RDB_STATS_PORT=8405
-# As in the configuration's backend nodes.
-nodes=$(printf 'rdb_replica_%d=rdb_replica_%d:8080,' 0 0 1 1 2 2 3 3 4 4)
-readonly nodes=${nodes%,}
 
 check() {
     exec 3<>/dev/tcp/127.0.0.1/8404 || exit 1
@@ -24,6 +26,29 @@ check() {
 
 looks() {
     stat -c '%i %s %y' "$certs/haproxy.pem" "$certs/ca.crt" 2>/dev/null
+}
+
+# configure LIST: for the next process, the shipped configuration with these servers only.
+configure() {
+    awk 'NR == FNR { split($0, node, "="); address[node[1]] = node[2]; next }
+        $1 == "server" && $2 ~ /^rdb_replica_/ {
+            sub(/ disabled$/, "")
+            $3 = $2 in address ? address[$2] : "127.0.0.1:8080 disabled"
+        }
+        { print }' - "$shipped" <<<"$1" >"$config.new" && mv "$config.new" "$config"
+}
+
+# Tells the running process of the same. A server that goes finishes what it has.
+switch_servers() {
+    {
+        awk '$1 == "server" && $2 ~ /^rdb_replica_/ {
+            set = "set server nodes/" $2
+            split($3, at, ":")
+            if ($4 == "disabled") printf "%s state maint;", set
+            else printf "%s fqdn %s;%s state ready;", set, at[1], set
+        }
+        END { print "show version" }' "$config" >&3 && cat <&3 >/dev/null
+    } 3<>/dev/tcp/127.0.0.1/$RDB_STATS_PORT
 }
 
 # stop MASTER: finishes the requests at hand. Idle clients and streams are not waited for.
@@ -47,8 +72,9 @@ requests_at_hand() {
 }
 
 run() {
-    local gateway master seen now ended
-    rdb gateway --listen gateway --nodes "$nodes" \
+    local gateway master seen now ended listed
+    listed=$(cat "$nodes") && configure "$listed" || exit 1
+    rdb gateway --listen gateway --nodes-file "$nodes" \
         --cert "$certs/haproxy.pem" --key "$certs/haproxy.pem" --ca "$certs/ca.crt" &
     gateway=$!
     haproxy -W -db -f "$config" &
@@ -63,6 +89,11 @@ run() {
             kill -USR1 $master
             wait $master
             exit 1
+        fi
+        now=$(cat "$nodes")
+        if [ -n "$now" ] && [ "$now" != "$listed" ] && configure "$now" && switch_servers; then
+            echo "nodes changed: ${now//$'\n'/,}"
+            listed=$now
         fi
         now=$(looks)
         if [ "$now" != "$seen" ]; then
@@ -89,7 +120,8 @@ run() {
 servers() {
     exec 3<>/dev/tcp/127.0.0.1/8404 || exit 1
     printf 'GET /servers;csv HTTP/1.0\r\n\r\n' >&3
-    awk -F, '$1 == "nodes" && $2 != "BACKEND" { print $2, $18 }' <&3
+    awk 'NR == FNR { if ($1 == "server" && $4 != "disabled") listed[$2]; next }
+        $1 == "nodes" && $2 in listed { print $2, $18 }' "$config" FS=, - <&3
 }
 
 case ${1:-run} in

@@ -3,7 +3,8 @@
 # data is, and which Compose there is.
 
 readonly deploy_dir=$PWD/deploy
-readonly replicas=5
+# shellcheck source=deploy/nodes.sh
+. "$deploy_dir/nodes.sh"
 
 say() {
     printf '%s\n' "$*" >&2
@@ -87,7 +88,7 @@ check_home() {
 data_place() {
     local before=$RDB_HOME/
     [ "${RDB_VOLUMES:-}" != named ] || before="the volumes ${COMPOSE_PROJECT_NAME:-rdb}_"
-    printf '%srdb_replica_0..%s' "$before" $((replicas - 1))
+    printf '%srdb_replica_*' "$before"
 }
 
 # at_most SECONDS COMMAND...

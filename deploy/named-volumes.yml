@@ -7,6 +7,10 @@ services:
   rdb_replica_2: {volumes: ["rdb_replica_2:/var/lib/rdb"]}
   rdb_replica_3: {volumes: ["rdb_replica_3:/var/lib/rdb"]}
   rdb_replica_4: {volumes: ["rdb_replica_4:/var/lib/rdb"]}
+  rdb_replica_5: {volumes: ["rdb_replica_5:/var/lib/rdb"]}
+  rdb_replica_6: {volumes: ["rdb_replica_6:/var/lib/rdb"]}
+  rdb_replica_7: {volumes: ["rdb_replica_7:/var/lib/rdb"]}
+  rdb_replica_8: {volumes: ["rdb_replica_8:/var/lib/rdb"]}
 
 volumes:
   rdb_replica_0:
@@ -14,3 +18,7 @@ volumes:
   rdb_replica_2:
   rdb_replica_3:
   rdb_replica_4:
+  rdb_replica_5:
+  rdb_replica_6:
+  rdb_replica_7:
+  rdb_replica_8:

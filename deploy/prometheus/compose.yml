@@ -12,4 +12,4 @@ services:
     volumes:
       - ./prometheus:/etc/prometheus/shipped:ro
       - ${RDB_HOME:?run ./startupDev.sh}/rdb/certs/ca.crt:/etc/prometheus/rdb/ca.crt:ro
-      - ${RDB_HOME:?}/rdb/nodes:/etc/prometheus/rdb/nodes:ro
+      - ${RDB_HOME:?}/rdb/nodes:/etc/prometheus/nodes:ro

@@ -17,7 +17,8 @@ scrape_configs:
     scheme: https
     tls_config:
       ca_file: /etc/prometheus/rdb/ca.crt
-    # startupDev.sh keeps this file current. Elsewhere, list your nodes in it:
-    # [{"targets": ["db1:8080", "db2:8080", "db3:8080"]}]
+    # Read again when it changes. startupDev.sh writes it, with a line for each node:
+    # - targets: ["rdb_replica_0:8080"]
     file_sd_configs:
-      - files: [/etc/prometheus/rdb/nodes/prometheus.json]
+      - files: [/etc/prometheus/nodes/targets.yml]
+        refresh_interval: 15s

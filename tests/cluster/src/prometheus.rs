@@ -118,12 +118,11 @@ fn configuration(cluster: &Cluster) -> String {
     text = replace(&text, "/etc/prometheus/rdb/ca.crt", &cluster.ca.display().to_string());
     text = replace(&text, "interval: 15s", "interval: 1s");
     text = replace(&text, "timeout: 10s", "timeout: 1s");
-    for node in &cluster.nodes {
-        let base = node.client.base();
-        let address = base.strip_prefix("https://").expect("clients connect by TLS");
-        text = replace(&text, &format!("{}:8080", node.name), address);
-    }
-    text
+    let target = |base: &str| format!("- targets: [{:?}]\n", base.trim_start_matches("https://"));
+    let targets: String = cluster.nodes.iter().map(|node| target(node.client.base())).collect();
+    let file = cluster.root().join("prometheus/targets.yml");
+    fs::write(&file, targets).expect("the directory is ours");
+    replace(&text, "/etc/prometheus/nodes/targets.yml", &file.display().to_string())
 }
 
 fn replace(text: &str, what: &str, with: &str) -> String {

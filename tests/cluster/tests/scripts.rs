@@ -94,6 +94,33 @@ fn docker_desktop_gets_named_volumes_and_data_stays_where_it_is() {
 }
 
 #[test]
+fn the_number_of_nodes_is_checked_and_remembered() {
+    let machine = Machine::new();
+    let read = |file| fs::read_to_string(machine.0.path().join("rdb").join(file)).unwrap();
+    let start = || machine.script("startupDev.sh", "");
+    for wrong in ["0", "10", "-1", "seven", "3 "] {
+        let refused = start().env("RDB_NODES", wrong).output().unwrap();
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && said.contains("from 1 to 9"), "{wrong}: {said}");
+    }
+    printed(start().env("RDB_NODES", "1").env("RDB_HTTPS_PORT", "8443"));
+    assert_eq!(read("nodes/seeds"), "rdb_replica_0=rdb_replica_0:7402\n");
+    let certificate = read("certs/containers/rdb_replica_0/node.crt");
+    assert!(printed(start().env("RDB_NODES", "9")).contains("localhost:8443 (9 nodes"));
+    assert_eq!(read("certs/containers/rdb_replica_0/node.crt"), certificate);
+    assert_ne!(read("certs/containers/rdb_replica_8/node.crt"), certificate);
+    fs::write(machine.0.path().join("rdb_replica_8/identity"), "").unwrap();
+    assert!(printed(&mut start()).contains("(9 nodes"));
+
+    let refused = start().env("RDB_NODES", "2").output().unwrap();
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && said.contains("one voter"), "{said}");
+    assert_eq!(read("nodes/servers").lines().count(), 9);
+    printed(machine.script("stopDev.sh", "").args(["--volumes", "--yes"]));
+    assert!(!machine.0.path().join("rdb_replica_8").exists());
+}
+
+#[test]
 fn containers_run_as_0_only_where_that_is_the_caller() {
     let machine = Machine::new();
     assert!(machine.compose_of("stopDev.sh", " Security Options:\n  rootless").starts_with("0 "));

@@ -1,0 +1,76 @@
+# shellcheck shell=bash
+# Which nodes the containers' cluster has, and the mounted files that tell the containers.
+#
+# states[N] is what rdb_replica_N is to the scripts. It is saved before each step, so that a
+# run that is broken off can be repeated:
+#
+#   joining  runs, and is not in the proxy yet
+#   member   runs, and is in the proxy
+#   leaving  runs, is out of the proxy, and is to be drained and removed
+#   removed  the cluster has ended its id; container and data are to be put away
+
+# shellcheck disable=SC2034
+readonly nodes_max=9
+
+# A cluster without the file has five nodes.
+read_nodes() {
+    local name state
+    states=(member member member member member)
+    if [ -s "$RDB_HOME/rdb/nodes/states" ]; then
+        states=()
+        while read -r name state; do states[${name##*_}]=$state; done <"$RDB_HOME/rdb/nodes/states"
+    fi
+    choose_profiles
+}
+
+# nodes STATE...: the names of those in one of these states, a line each.
+nodes() {
+    local n
+    for n in "${!states[@]}"; do
+        if [[ " $* " == *" ${states[n]} "* ]]; then echo "rdb_replica_$n"; fi
+    done
+}
+
+# count STATE...
+count() {
+    nodes "$@" | grep -c . || true
+}
+
+# listed PATTERN STATE...: the same lines, each as the pattern with the name for its @.
+listed() {
+    local name
+    for name in $(nodes "${@:2}"); do echo "${1//@/$name}"; done
+}
+
+commas() {
+    local lines
+    lines=$(cat)
+    echo "${lines//$'\n'/,}"
+}
+
+# Each node's service has a profile of its name.
+choose_profiles() {
+    COMPOSE_PROFILES=$(nodes joining member leaving | commas)
+    export COMPOSE_PROFILES
+}
+
+save_nodes() {
+    local n variables
+    mkdir -p "$RDB_HOME/rdb/nodes"
+    chmod 755 "$RDB_HOME/rdb/nodes"
+    publish states "$(for n in "${!states[@]}"; do echo "rdb_replica_$n ${states[n]}"; done)"
+    publish seeds "$(listed @=@:7402 joining member leaving)"
+    publish servers "$(listed @=@:8080 member)"
+    publish targets.yml "$(listed '- targets: ["@:8080"]' joining member leaving)"
+    choose_profiles
+    variables=$(grep -v ^COMPOSE_PROFILES= "$RDB_HOME/rdb/compose.env")
+    publish ../compose.env "$variables"$'\n'"COMPOSE_PROFILES=$COMPOSE_PROFILES"
+}
+
+# publish FILE TEXT: a reader sees the old file or the new one, never a part.
+publish() {
+    local file=$RDB_HOME/rdb/nodes/$1
+    printf '%s\n' "$2" >"$file.new"
+    chmod 644 "$file.new"
+    mv -f "$file.new" "$file"
+}

@@ -1,0 +1,164 @@
+# shellcheck shell=bash
+# The part of startupDev.sh that brings a serving cluster to RDB_NODES nodes, or finishes what
+# an earlier run began. nodes.sh has the states.
+
+resize() {
+    local name
+    look
+    for name in $(nodes member leaving); do
+        if was_removed "$name"; then remove "$name"; fi
+    done
+    put_away
+    [ -z "${RDB_NODES:-}" ] || plan
+    [ -z "$(nodes joining)" ] || grow
+    [ -z "$(nodes leaving)" ] || shrink
+}
+
+# Fetches what the functions below search.
+look() {
+    overview=$(ask /v1/cluster --retry 3) ||
+        fail "the proxy does not say which nodes there are" "deploy/compose.sh logs --tail 20"
+}
+
+# has NAME [PATTERN]: whether the cluster has such a node, with fields that match.
+has() {
+    local pattern="\"name\":\"$1\",[^{}]*\"address\":[^{}]*${2:-}"
+    [[ $overview =~ $pattern ]]
+}
+
+# Whether the name has only ids that have ended or are ending.
+was_removed() {
+    [[ $overview == *"\"name\":\"$1\""* ]] &&
+        ! has "$1" '"state":"(joining|active|spare|draining|drained|dead)"'
+}
+
+# Runs rdbctl in a node that serves and stays.
+rdbctl() {
+    local name
+    name=$(first_serving member) || fail "no node that stays is ready" "deploy/compose.sh ps"
+    docker exec "${RDB_PREFIX:-}$name" rdbctl "$@" >&2
+}
+
+# Nodes that were to leave stay before new ones come, which take the lowest free numbers.
+# Those that have not joined yet leave first, then the highest numbers.
+plan() {
+    local n name state few='"replicas":[12][,}]'
+    if [ "$RDB_NODES" -lt 3 ] && [ "$(count member leaving)" -ge 3 ] &&
+        [[ ! $overview =~ $few ]]; then
+        name=${RDB_PREFIX:-}$(first_serving member)
+        fail "RDB_NODES=$RDB_NODES would leave one voter, whose loss nothing heals" \
+            "keep 3 nodes, or accept that: docker exec $name rdbctl cluster set replicas=1"
+    fi
+    for name in $(nodes leaving); do
+        [ "$(count joining member)" -lt "$RDB_NODES" ] || break
+        if has "$name"; then rdbctl node undrain "$name" --no-wait; fi
+        states[${name##*_}]=joining
+    done
+    for ((n = 0; $(count joining member) < RDB_NODES; n++)); do
+        states[n]=${states[n]:-joining}
+    done
+    for state in joining member; do
+        for ((n = nodes_max - 1; n >= 0 && $(count joining member) > RDB_NODES; n--)); do
+            if [ "${states[n]:-}" = $state ]; then states[n]=leaving; fi
+        done
+    done
+    first_serving member >/dev/null ||
+        fail "no node that would stay is ready" "see why: deploy/compose.sh logs --tail 20"
+    save_nodes
+}
+
+grow() {
+    local name
+    say "adding $(nodes joining | commas)"
+    prepare_nodes >/dev/null
+    # shellcheck disable=SC2046
+    up $(nodes joining)
+    for name in $(nodes joining); do
+        eventually has_joined "$name" ||
+            fail "$name has not joined yet, or is still copying" \
+                "see docker exec ${RDB_PREFIX:-}$name rdbctl status, then run this again"
+        states[${name##*_}]=member
+    done
+    save_nodes
+    wait_for_proxy
+}
+
+# It serves, and no step is left for it.
+has_joined() {
+    serves "$1" && look && has "$1" && [[ $overview != *"\"node\":\"$1\""* ]]
+}
+
+shrink() {
+    local name living=''
+    say "draining $(nodes leaving | commas)"
+    wait_for_proxy
+    look
+    for name in $(nodes leaving); do
+        if has "$name" '"reachable":true'; then living+=" $name"; else remove "$name"; fi
+    done
+    # All at once, so that no replica moves to a node that goes next.
+    for name in $living; do rdbctl node drain "$name" --no-wait --quiet || stuck "$name"; done
+    for name in $living; do
+        rdbctl node drain "$name" || stuck "$name"
+        remove "$name"
+    done
+    put_away
+}
+
+# The cluster has the last word: it refuses to remove a node that it still needs.
+remove() {
+    # One that has not joined must not do so afterwards. For it, rdbctl exits with 3.
+    has "$1" || docker stop "${RDB_PREFIX:-}$1" >/dev/null
+    rdbctl node remove "$1" || [ $? -eq 3 ] || stuck "$1"
+    states[${1##*_}]=removed
+    save_nodes
+}
+
+stuck() {
+    fail "$1 cannot leave yet" \
+        "mend that and repeat, or keep it: RDB_NODES=$(count member leaving) ./startupDev.sh"
+}
+
+put_away() {
+    local name
+    [ -n "$(nodes removed)" ] || return 0
+    wait_for_proxy
+    # shellcheck disable=SC2046
+    "${compose[@]}" rm --stop --force $(nodes removed) >&2
+    for name in $(nodes removed); do
+        move_data_aside "$name"
+        unset "states[${name##*_}]"
+        save_nodes
+    done
+}
+
+# A later node of this name starts empty, and nothing is deleted.
+move_data_aside() {
+    local volume=${COMPOSE_PROJECT_NAME:-rdb}_$1 aside
+    aside=$1-$(date -u +%Y%m%dT%H%M%SZ)
+    if [ "${RDB_VOLUMES:-}" != named ]; then
+        [ -e "$RDB_HOME/$1" ] || return 0
+        aside=$RDB_HOME/rdb/removed/$aside
+        mkdir -p "$RDB_HOME/rdb/removed"
+        mv "$RDB_HOME/$1" "$aside"
+    else
+        docker volume inspect "$volume" >/dev/null 2>&1 || return 0
+        # A volume cannot be renamed.
+        aside=${COMPOSE_PROJECT_NAME:-rdb}_removed_$aside
+        docker run --rm --network none -v "$volume:/from:ro" -v "$aside:/to" debian:bookworm-slim \
+            sh -c 'cp -a /from/. /to && sync -f /to'
+        docker volume rm "$volume" >/dev/null
+    fi
+    say "$1 is removed; its data is kept in $aside"
+}
+
+wait_for_proxy() {
+    eventually proxy_has_members ||
+        fail "the proxy does not take up its new nodes" \
+            "docker logs --tail 20 ${RDB_PREFIX:-}rdbproxy"
+}
+
+proxy_has_members() {
+    [ "$(docker exec "${RDB_PREFIX:-}rdbproxy" rdb-haproxy servers | cut -d' ' -f1)" = \
+        "$(nodes member)" ]
+}
