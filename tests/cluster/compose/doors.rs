@@ -14,6 +14,8 @@ use tests::{Command as Request, Protocol, binary, readme};
 /// Well-known libraries of HTTP keep a connection for so long and then send on it.
 const KEPT_IDLE: Duration = Duration::from_secs(91);
 const ANSWERS_MAX: Duration = Duration::from_secs(15);
+/// Marks the manual's block that runs apart from the others, under load.
+pub const RESIZING: &str = "```resizing";
 
 /// The `curl` line that the start script ends with, as pasted.
 pub fn the_printed_line_works(text: &str) {
@@ -30,18 +32,15 @@ pub fn the_page_is_true(compose: &Compose) {
     let _printed = compose.start_again();
 }
 
-/// Every block that the manual has for containers, line by line.
+/// Every other block that the manual has for containers, line by line.
 pub async fn the_manual_is_true(compose: &Compose) {
     // The machine's own Prometheus, since there may be no registry.
     let image = "deploy/rootfs.sh ~/image $(command -v prometheus) && tar -C ~/image -c . | docker \
                  import -c 'ENTRYPOINT [\"prometheus\"]' - rdb-prometheus:test";
     printed(compose.shell().args(["-c", image]));
     let port = (compose.port() + 100).to_string();
-    let binaries = binary::path().with_file_name("");
-    let places = [
-        ("./startupDev.sh".to_owned(), format!("./startupDev.sh --binaries {binaries:?}")),
-        ("localhost:9090".to_owned(), format!("localhost:{port}")),
-    ];
+    let mut places = places();
+    places.push(("localhost:9090".to_owned(), format!("localhost:{port}")));
     let lines = readme::manual("```sh containers", &places);
     assert!(lines.len() >= 30, "{lines:?}");
     let mut shell = compose.shell();
@@ -51,8 +50,17 @@ pub async fn the_manual_is_true(compose: &Compose) {
     compose.wait_whole().await;
 }
 
+/// What is replaced in the manual.
+pub fn places() -> Vec<(String, String)> {
+    let binaries = binary::path().with_file_name("");
+    vec![
+        ("./startupDev.sh".to_owned(), format!("./startupDev.sh --binaries {binaries:?}")),
+        ("```sh containers\nRDB_NODES".to_owned(), format!("{RESIZING}\nRDB_NODES")),
+    ]
+}
+
 /// Has a shell call the containers as the pages do.
-fn names() -> String {
+pub fn names() -> String {
     format!("docker() {{ command docker \"${{@/#rdb_replica_/{PREFIX}rdb_replica_}}\"; }}")
 }
 

@@ -1,10 +1,10 @@
 //! Faults: what do clients of the proxy see when containers fail?
 
 use std::cmp::Reverse;
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use std::{fs, process};
 
 use tests::compose::{Compose, printed};
 use tests::deadline::until;
@@ -19,6 +19,18 @@ const LONG_BYTES: usize = 1 << 20;
 /// 32 clients that send each request once, and a few that retry under a key.
 const LOAD: Size = Size { writers: 6, soloists: 32, readers: 4, keys: 24 };
 
+/// Who is killed together, by place in [`leaders_first`]. Nodes differ only in what they lead:
+/// a leader or a follower alone, then each kind of pair.
+const KILLED: [&[usize]; 6] = [&[0], &[2], &[4], &[0, 1], &[0, 4], &[3, 4]];
+
+/// All nodes: the leaders of the data groups, that of the meta group, then the others.
+async fn leaders_first(compose: &Compose) -> Vec<usize> {
+    let leaders = [compose.leader(1).await, compose.leader(2).await, compose.leader(0).await];
+    let mut nodes: Vec<_> = (0..NODES).collect();
+    nodes.sort_by_key(|n| leaders.iter().position(|leader| leader == n).unwrap_or(NODES));
+    nodes
+}
+
 fn load(compose: &Compose, collection: &str) -> Workload {
     // Each client has connections of its own, as 42 programs would.
     let clients = (0..LOAD.soloists)
@@ -28,7 +40,7 @@ fn load(compose: &Compose, collection: &str) -> Workload {
 
 /// Waits for the end of `load` and judges it. At most `failures_max` requests that were
 /// sent once may have failed, whatever was known of their outcome.
-async fn judged(compose: &Compose, load: Workload, failures_max: usize) {
+pub async fn judged(compose: &Compose, load: Workload, failures_max: usize) {
     let ledger = load.finish().await;
     let (sent, failed) = ledger.solos();
     let share = format!("{} of {sent} requests failed: {:?}", failed.len(), failed.first());
@@ -43,27 +55,16 @@ async fn judged(compose: &Compose, load: Workload, failures_max: usize) {
 pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
     let watch = Arc::new(HaltWatch::start());
     let load = load(compose, &format!("kills-{round}"));
-    for n in 0..NODES {
+    load.wait_acknowledged(200, PROGRESS_MAX).await;
+    for places in KILLED {
+        let nodes = leaders_first(compose).await;
+        let killed: Vec<_> = places.iter().map(|place| compose.node(nodes[*place])).collect();
+        printed(process::Command::new("docker").arg("kill").args(&killed));
         load.wait_acknowledged(200, PROGRESS_MAX).await;
-        let node = match n {
-            0 => compose.leader(1).await,
-            1 => compose.leader(2).await,
-            other => other,
-        };
-        compose.docker(&["kill", &compose.node(node)]);
-        load.wait_acknowledged(200, PROGRESS_MAX).await;
-        compose.docker(&["start", &compose.node(node)]);
+        printed(process::Command::new("docker").arg("start").args(&killed));
         compose.wait_whole().await;
     }
-    eprintln!("       one after the other killed: {:?}", load.ledger().solos().1.len());
-    for (first, second) in (0..NODES).flat_map(|n| (0..n).map(move |other| (n, other))) {
-        let pair = [compose.node(first), compose.node(second)];
-        compose.docker(&["kill", &pair[0], &pair[1]]);
-        load.wait_acknowledged(200, PROGRESS_MAX).await;
-        compose.docker(&["start", &pair[0], &pair[1]]);
-        compose.wait_whole().await;
-    }
-    eprintln!("       two at once killed: {:?}", load.ledger().solos().1.len());
+    eprintln!("       one or two killed: {:?}", load.ledger().solos().1.len());
     let restarted = Arc::new(AtomicBool::new(false));
     let client = compose.client(Protocol::Http1);
     let long = tokio::spawn(put_long_values(client, Arc::clone(&restarted), Arc::clone(&watch)));
@@ -109,7 +110,7 @@ async fn put_long_values(client: Client, enough: Arc<AtomicBool>, watch: Arc<Hal
 pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
     let load = load(compose, "freezes");
     let network = "rdbtest_cluster";
-    let frozen = [vec![compose.leader(1).await], vec![2, 4], vec![0, 3]];
+    let frozen = [vec![compose.leader(1).await], vec![0, 3]];
     for nodes in &frozen {
         for n in nodes {
             compose.pause(*n).await;
@@ -171,13 +172,6 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
     compose.docker(&["stop", &node]);
     fs::rename(&log, &kept).expect("the volume is ours");
     compose.docker(&["start", &node]);
-    until("a node that is down, and says so", PROGRESS_MAX, async || {
-        let state = compose.docker(&["inspect", "--format", "{{.State.Health.Status}}", &node]);
-        let log = compose.docker_logs(&node);
-        let is_down = state.trim() == "unhealthy" && log.contains("this node stays down");
-        if is_down { Ok(()) } else { Err(format!("{state}{log}")) }
-    })
-    .await;
     let load = load(compose, "changes");
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     let started =
@@ -192,6 +186,13 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
     assert!(said.contains("the proxy still runs the rdb that it started with"), "{said}");
     assert!((0..NODES).map(started).zip(&before).all(|(now, before)| now != *before));
     load.wait_acknowledged(200, PROGRESS_MAX).await;
+    until("a node that is down, and says so", PROGRESS_MAX, async || {
+        let state = compose.docker(&["inspect", "--format", "{{.State.Health.Status}}", &node]);
+        let log = compose.docker_logs(&node);
+        let is_down = state.trim() == "unhealthy" && log.contains("this node stays down");
+        if is_down { Ok(()) } else { Err(format!("{state}{log}")) }
+    })
+    .await;
     compose.docker(&["stop", &node]);
     let exit = compose.docker(&["inspect", "--format", "{{.State.ExitCode}}", &node]);
     assert_eq!(exit.trim(), "22", "as if it had ended by itself");

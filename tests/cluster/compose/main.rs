@@ -19,6 +19,8 @@ mod doors;
 mod faults;
 #[cfg(test)]
 mod renewal;
+#[cfg(test)]
+mod resizing;
 
 #[cfg(test)]
 mod tests {
@@ -27,7 +29,7 @@ mod tests {
 
     use tests::compose::{Compose, has_engine};
 
-    use crate::{containers, doors, faults, renewal};
+    use crate::{containers, doors, faults, renewal, resizing};
 
     /// How often the check that chance decides most is repeated.
     const ROUNDS: &str = "RDB_TEST_ROUNDS";
@@ -61,6 +63,8 @@ mod tests {
         let base = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
         let idle = tokio::spawn(doors::idle_connections_still_serve(base, ca));
+        resizing::five_become_seven_and_five(&compose).await;
+        said("resizing");
         for round in 0..rounds() {
             faults::stops_and_kills_fail_no_request(&compose, round).await;
             said("stops and kills");

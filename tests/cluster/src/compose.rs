@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use api::limits::NODES_MAX;
 use tempfile::TempDir;
 
 use crate::NODES;
@@ -179,7 +180,7 @@ impl Compose {
     /// The name of node `n`'s container.
     #[must_use]
     pub fn node(&self, n: usize) -> String {
-        format!("{PREFIX}rdb_replica_{}", n % NODES)
+        format!("{PREFIX}rdb_replica_{n}")
     }
 
     /// The address of node `n` among the containers.
@@ -232,18 +233,22 @@ impl Compose {
             }
         })
         .await;
-        self.wait_backends().await;
+        self.wait_backends(NODES).await;
     }
 
-    /// Waits until the proxy sends requests to every node.
-    async fn wait_backends(&self) {
+    /// Waits until the proxy sends requests to so many nodes, and knows no others.
+    ///
+    /// # Panics
+    ///
+    /// If that takes more than a minute.
+    pub async fn wait_backends(&self, count: usize) {
         let words = ["exec", &self.proxy(), "rdb-haproxy", "servers"];
         until("the proxy to use every node", SERVES_MAX, async || {
             let servers =
                 String::from_utf8_lossy(&output(Command::new("docker").args(words)).stdout)
                     .into_owned();
             let up = servers.lines().filter(|line| line.ends_with(" UP")).count();
-            if up == NODES { Ok(()) } else { Err(servers) }
+            if up == count && servers.lines().count() == count { Ok(()) } else { Err(servers) }
         })
         .await;
     }
@@ -252,7 +257,7 @@ impl Compose {
 impl Drop for Compose {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for name in (0..NODES).map(|n| self.node(n)).chain([self.proxy()]) {
+            for name in (0..NODES_MAX).map(|n| self.node(n)).chain([self.proxy()]) {
                 let logs = output(Command::new("docker").args(["logs", "--timestamps", &name]));
                 // Apart: the proxy's requests are in one of them, its servers in the other.
                 for log in [logs.stdout, logs.stderr] {
