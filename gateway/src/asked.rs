@@ -89,6 +89,11 @@ impl PendingRequest {
         is_grpc(&self.uri)
     }
 
+    /// Whether its route is one that nodes of release 0.1.0 lack.
+    pub(crate) fn is_about_members(&self) -> bool {
+        ["/v1/cluster", "/v1/nodes"].iter().any(|route| self.uri.path().starts_with(route))
+    }
+
     /// Notes that some node may carry it out, or has.
     pub(crate) fn may_have_run(&mut self) {
         self.headers.insert(PROXY_REPEAT, HeaderValue::from_static("true"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::budget::MemoryBudget;
 use certificates::Reloading;
-use hyper::Request;
+use hyper::{Request, StatusCode};
 use linger::Arriving;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
@@ -66,6 +66,7 @@ impl Relay {
         // What is to be said if no other node does better.
         let mut last = Err(refusal::UNREACHABLE);
         let mut losses = 0;
+        let mut unrouted = 0;
         while asked.can_be_sent() {
             let attempt = match self.nodes.from(index) {
                 Some((found, link)) => {
@@ -75,6 +76,14 @@ impl Relay {
                 None => Attempt::Unsent,
             };
             match attempt {
+                // During an upgrade, another node may have the route.
+                Attempt::Answer(answer) if lacks_route(&answer) && asked.is_about_members() => {
+                    last = Ok(answer);
+                    unrouted += 1;
+                    if unrouted >= self.nodes.count() {
+                        break;
+                    }
+                }
                 Attempt::Answer(answer) if !is_unavailable(&answer) => {
                     self.nodes.note_leader(answer.headers());
                     return Ok(answer);
@@ -101,6 +110,12 @@ impl Relay {
         }
         last
     }
+}
+
+/// A 404 of a route that exists has an error code.
+fn lacks_route(answer: &Answer) -> bool {
+    answer.status() == StatusCode::NOT_FOUND
+        && !ERRORS.into_iter().any(|error| answer.headers().contains_key(error))
 }
 
 /// Whether another node may serve what this one does not: it has just come up, or stops.
