@@ -135,7 +135,7 @@ groups:
           description: >-
             A node is dead or leaving, and no other has room for its replicas. Start it again,
             or add a node. rdbctl status names it.
-          runbook: docs/operations.md#lose-a-node
+          runbook: docs/operations.md#a-node-is-lost
 
       - alert: RdbUpgradePending
         expr: |

@@ -336,7 +336,7 @@ tests:
               description: >-
                 A node is dead or leaving, and no other has room for its replicas. Start it again,
                 or add a node. rdbctl status names it.
-              runbook: docs/operations.md#lose-a-node
+              runbook: docs/operations.md#a-node-is-lost
 
   - name: an old node is left
     interval: 1m

@@ -152,7 +152,10 @@ async fn follow(
 
 /// Returns when no endpoint takes a connection.
 async fn exited(contact: &Contact) {
-    let is_closed = |seen: &Seen| matches!(&seen.status, Err(Error::NotApplied { code, .. }) if code == "unreachable");
+    let is_closed = |seen: &Seen| match &seen.status {
+        Err(Error::NotApplied { code, .. }) => code == "unreachable",
+        _ => false,
+    };
     while !contact.client.statuses().await.iter().all(is_closed) {
         sleep(WAIT_PAUSE).await;
     }
