@@ -97,6 +97,8 @@ pub struct Planned {
     pub kind: Kind,
     /// What makes it harder: for a change of nodes, what happens to a leader in its middle.
     pub beside: Option<Kind>,
+    /// When the fault before it should be over.
+    pub due: Duration,
     /// How long nothing breaks before.
     pub calm: Duration,
     /// How long it is at work.
@@ -157,13 +159,14 @@ fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
             let (calm, hold) = (ms(500, 3_000), ms(1_500, 5_000));
             let overhead = if kind.is_change() { CHANGE_OVERHEAD } else { OVERHEAD };
             let Some(rest) = left.checked_sub(calm + hold + overhead) else { continue };
+            let due = run - left;
             left = rest;
             let beside = match dice.random_range(0..3) {
                 _ if kind.is_change() => upsets.next(),
                 0 => companions.choose(dice).copied().filter(|beside| *beside != kind),
                 _ => None,
             };
-            planned.push(Planned { kind, beside, calm, hold, seed: dice.random() });
+            planned.push(Planned { kind, beside, due, calm, hold, seed: dice.random() });
         }
         if kinds.is_empty() || planned.len() < before + kinds.len() {
             return planned;

@@ -27,6 +27,8 @@ const FOUNDING: Duration = Duration::from_secs(60);
 /// How often a fault is tried that was not seen to take effect: whether a sync comes in
 /// time to be late, or a node wants memory while there is none, is not for us to say.
 const ATTEMPTS: u64 = 3;
+/// The calm between faults while the run is behind its plan.
+const HURRIED: Duration = Duration::from_millis(500);
 /// How many times longer than planned clients may take to ask what the plan asks for.
 const RUN_MAX: u32 = 2;
 /// How long a healed cluster may take until it serves, and until its replicas are equal.
@@ -70,7 +72,7 @@ pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<Ran, 
     clients.spawn(search::search(Arc::clone(&stand.stage), begin, dice));
     let start = Instant::now();
     for planned in &plan.faults {
-        sleep(planned.calm).await;
+        sleep(if start.elapsed() > planned.due + HURRIED { HURRIED } else { planned.calm }).await;
         let beside = planned.beside.map(|kind| format!(" beside {}", kind.name()));
         let kind = format!("{}{}", planned.kind.name(), beside.unwrap_or_default());
         for attempt in 0..ATTEMPTS {
