@@ -17,7 +17,6 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Deserializer};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use tracing::info;
 
 use crate::body::{self, RequestBody};
 use crate::door::Door;
@@ -138,7 +137,6 @@ async fn change<S: Service>(
         if dry_run {
             return Ok((StatusCode::OK, Json(plan)));
         }
-        info!(?order, version = plan.version, "accept a change of the cluster");
         loop {
             let is_last = draining.is_cancelled() || Instant::now() + WAIT_PAUSE > until;
             let (status, left) = progress(service.status().cluster, &order, &plan);

@@ -1,6 +1,6 @@
 //! Change: how far is a change of nodes or settings, and what came of it? Pure.
 
-use client::cluster::{Action, NodeState, Order, Overview, Plan, Setting, Step};
+use client::cluster::{Action, NodeState, Order, Overview, Plan, Replica, Role, Setting, Step};
 use serde::Serialize;
 use serde_json::json;
 
@@ -46,11 +46,11 @@ pub fn steps_left(steps: &[Step]) -> Option<String> {
 /// What may hold the work up: the cluster's warnings, and silent nodes that are to take data.
 #[must_use]
 pub fn obstacles(overview: &Overview) -> Vec<String> {
-    let copies = || overview.steps.iter().filter(|step| step.action == Action::Copy);
+    let is_coming = |replica: &Replica| matches!(replica.role, Role::Waiting | Role::Copying);
     let silent = overview
         .nodes
         .iter()
-        .filter(|node| !node.reachable && copies().any(|step| step.node_id == node.node_id))
+        .filter(|node| !node.reachable && node.replicas.iter().any(is_coming))
         .map(|node| format!("{} is to take replicas and does not answer: start it", node.name));
     let all = overview.warnings.iter().map(|warning| warning.message.clone()).chain(silent);
     all.map(|message| format!("warning: {}", visible(&message))).collect()

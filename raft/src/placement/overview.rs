@@ -44,11 +44,15 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
             let (before, after) = (from.replicas.get(&id), to.replicas.get(&id));
             let (voted, votes) = (from.settled_voters.contains(&id), to.voters.contains(&id));
             let is_ready = to.phase(id) == Some(Phase::Ready);
+            let drops = before != after && after.is_none_or(|it| it.phase == Phase::Left);
+            // What a node that goes still has is left to do, also while nobody can take it.
+            let is_stuck = now.state(id) != Some(State::Active) && is_ready;
+            let is_meta = *gid == GroupId::META;
             let actions = [
                 (Action::Copy, before != after && is_ready),
                 (Action::Promote, !voted && votes),
-                (Action::Demote, voted && !votes && is_ready),
-                (Action::Drop, before != after && after.is_none_or(|it| it.phase == Phase::Left)),
+                (Action::Demote, voted && is_ready && (!votes || is_stuck && is_meta)),
+                (Action::Drop, drops || is_stuck && !is_meta),
             ];
             for (action, _) in actions.into_iter().filter(|(_, happens)| *happens) {
                 steps.push(Step { gid: gid.0, node: member.name.clone(), node_id: id.0, action });

@@ -147,6 +147,7 @@ fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
     model.topology.apply(&Change::Place(step));
     model.health.room.remove(&NodeId(4));
     assert_eq!(model.rest(), "1 2 3");
+    assert_ne!(steps(&model.topology, &model.topology), [], "the drain is not done");
     model.health.away.insert(NodeId(4));
     assert_eq!(model.rest(), "2 3 5");
 }

@@ -12,7 +12,10 @@ pub(super) async fn follow(sources: SeedSources, first: Seeds, take: impl Fn(See
     let mut previous = handled.clone();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let read = sources.read().map_err(|problems| problems.to_string());
+        // A disk that stands still must not hold up the node's other tasks.
+        let sources = sources.clone();
+        let Ok(read) = disk::blocking::run(move || sources.read()).await else { return };
+        let read = read.map_err(|problems| problems.to_string());
         // Only what was read twice counts: half of a file that is being written may be valid.
         if read == previous && read != handled {
             match &read {
