@@ -12,7 +12,7 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 
 use crate::config::check::named_address;
-use crate::config::{Log, LogFormat};
+use crate::config::{Log, LogFormat, seeds};
 use crate::exit::{Exit, Failure};
 use crate::node::descriptors;
 use crate::runtime::{self, StopSignals};
@@ -108,10 +108,7 @@ fn read(file: &Path) -> Result<Vec<Node>, String> {
 }
 
 fn nodes(text: &str) -> Result<Vec<Node>, String> {
-    let lines = text.lines().filter_map(|line| line.split('#').next());
-    let entries = lines.flat_map(|line| line.split(',')).map(str::trim);
-    let nodes: Vec<_> = entries
-        .filter(|entry| !entry.is_empty())
+    let nodes: Vec<_> = seeds::entries(text)
         .map(|entry| node(entry).map_err(|why| format!("`{entry}`: {why}")))
         .collect::<Result<_, _>>()?;
     if nodes.is_empty() { Err("it names no node".to_owned()) } else { Ok(nodes) }

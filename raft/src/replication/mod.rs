@@ -180,8 +180,9 @@ async fn open(
         Ok(_) | Err(_) => None,
     });
     // Nor does a group that stops take any more.
-    let taken =
-        move |request: &Option<_>| ready(request.is_some() && switchboard.cluster().is_some());
+    let gid = group.gid;
+    let is_open = move || switchboard.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
+    let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = requests.take_while(taken).filter_map(ready);
     let results = group.handle.append(Box::pin(whole)).map(|result| match result {
         Ok(result) => Ok(message::append_result(&result)),

@@ -74,7 +74,7 @@ impl SeedSources {
 }
 
 /// Entries are separated by commas or lines; `#` starts a comment.
-fn entries(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn entries(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.trim_start_matches('\u{feff}').lines();
     let lines = lines.map(|line| line.split_once('#').map_or(line, |(before, _)| before));
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|entry| !entry.is_empty())
