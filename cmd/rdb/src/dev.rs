@@ -115,6 +115,11 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     let plan = Plan::resolve(root, args, earlier.as_ref())?;
     let roster = Roster::read(&plan);
     let count = roster.present(&plan).count();
+    if count == 0 {
+        let root = plan.root.display();
+        let message = format!("all nodes in {root} were removed; start over with --fresh");
+        return Err(Failure::new(Exit::Removed, message));
+    }
     plan.refuse_other_count(args.nodes, count)?;
     let nodes = if count == 1 { "node" } else { "nodes" };
     output::progress(format_args!("{count} {nodes} in {}", plan.root.display()));

@@ -31,6 +31,8 @@ use crate::output::{self, Waiting};
 use crate::runtime::{self, StopSignals};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+// Each round costs every node a TLS handshake.
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 // Nodes greet each other once a second: what they still say after this long is not just late news.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -151,7 +153,7 @@ async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Fail
             return Err(Failure::new(Exit::Unavailable, format!("no node can join: {why}")));
         }
         waiting.say(&why);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(STATUS_INTERVAL).await;
     }
 }
 
@@ -227,32 +229,26 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
 /// Waits until the node has joined and the cluster is at rest.
 async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<Node, Failure> {
     let mut waiting = Waiting::default();
-    let (member, version) = loop {
+    let mut last_busy = Instant::now();
+    loop {
         let listed = started(&plan.root, node).await?;
-        let answer = client.ask([node.https_port].into_iter()).await.pop().flatten();
-        match status::joined(answer.as_ref()) {
-            Ok((member, version)) if member.node_id == listed.node_id => break (member, version),
-            Ok(_) => {}
-            Err(missing) => waiting.say(&missing),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    };
-    // The next command may ask any node, so give the others a moment to know as much.
-    let start = Instant::now();
-    while start.elapsed() < NEWS_TIMEOUT {
         let statuses = statuses(&load(&plan.root)?, client).await;
-        let mut overviews = statuses.iter().filter_map(|status| status.cluster.as_ref());
-        let reaches = |node: &Node| node.reachable;
-        if overviews.all(|it| it.version >= version && it.node(&member.name).is_some_and(reaches))
-            && status::warning(&statuses, WarningCode::LoneSeeds).is_none()
-        {
-            let single_voter = status::warning(&statuses, WarningCode::SingleVoter);
-            single_voter.into_iter().for_each(output::warning);
-            break;
+        match status::joined(statuses.iter().find(|status| status.node == node.name)) {
+            Err(missing) => {
+                waiting.say(&missing);
+                last_busy = Instant::now();
+            }
+            Ok(member) if member.node_id != listed.node_id => {}
+            // The next command may ask any node, so the others get a moment to know as much.
+            Ok(member) if status::agree(&statuses) || last_busy.elapsed() > NEWS_TIMEOUT => {
+                let single_voter = status::warning(&statuses, WarningCode::SingleVoter);
+                single_voter.into_iter().for_each(output::warning);
+                return Ok(member.clone());
+            }
+            Ok(_) => {}
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(STATUS_INTERVAL).await;
     }
-    Ok(member)
 }
 
 fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, args: &AddArgs) {

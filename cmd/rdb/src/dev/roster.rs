@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
+use api::ClusterId;
 use api::topology::{State, Topology};
 use raft::membership::identity::{Adopted, Identity};
 
@@ -22,6 +23,7 @@ pub struct Roster {
     stamps: Vec<Option<(u64, SystemTime)>>,
     /// By node name.
     identities: BTreeMap<String, Adopted>,
+    cluster: Option<ClusterId>,
     newest: Topology,
 }
 
@@ -49,14 +51,14 @@ impl Roster {
         let fellows = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
         let version = |of: &Adopted| of.topology.as_ref().map(|topology| topology.version);
         if let Some(newest) = all().max_by_key(|it| (fellows(it), version(it))) {
-            self.newest = newest.topology();
+            (self.cluster, self.newest) = (Some(newest.cluster_id), newest.topology());
         }
     }
 
     /// Whether any node has belonged to a cluster.
     #[must_use]
     pub fn is_founded(&self) -> bool {
-        !self.newest.nodes.is_empty()
+        self.cluster.is_some()
     }
 
     /// The id in the node's directory.
@@ -69,7 +71,8 @@ impl Roster {
     #[must_use]
     pub fn is_removed(&self, name: &str) -> bool {
         let state = match self.identities.get(name) {
-            Some(adopted) => self.newest.state(adopted.node_id),
+            Some(own) if Some(own.cluster_id) == self.cluster => self.newest.state(own.node_id),
+            Some(own) => own.topology().state(own.node_id),
             None => self.newest.named(name).map(|(_, node)| node.state),
         };
         state == Some(State::Removed)

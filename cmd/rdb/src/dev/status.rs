@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cluster::{Node, NodeState, WarningCode};
+use api::cluster::{Action, Node, NodeState, Overview, WarningCode};
 use api::status::{GroupStatus, Status};
 use futures::future::join_all;
 use rustls::pki_types::CertificateDer;
@@ -99,20 +99,32 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
     Readiness { whole, serving, unfounded, text }
 }
 
-/// A new node and the version of its overview, if it answers that it has joined and that the
-/// cluster is at rest; else what is missing.
-pub fn joined(answer: Option<&Status>) -> Result<(Node, u64), String> {
+/// The node, if it answers that it has joined and the cluster is at rest; else what is missing.
+pub fn joined(answer: Option<&Status>) -> Result<&Node, String> {
     let status = answer.ok_or("the node does not answer yet")?;
     let reason = || status.reason.clone().unwrap_or_else(|| "the node is joining".to_owned());
     let overview = status.cluster.as_ref().ok_or_else(reason)?;
-    if let Some(step) = overview.steps.first() {
+    // Copies come first, and take longest.
+    if let Some(step) = overview.steps.iter().min_by_key(|step| step.action != Action::Copy) {
         let (left, action) = (overview.steps.len(), step.action);
         let stuck = warning(std::slice::from_ref(status), WarningCode::NoMajority);
         let stuck = stuck.map(|why| format!("; {why}")).unwrap_or_default();
         return Err(format!("{action} group {} on {} ({left} to go){stuck}", step.gid, step.node));
     }
     let node = overview.node(&status.node).filter(|node| node.state != NodeState::Joining);
-    Ok((node.filter(|_| status.ready).ok_or_else(reason)?.clone(), overview.version))
+    node.filter(|_| status.ready).ok_or_else(reason)
+}
+
+/// Whether the members that answer have one topology with nothing left to do, hear each other,
+/// and have each other as seeds.
+#[must_use]
+pub fn agree(statuses: &[Status]) -> bool {
+    let members = || statuses.iter().filter_map(|it| Some((&it.node, it.cluster.as_ref()?)));
+    let knows = |overview: &Overview, (name, other): (&String, &Overview)| {
+        overview.version == other.version && overview.node(name).is_some_and(|node| node.reachable)
+    };
+    members().all(|(_, it)| it.steps.is_empty() && members().all(|other| knows(it, other)))
+        && warning(statuses, WarningCode::LoneSeeds).is_none()
 }
 
 /// The first warning of that kind.

@@ -50,7 +50,7 @@ mod tests {
             file: Some(file.clone()),
             ..SeedSources::default()
         };
-        let (first, (sender, taken)) = (sources.read().unwrap(), mpsc::channel());
+        let (first, (sender, taken)) = (sources.read().unwrap(), mpsc::sync_channel(8));
         tokio::spawn(follow(sources, first, move |seeds| sender.send(seeds).unwrap()));
         for (path, text, names) in [
             (&file, "b=h:2", "ab"),
