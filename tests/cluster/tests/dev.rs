@@ -1,13 +1,17 @@
-//! Dev: does one command make a cluster, mind it and clear it away?
+//! Dev: does one command make a cluster, grow it, mind it and clear it away?
 
+use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command as Process;
+use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
+use api::cluster::Order;
 use nix::sys::signal::Signal;
+use serde_json::{Value, json};
 use tests::deadline::until;
-use tests::process::all_of;
-use tests::{Cluster, Command};
+use tests::process::{all_of, signal};
+use tests::{Cluster, Command, Node, Options, binary, released};
 
 const NOTICE_MAX: Duration = Duration::from_secs(5);
 const READY_MAX: Duration = Duration::from_secs(20);
@@ -116,4 +120,174 @@ async fn a_stop_during_the_start_leaves_nothing() {
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
     assert_eq!(all_of(&directory), [0; 0], "processes are left");
     cluster.resume(&[]).await;
+}
+
+fn add_node(cluster: &Cluster, args: &[&str]) -> Child {
+    let mut command = binary::command();
+    command.args(["dev", "add-node", "-o", "json", "--timeout", "2m", "--data-dir"]);
+    command.arg(cluster.directory()).args(args);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn added(asker: Child) -> Value {
+    let output = asker.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+fn failed(asker: Child, code: i32, words: &str) {
+    let output = asker.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && said.contains(words), "{output:?}");
+}
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+/// Waits until dev.json lists nodes with these ids.
+async fn lists(cluster: &Cluster, ids: &[u64]) {
+    until(&format!("the ids {ids:?} in dev.json"), READY_MAX, async || {
+        let text = fs::read_to_string(cluster.directory().join("dev.json")).unwrap();
+        let file: Value = serde_json::from_str(&text).unwrap();
+        if column(&file["nodes"], "node_id") == json!(ids) { Ok(()) } else { Err(text) }
+    })
+    .await;
+}
+
+fn founds_at_once(node: &Node) -> bool {
+    let environment = fs::read(format!("/proc/{}/environ", node.pid().unwrap())).unwrap();
+    String::from_utf8_lossy(&environment).contains("RDB_CLUSTER_FOUNDING_DELAY=0s")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).replicas(3)).await;
+    let (id, directory) = (cluster.cluster_id.clone(), cluster.directory());
+    assert!(founds_at_once(cluster.node(0)));
+    cluster.node(0).client.ok(&Command::put("dev", "kept")).await;
+
+    let planned = added(add_node(&cluster, &["--dry-run"]));
+    assert_eq!(planned["name"], "rdb_replica_1");
+    assert!(!directory.join("certs/rdb_replica_1.crt").exists());
+    let wanted = planned["peer"].as_str().unwrap().replace("localhost", "127.0.0.1");
+    let _taken = TcpListener::bind(wanted).unwrap();
+
+    // Nobody can join while the only member is paused, so the asker is still waiting.
+    cluster.node(0).pause();
+    let asker = add_node(&cluster, &[]);
+    lists(&cluster, &[1, 0]).await;
+    signal(asker.id(), Signal::SIGINT);
+    failed(asker, 130, "the same command waits for it again");
+    cluster.node(0).resume();
+    lists(&cluster, &[1, 2]).await;
+    let second = added(add_node(&cluster, &[]));
+    assert_eq!((&second["name"], &second["resumed"]), (&planned["name"], &json!(true)));
+    assert_ne!(second["peer"], planned["peer"]);
+    assert_eq!(column(&second["replicas"], "role"), json!(["learner", "learner"]));
+
+    let [waited, started] =
+        [add_node(&cluster, &[]), add_node(&cluster, &["--no-wait"])].map(added);
+    assert_ne!(waited["name"], started["name"]);
+    assert_eq!((&waited["done"], &started["done"]), (&json!(true), &json!(false)));
+    let what = "four nodes at rest, and no warning of the founder's seeds";
+    cluster
+        .wait_overview(what, |it| it.nodes.len() == 4 && it.steps.len() + it.warnings.len() == 0)
+        .await;
+    assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
+    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    failed(add_node(&cluster, &[]), 5, "no `rdb dev` is running");
+
+    fs::remove_dir_all(&cluster.node(0).data).unwrap();
+    cluster.resume(&[]).await;
+    assert!(!founds_at_once(cluster.node(0)));
+    lists(&cluster, &[5, 2, cluster.node(2).node_id, cluster.node(3).node_id]).await;
+    assert_eq!(cluster.cluster_id, id);
+    for node in &cluster.nodes {
+        assert_eq!(node.client.ok(&Command::get("dev", "kept")).await.triple().value, "kept");
+    }
+
+    cluster.end_dev(Signal::SIGTERM);
+    cluster.resume(&["--fresh"]).await;
+    assert_eq!(cluster.nodes.len(), 1);
+    assert!(!directory.join("rdb_replica_3").exists());
+}
+
+fn inspected(node: &Node, what: &str) -> Value {
+    let output = binary::inspect(&node.data, &[what, "-o", "json"]);
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+fn holds_only_the_meta_group(node: &Node) {
+    let summary = inspected(node, "summary");
+    assert_eq!(column(&summary["log"], "group"), json!([0]));
+    assert_eq!(column(&summary["state"], "group"), json!([0]));
+    assert_eq!(summary["nodes"][node.index]["state"], "removed");
+    assert_eq!(column(&inspected(node, "votes")["votes"], "group"), json!([0, 1]));
+    let drain = format!("mark node {} as draining", node.node_id);
+    assert!(inspected(node, "log").to_string().contains(&drain));
+    assert_eq!(inspected(node, "state")["topology"][0]["level"], 1);
+    assert_eq!(inspected(node, "verify")["problems"], json!([]));
+    let rebuilt = node.rebuild_state(1);
+    assert_eq!(rebuilt.status.code(), Some(3), "{rebuilt:?}");
+}
+
+async fn stays_down_and_touches_nothing(node: &Node) {
+    let files = [node.replication(), node.state(0)].map(|folder| folder.join("data.mdb"));
+    let read = || files.each_ref().map(|file| fs::read(file).unwrap());
+    let before = read();
+    node.start_through(&["env", "RDB_NODE_STAY_DOWN=true"].map(str::to_owned));
+    until("the word that it stays", READY_MAX, async || {
+        node.log().contains("stays up, not ready").then_some(()).ok_or_else(|| node.log())
+    })
+    .await;
+    let status = node.status().await.unwrap();
+    assert!(!status.ready && status.reason.unwrap().contains("was removed"));
+    let refused = node.send(&Command::put("dev", "late")).await.unwrap();
+    assert!(refused.status == 503 && refused.text().contains("was removed"), "{refused:?}");
+    node.terminate();
+    assert_eq!(node.run_to_end(&[], READY_MAX).await.code, Some(23));
+    assert!(read() == before, "it has changed its data");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
+    let mut cluster = Cluster::start_with(Options::default().groups(1).replicas(5)).await;
+    let drained = cluster.node(1);
+    cluster.order(Order::Drain(drained.name.clone())).await;
+    cluster.order(Order::Remove(drained.name.clone())).await;
+    lists(&cluster, &[1, 3, 4, 5]).await;
+    says(&cluster, &[&drained.name, "ended: exit status: 23"]).await;
+    assert!(!cluster.dev_output().contains("died"), "{}", cluster.dev_output());
+    holds_only_the_meta_group(drained);
+    stays_down_and_touches_nothing(drained).await;
+
+    // Neither this node nor `rdb dev` sees its removal.
+    cluster.end_dev(Signal::SIGKILL);
+    cluster.node(3).kill();
+    cluster.order(Order::Remove(cluster.node(3).name.clone())).await;
+    cluster.kill_all();
+    cluster.resume(&[]).await;
+    lists(&cluster, &[1, 3, 5]).await;
+    assert_eq!(cluster.dev_output().matches(": started, pid").count(), 5 + 3);
+    let config = fs::read_to_string(cluster.directory().join("node-0.toml")).unwrap();
+    assert!(!config.contains("rdb_replica_1") && !config.contains("rdb_replica_3"), "{config}");
+    assert_eq!(added(add_node(&cluster, &["--dry-run"]))["name"], "rdb_replica_5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_of_the_first_release_grows_once_dev_and_its_nodes_are_upgraded() {
+    let old = released::binary(released::OLDEST).await;
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).binary(&old)).await;
+    failed(add_node(&cluster, &[]), 5, "`rdb dev` is of release 0.1.0");
+    cluster.end_dev(Signal::SIGTERM);
+    cluster.use_binary(&binary::path());
+    // The old node must also start on a file that this build writes.
+    fs::remove_file(cluster.directory().join("node-0.toml")).unwrap();
+    cluster.resume(&["--program", old.to_str().unwrap()]).await;
+    failed(add_node(&cluster, &[]), 5, "upgrade rdb_replica_0");
+    cluster.end_dev(Signal::SIGTERM);
+    cluster.resume(&[]).await;
+    assert_eq!(added(add_node(&cluster, &[]))["node_id"], 2);
 }

@@ -53,7 +53,7 @@ fn every_view(node: &Node, cluster: &Cluster) {
 async fn a_running_and_a_stopped_node_show_log_votes_state_and_snapshots() {
     let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
     BULK.load(&cluster.clients()).await;
-    let node = cluster.node(1);
+    let node = cluster.holder(&[1, 2]).await;
     tests::deadline::until("a snapshot", READY_MAX, async || {
         if node.snapshots(1).is_empty() { Err("none yet".to_owned()) } else { Ok(()) }
     })
@@ -102,7 +102,7 @@ async fn one_flipped_bit_in_log_state_or_snapshot_is_found() {
     let marker = "a value that is easily found in a file ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     cluster.wait_caught_up(READY_MAX).await;
-    let node = cluster.node(2);
+    let node = cluster.holder(&[1, 2]).await;
     tests::deadline::until("a snapshot", READY_MAX, async || {
         if node.snapshots(1).is_empty() { Err("none yet".to_owned()) } else { Ok(()) }
     })
@@ -139,7 +139,7 @@ async fn a_node_with_a_damaged_value_never_shows_it() {
     let marker = "this value is going to be damaged on one disk ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     cluster.wait_caught_up(READY_MAX).await;
-    let node = cluster.node(3);
+    let node = cluster.holder(&[1, 2]).await;
     node.terminate();
     for gid in [1, 2] {
         let state = node.state(gid).join("data.mdb");
@@ -159,7 +159,7 @@ async fn a_node_with_a_damaged_value_never_shows_it() {
         Ok(())
     })
     .await;
-    for other in cluster.nodes.iter().filter(|other| other.index != 3) {
+    for other in cluster.nodes.iter().filter(|other| other.index != node.index) {
         let found = other.client.ok(&Command::get_key("rows", "marked")).await.triple();
         assert_eq!(found.value, marker);
     }
