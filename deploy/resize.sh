@@ -94,10 +94,14 @@ shrink() {
     wait_for_proxy
     look
     for name in $(nodes leaving); do
-        if has "$name" '"reachable":true'; then living+=" $name"; else remove "$name"; fi
+        if has "$name" '"reachable":true' || serves "$name"; then
+            living+=" $name"
+        else
+            remove "$name"
+        fi
     done
     # All at once, so that no replica moves to a node that goes next.
-    for name in $living; do rdbctl node drain "$name" --no-wait --quiet || stuck "$name"; done
+    for name in $living; do rdbctl node drain "$name" --no-wait || stuck "$name"; done
     for name in $living; do
         rdbctl node drain "$name" || stuck "$name"
         remove "$name"
