@@ -7,7 +7,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use tests::compose::root;
-use tests::{Cluster, binary, readme};
+use tests::{Cluster, Options, binary, readme};
 
 #[test]
 fn every_procedure_is_there_for_machines_and_for_containers() {
@@ -19,7 +19,7 @@ fn every_procedure_is_there_for_machines_and_for_containers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_block_for_machines_works() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with(Options::default().replicas(5)).await;
     let place = cluster.directory().join("place");
     fs::create_dir(&place).unwrap();
     symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
