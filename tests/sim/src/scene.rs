@@ -96,6 +96,7 @@ impl<'s, 'p> Scene<'s, 'p> {
     pub fn end(mut self) {
         self.reliable();
         self.mend();
+        (0..self.size()).for_each(|n| self.stand.empty_disk(n));
         self.start_all();
         // Clerks go when nobody can tell them anything any more.
         let Self { stand, own, runner, .. } = self;

@@ -18,7 +18,7 @@ const META: GroupId = GroupId::META;
 const TIMEOUTS: Duration = Duration::from_secs(2);
 
 /// Replicas that move.
-pub const ALL: [Scenario; 7] = [
+pub const ALL: [Scenario; 8] = [
     with_spare("groups_close_and_open", |scene| scene.under_load(groups_close_and_open))
         .with_snapshots(),
     with_spare("swap_leader_dies", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Kill))),
@@ -28,6 +28,7 @@ pub const ALL: [Scenario; 7] = [
         scene.under_load(|it| swap(it, META, Blow::Freeze))
     }),
     with_spare("swap_without_meta", |scene| scene.under_load(swap_without_meta)),
+    Scenario::new("swap_target_dies", 5, swap_target_dies).with_replicas(3),
     Scenario::new("founder_returns", 1, founder_returns).with_joiners(3).with_replicas(5),
 ];
 
@@ -131,6 +132,17 @@ fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
     scene.serves(old)?;
     ensure(scene.voters(leader, GROUP).contains(&old), || format!("{old} lost its vote"))?;
     scene.start_all();
+    scene.shows(leader, old, NodeState::Drained)
+}
+
+/// The node that is to take a replica dies while it copies. The other spare takes it, although
+/// dead nodes are never replaced here.
+fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Held {
+    let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
+    let old = one_of(&holders, &[leader])?;
+    scene.order(Order::Drain(scene.name(old)))?;
+    scene.until(CHANGE_MAX, "a copy begins", |scene| scene.holders() != holders)?;
+    scene.crash(one_of(&scene.holders(), &holders)?);
     scene.shows(leader, old, NodeState::Drained)
 }
 
