@@ -135,12 +135,19 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
     let any = cluster.node(0).client.clone();
     let value = "v".repeat(500 << 10);
     let put = |n: u32| Command::put_key("rows", &format!("k{n}"), &value);
-    let mut rows = 0;
+    let taken = async |what, n| {
+        let is_taken = async || written(&any, &put(n)).await.then_some(()).ok_or("no room".into());
+        until(what, REFUSED_MAX, is_taken).await;
+    };
+    // Writes of the last two seconds count up to three times, so a burst may have to wait.
+    let mut rows = 20;
+    for n in 0..rows {
+        taken("a row that fits", n).await;
+    }
     while written(&any, &put(rows)).await {
         rows += 1;
         assert!(rows < 200, "a map of 24 MiB took {rows} rows of 500 KiB");
     }
-    assert!(rows > 15, "only {rows} rows");
     for n in 0..rows {
         assert_eq!(any.ok(&Command::get_key("rows", &format!("k{n}"))).await.status, 200);
     }
@@ -149,10 +156,7 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
     for n in 0..rows / 2 {
         any.ok(&Command::delete_key("rows", &format!("k{n}"))).await;
     }
-    until("a write after deletes", REFUSED_MAX, async || {
-        written(&any, &put(0)).await.then_some(()).ok_or_else(|| "no room".to_owned())
-    })
-    .await;
+    taken("a write after deletes", 0).await;
 
     cluster.end_dev(Signal::SIGTERM);
     cluster.resume(&["--set", "storage.map_size=256MiB"]).await;
