@@ -28,7 +28,7 @@ const OPS_PER_SECOND: u64 = 334;
 const OVERHEAD: Duration = Duration::from_secs(3);
 
 /// The same for a change of nodes, which moves replicas there and back.
-const CHANGE_OVERHEAD: Duration = Duration::from_secs(14);
+const CHANGE_OVERHEAD: Duration = Duration::from_secs(5);
 /// Every change of nodes is among the first so many faults, which always fit into 300 s.
 const CHANGES_WITHIN: usize = 22;
 
