@@ -187,7 +187,7 @@ words! {
         Draining "draining" "Its replicas are moving away.";
         Drained "drained" "It only follows the meta group, and takes no replicas.";
         Leaving "leaving" "It was removed or wiped, and some group still has it.";
-        Dead "dead" "It has been silent for `cluster.replace_after`.";
+        Dead "dead" "It has been silent for `cluster.replace_after`, or since it was replaced.";
     }
 }
 

@@ -117,8 +117,8 @@ fn judge(verdict: Verdict, name: &str) -> Result<(), Failure> {
     Err(Failure::ChangeRefused(match verdict {
         Verdict::Done | Verdict::Already => return Ok(()),
         Verdict::Conflict => format!(
-            "without {name} too few nodes would be left: a group that has {VOTERS_MIN} voters \
-             keeps three, and any other keeps one; add a node first"
+            "without {name} too few nodes would be left: a group keeps {VOTERS_MIN} voters if \
+             it has so many, and one in any case; add a node first"
         ),
         _ => format!("{name} was removed; start it on an empty directory to have it join again"),
     }))

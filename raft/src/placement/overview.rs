@@ -102,8 +102,11 @@ impl Look<'_> {
         let will = |action| self.steps.iter().any(|it| it.node_id == id.0 && it.action == action);
         let takes = self.topology.replicas_of(id).any(|(_, it)| it.phase < Phase::Ready);
         let is_needed = policy::is_needed(self.topology, id);
+        // A process that has just started has not counted its silence, but sees it replaced.
+        let has_lost = self.topology.replicas_of(id).any(|(_, it)| it.phase == Phase::Left);
+        let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.answers(id);
         match self.topology.state(id) {
-            Some(State::Active) if self.health.dead.contains(&id) => NodeState::Dead,
+            Some(State::Active) if is_dead => NodeState::Dead,
             Some(State::Active) if takes || will(Action::Copy) || will(Action::Promote) => {
                 NodeState::Joining
             }

@@ -131,7 +131,12 @@ impl Choice<'_> {
 
     /// The nodes that shall hold it in the end; of the meta group, those that may vote.
     fn chosen(&self) -> Vec<NodeId> {
-        let is_fit = |id: &NodeId| self.holds(*id) || self.can_take(*id);
+        let Self { health, placement, .. } = *self;
+        let is_meta = self.group == GroupId::META;
+        let is_fit = |id: &NodeId| match is_meta {
+            true => votes(placement, *id) || !health.away.contains(id) && !health.dead.contains(id),
+            false => self.holds(*id) || self.can_take(*id),
+        };
         let mut chosen: Vec<_> = self.topology.active().filter(is_fit).collect();
         let (dead, silent) = (|id| self.health.dead.contains(&id), |id| !self.health.answers(id));
         let learns = |id| !self.placement.voters.contains(&id);
@@ -157,7 +162,7 @@ impl Choice<'_> {
         // Without a replacement a drain waits, and so does a removal that would leave too few.
         for (state, size) in [(State::Draining, self.size), (State::Leaving, VOTERS_MIN)] {
             let going = self.holders().filter(|id| self.topology.state(*id) == Some(state));
-            let mut going: Vec<_> = going.collect();
+            let mut going: Vec<_> = going.filter(|id| !is_meta || votes(placement, *id)).collect();
             going.sort_by_key(|id| learns(*id));
             going.truncate(size.min(self.size).saturating_sub(chosen.len()));
             chosen.extend(going);

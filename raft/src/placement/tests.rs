@@ -136,6 +136,20 @@ fn a_dead_node_is_replaced_only_by_one_with_room_and_counts_until_it_is_removed(
 }
 
 #[test]
+fn a_dead_voter_is_removed_though_the_only_spare_is_dead_too() {
+    let mut model = Model::new(5, 5);
+    model.start(6);
+    model.kill(1);
+    model.rest();
+    model.kill(2);
+    model.mark(2, State::Leaving).unwrap();
+    assert_eq!(model.rest(), "3 4 5 (6)");
+    assert_eq!(model.topology.state(NodeId(2)), Some(State::Removed));
+    model.revive(1);
+    assert_eq!(model.rest(), "1 3 4 5 6");
+}
+
+#[test]
 fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
     let mut model = Model::new(3, 3);
     model.start(4);
