@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use api::cluster::{Setting, Settings};
 use api::limits::{ROWS_PER_STEP, SHARDS};
 use api::service::Failure;
-use api::topology::Change;
+use api::topology::{Change, LEVEL};
 use api::{CollectionId, ConfigVersion, Content, GroupId, MetaOperation, Payload, Refusal};
 
 use crate::membership::identity::Adopted;
@@ -41,6 +41,7 @@ use crate::membership::view::Cluster;
 use crate::node::group::Group;
 use crate::placement::OWN_CALL;
 use crate::request::router::Router;
+use crate::transport::peers::Peer;
 
 /// How often a reconciler looks when nothing calls it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -143,12 +144,7 @@ impl Reconciler {
             return Ok(false);
         }
         // First, or a crash in between would leave a cluster that looks like an older release's.
-        if self.cluster.outdated().is_empty() {
-            let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
-            let settings = replicas.map(Setting::Replicas).into_iter();
-            let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
-            self.tell_meta(MetaOperation::Change(Change::Set(settings))).await?;
-        }
+        self.set_first_settings().await?;
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
         let operation = MetaOperation::Found {
             cluster: self.adopted.cluster_id,
@@ -161,6 +157,24 @@ impl Reconciler {
         CrashPoint::ClusterRegistered.reached();
         tracing::info!(cluster = %self.adopted.cluster_id, "the cluster is founded");
         Ok(true)
+    }
+
+    /// Unless a founder may run an older release. One that just missed a hello does not.
+    async fn set_first_settings(&self) -> Result<(), Failure> {
+        let peers = self.cluster.view().peers.clone();
+        let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
+        if let Some(peer) = peers.values().find(|peer| level(peer) < LEVEL) {
+            tracing::warn!(
+                "{} may run an older release, so cluster.replicas and cluster.replace_after are \
+                 not taken from the settings; give them with `rdbctl cluster set`",
+                peer.name
+            );
+            return Ok(());
+        }
+        let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
+        let settings = replicas.map(Setting::Replicas).into_iter();
+        let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
+        self.tell_meta(MetaOperation::Change(Change::Set(settings))).await
     }
 
     /// Starts to own shards that the map gives this group.

@@ -89,7 +89,11 @@ impl Look<'_> {
             node_id: id.0,
             address: member.peer.clone(),
             machine: match self.cluster.peer(id) {
-                Some(peer) => peer.contact.machine(),
+                Some(peer) => peer
+                    .contact
+                    .last_answer()
+                    .map(|it| it.machine.clone())
+                    .filter(|it| !it.is_empty()),
                 None => (id == self.cluster.me).then(|| self.node.machine.clone()),
             },
             state: self.state(id),

@@ -131,43 +131,46 @@ impl Choice<'_> {
 
     /// The nodes that shall hold it in the end; of the meta group, those that may vote.
     fn chosen(&self) -> Vec<NodeId> {
-        let Self { health, placement, .. } = *self;
-        let is_meta = self.group == GroupId::META;
-        let is_fit = |id: &NodeId| match is_meta {
-            true => votes(placement, *id) || !health.away.contains(id) && !health.dead.contains(id),
-            false => self.holds(*id) || self.can_take(*id),
-        };
-        let mut chosen: Vec<_> = self.topology.active().filter(is_fit).collect();
-        let (dead, silent) = (|id| self.health.dead.contains(&id), |id| !self.health.answers(id));
-        let learns = |id| !self.placement.voters.contains(&id);
-        match self.group {
-            GroupId::META => chosen.sort_by_cached_key(|&id| {
-                (dead(id), learns(id), silent(id), Reverse(self.load(id)))
-            }),
-            _ => chosen.sort_by_cached_key(|&id| {
-                let progress = Reverse(self.placement.phase(id));
-                let is_stuck = self.health.away.contains(&id) && progress.0 < Some(Phase::Ready);
-                (
-                    dead(id),
-                    is_stuck,
-                    !self.holds(id),
-                    silent(id),
-                    learns(id),
-                    progress,
-                    self.load(id),
-                )
-            }),
-        }
+        let (placement, is_meta) = (self.placement, self.group == GroupId::META);
+        let mut chosen = if is_meta { self.best_for_meta() } else { self.best_for_data() };
         chosen.truncate(self.size);
         // Without a replacement a drain waits, and so does a removal that would leave too few.
         for (state, size) in [(State::Draining, self.size), (State::Leaving, VOTERS_MIN)] {
             let going = self.holders().filter(|id| self.topology.state(*id) == Some(state));
             let mut going: Vec<_> = going.filter(|id| !is_meta || votes(placement, *id)).collect();
-            going.sort_by_key(|id| learns(*id));
+            going.sort_by_key(|id| !placement.voters.contains(id));
             going.truncate(size.min(self.size).saturating_sub(chosen.len()));
             chosen.extend(going);
         }
         chosen
+    }
+
+    /// The active nodes that could hold a data group, best first.
+    fn best_for_data(&self) -> Vec<NodeId> {
+        let Self { topology, health, placement, .. } = *self;
+        let mut fit =
+            Vec::from_iter(topology.active().filter(|id| self.holds(*id) || self.can_take(*id)));
+        fit.sort_by_cached_key(|&id| {
+            let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
+            let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
+            let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
+            // Whether to give its replica up; then, among too many holders, who stays.
+            ((dead, stuck, !self.holds(id)), (silent, learns, Reverse(phase), self.load(id)))
+        });
+        fit
+    }
+
+    /// The active nodes that could vote in the meta group, best first.
+    fn best_for_meta(&self) -> Vec<NodeId> {
+        let Self { topology, health, placement, .. } = *self;
+        let is_gone = |id| health.away.contains(&id) || health.dead.contains(&id);
+        let mut fit =
+            Vec::from_iter(topology.active().filter(|id| votes(placement, *id) || !is_gone(*id)));
+        fit.sort_by_cached_key(|&id| {
+            let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
+            (dead, !placement.voters.contains(&id), silent, Reverse(self.load(id)))
+        });
+        fit
     }
 
     /// Who shall vote next. Nobody is promoted who has not caught up, or is silent.

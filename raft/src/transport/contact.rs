@@ -23,7 +23,7 @@ pub(crate) struct Contact {
 #[derive(Default)]
 struct Heard {
     answer: Option<Arc<HelloResponse>>,
-    machine: Option<String>,
+    last_answer: Option<Arc<HelloResponse>>,
     answered: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
@@ -39,7 +39,7 @@ impl Contact {
         let mut heard = self.heard.lock();
         heard.answer = answer.cloned().map(Arc::new);
         let Some(hello) = answer else { return };
-        heard.machine = Some(hello.machine.clone()).filter(|machine| !machine.is_empty());
+        heard.last_answer = heard.answer.clone();
         let incarnation = Incarnation::try_from(&*hello.incarnation);
         heard.answered.extend(incarnation.map(|it| (it, Instant::now())));
         if hello.state() == State::Empty {
@@ -64,9 +64,9 @@ impl Contact {
         self.heard.lock().answer.clone()
     }
 
-    /// The machine on which it answered last.
-    pub(crate) fn machine(&self) -> Option<String> {
-        self.heard.lock().machine.clone()
+    /// Its last answer, however old.
+    pub(crate) fn last_answer(&self) -> Option<Arc<HelloResponse>> {
+        self.heard.lock().last_answer.clone()
     }
 
     /// For how long this incarnation has not answered.
