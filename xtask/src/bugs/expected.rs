@@ -70,8 +70,8 @@ pub(crate) const EXPECTED: [Expected; 18] = [
     Expected { bug: "vote-before-sync", layer: SCRIPTS, says: &["wal/script.rs"] },
     Expected {
         bug: "applied-apart",
-        layer: sim(8),
-        says: &["(convergence)", "(durability)", "(version_order)"],
+        layer: units("state", "store::tests::crash::a_crash_while_applying_leaves_whole_chunks"),
+        says: &["a state of the log, not a mix"],
     },
     Expected {
         bug: "owner-unchecked",
