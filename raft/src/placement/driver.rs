@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! * C4: only voters stand or are handed leadership, and no leader takes its own vote away.
+//! * C4: only voters are handed leadership or keep it, and no leader takes its own vote away.
 //! * M8: a leader acts only on a placement that it read in its own term, and reports one only
 //!   if it still led after that. So no later membership follows an earlier placement.
 
@@ -63,7 +63,8 @@ impl Driver<'_> {
             group.reader.read_index(false, OWN_CALL.timeout).await?;
             return router.change(cluster, turn).await;
         }
-        if placement.settled { Ok(false) } else { self.settle().await }
+        let is_done = placement.settled && placement.voters.contains(&cluster.me);
+        if is_done { Ok(false) } else { self.settle().await }
     }
 
     /// Lets a waiting replica begin, if its node is free (M7).
@@ -125,6 +126,10 @@ pub(super) fn next(
     near: &BTreeSet<NodeId>,
 ) -> Next {
     let (voting, wanted) = (majority::ids(voters), &placement.voters);
+    // openraft elects a former voter for as long as it does not know its demotion committed.
+    if !voting.contains(&leader) {
+        return Next::HandOver(&voting & near);
+    }
     let all: BTreeSet<_> = placement.nodes(Phase::is_member).chain(voting.clone()).collect();
     if all != *members {
         let dropped = all.is_subset(members);

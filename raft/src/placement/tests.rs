@@ -306,6 +306,14 @@ fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() 
 }
 
 #[test]
+fn c4_a_leader_that_was_elected_while_it_was_demoted_hands_over() {
+    let placement = Model::new(4, 5).topology.groups[&GROUP].clone();
+    let (voters, members) = ([ids([1, 2, 3])], ids([1, 2, 3, 4]));
+    let next = driver::next(NodeId(4), (&voters, &members), &placement, &ids([2, 3]));
+    assert_eq!(next, Next::HandOver(ids([2, 3])));
+}
+
+#[test]
 fn the_stored_form_of_a_topology_is_pinned() {
     let topology = Topology::default().founded([(NodeId(1), member(1, 1))].into(), 0);
     let form = concat!(
