@@ -1,11 +1,17 @@
-//! Cluster: what an operator sees of nodes and replicas, and may ask for.
+//! Cluster: what an operator sees of nodes, groups and shards, and may ask for.
 //!
 //! The JSON of `/v1/cluster` and `/v1/nodes`. A field or a word may be added; a reader ignores
 //! fields that it does not know, and takes such words for `unknown`.
 
+mod shards;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub use shards::{Map, MapGroup, Moves, Progress, Transfer};
+
+use crate::ShardSet;
 
 /// What the meta group keeps for the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +39,7 @@ pub enum Setting {
     ReplaceAfterMs(Option<u64>),
 }
 
-/// What an operator asks for. Asking twice is asking once.
+/// What an operator asks for. Asking twice is asking once, but for `AddGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Moves leaders and replicas away from the node of this name.
@@ -44,6 +50,31 @@ pub enum Order {
     Remove(String),
     /// Changes settings, all or none.
     Set(Vec<Setting>),
+    /// Makes one more data group, which takes its share of the shards.
+    AddGroup {
+        /// How many replicas it has; `None`: `cluster.replicas`.
+        replicas: Option<usize>,
+    },
+    /// Moves a group's shards away, and ends it.
+    RemoveGroup {
+        /// The group.
+        gid: u32,
+        /// The cluster's id, as consent that every row is deleted if this is the last group.
+        last: Option<String>,
+    },
+    /// Takes that back.
+    KeepGroup(u32),
+    /// Moves shards to a group, and keeps them there.
+    Pin {
+        /// The shards.
+        shards: ShardSet,
+        /// The group.
+        to: u32,
+    },
+    /// Lets them move again.
+    Unpin(ShardSet),
+    /// Spreads the leaders over the machines at once.
+    BalanceLeaders,
 }
 
 /// The answer to an [`Order`].
@@ -57,6 +88,29 @@ pub struct Plan {
     pub node_id: Option<u64>,
     /// What is left to do in the cluster.
     pub steps: Vec<Step>,
+    /// As `version`, for the number of the map.
+    #[serde(default)]
+    pub config: u64,
+    /// The group that the order makes or names.
+    #[serde(default)]
+    pub group: Option<u32>,
+    /// The shards that are left to move in the cluster.
+    #[serde(default)]
+    pub transfers: Vec<Transfer>,
+    /// The leaders that the order changes.
+    #[serde(default)]
+    pub handovers: Vec<Handover>,
+}
+
+/// A group that another node shall lead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The group.
+    pub gid: u32,
+    /// The node that leads it.
+    pub from: String,
+    /// The one that shall.
+    pub to: String,
 }
 
 /// One thing that will happen to a replica.
@@ -87,10 +141,19 @@ pub struct Overview {
     pub removed: Vec<Removed>,
     /// All groups, also those without a replica on the node that answers.
     pub groups: Vec<Group>,
-    /// What is left to do; empty when the cluster is at rest.
+    /// What is left to do with replicas.
     pub steps: Vec<Step>,
     /// What an operator should see to.
     pub warnings: Vec<Warning>,
+    /// The number of the latest [`Map`].
+    #[serde(default)]
+    pub config: u64,
+    /// The shards that are moving or will move.
+    #[serde(default)]
+    pub transfers: Vec<Transfer>,
+    /// What would spread the leaders over the machines.
+    #[serde(default)]
+    pub handovers: Vec<Handover>,
 }
 
 /// A node of the cluster.
@@ -139,6 +202,9 @@ pub struct Group {
     pub leader: Option<String>,
     /// Shards it owns.
     pub shards: usize,
+    /// Whether it comes, stays or goes.
+    #[serde(default)]
+    pub state: GroupState,
 }
 
 /// Something that does not mend itself.
@@ -192,6 +258,25 @@ words! {
 }
 
 words! {
+    /// Whether a group comes, stays or goes.
+    GroupState {
+        Forming "forming" "It is new, and has had no leader yet.";
+        Active "active" "It takes its share of the shards.";
+        Leaving "leaving" "Its shards are moving away.";
+        Closing "closing" "It was among the last groups, and its rows are being deleted.";
+    }
+}
+
+words! {
+    /// How far a [`Transfer`] is.
+    Stage {
+        Waiting "waiting" "It has not begun.";
+        Copying "copying" "The shards are copied; their source still owns them.";
+        Clearing "clearing" "The target owns them, and the source deletes its rows.";
+    }
+}
+
+words! {
     /// What a replica is to its group.
     Role {
         Voter "voter" "It counts in majorities.";
@@ -219,6 +304,8 @@ words! {
         SingleVoter "single_voter" "Of several nodes one votes: if it is lost, nothing heals.";
         UpgradePending "upgrade_pending" "Changes wait for nodes that may run release 0.1.0.";
         LoneSeeds "lone_seeds" "A node's `peer.seeds` names no other node of the cluster.";
+        NoGroups "no_groups" "The cluster has no data group, and refuses writes.";
+        MovesFail "moves_fail" "Moves between two groups were aborted several times in a row.";
     }
 }
 
@@ -229,16 +316,42 @@ impl Overview {
         self.nodes.iter().rfind(|node| node.name == name)
     }
 
+    /// Whether it is from after the order that was answered with `plan`.
+    #[must_use]
+    pub fn knows(&self, plan: &Plan) -> bool {
+        self.version >= plan.version && self.config >= plan.config
+    }
+
     /// Whether the order that was answered with `plan` is carried out.
     #[must_use]
     pub fn has_done(&self, order: &Order, plan: &Plan) -> bool {
         let node = self.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
-        self.version >= plan.version
+        let gid = plan.group.unwrap_or_default();
+        let group = self.groups.iter().find(|group| group.gid == gid);
+        // What is held up elsewhere does not keep an order open.
+        let rests = |concerns: &dyn Fn(&Transfer) -> bool| {
+            self.transfers.iter().all(|it| it.obstacle.is_some() && !concerns(it))
+        };
+        self.knows(plan)
             && match order {
                 Order::Drain(_) => node.is_none_or(|node| node.state == NodeState::Drained),
                 Order::Remove(_) => node.is_none(),
                 Order::Undrain(_) | Order::Set(_) => {
                     !plan.steps.iter().any(|step| self.steps.contains(step))
+                }
+                Order::AddGroup { .. } | Order::KeepGroup(_) => {
+                    group.is_none_or(|group| group.state != GroupState::Forming)
+                        && self.groups.iter().all(|group| group.state != GroupState::Closing)
+                        && rests(&|it| it.to == gid)
+                }
+                Order::RemoveGroup { .. } => group.is_none(),
+                Order::Pin { shards, .. } | Order::Unpin(shards) => {
+                    rests(&|it| it.shards.overlaps(*shards))
+                }
+                Order::BalanceLeaders => {
+                    let changed = |gid| plan.handovers.iter().any(|it| it.gid == gid);
+                    !self.handovers.iter().any(|it| changed(it.gid))
+                        && !self.groups.iter().any(|it| changed(it.gid) && it.leader.is_none())
                 }
             }
     }

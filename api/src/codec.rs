@@ -123,6 +123,27 @@ impl Reader {
         Ok(items)
     }
 
+    /// Takes items with their number in front, `most` at most.
+    pub fn counted<T>(
+        &mut self,
+        field: &'static str,
+        most: usize,
+        mut item: impl FnMut(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<Vec<T>, Malformed> {
+        match self.u32(field)? as usize {
+            count if count > most => Err(Malformed::TooMany { field, most }),
+            count => (0..count).map(|_| item(self)).collect(),
+        }
+    }
+
+    /// Takes a byte that is 0 or 1.
+    pub fn flag(&mut self, field: &'static str) -> Result<bool, Malformed> {
+        match self.u8(field)? {
+            tag @ 2.. => Err(Malformed::UnknownTag { field, tag: tag.into() }),
+            tag => Ok(tag == 1),
+        }
+    }
+
     /// Checks that nothing is left.
     pub fn end(self) -> Result<(), Malformed> {
         match self.rest.len() {
@@ -147,4 +168,10 @@ pub fn put_bytes(form: &mut BytesMut, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("limits keep fields far below 4 GiB");
     form.put_u32(length);
     form.put_slice(bytes);
+}
+
+/// Appends items with their number in front.
+pub fn put_counted<T>(form: &mut BytesMut, items: &[T], put: impl Fn(&T, &mut BytesMut)) {
+    form.put_u32(u32::try_from(items.len()).expect("limits keep lists short"));
+    items.iter().for_each(|item| put(item, form));
 }

@@ -69,6 +69,12 @@ number_id!(
     u64
 );
 
+number_id!(
+    /// One attempt to move shards between two groups: the config in which it began.
+    MoveId,
+    u64
+);
+
 impl GroupId {
     /// The group that knows the nodes, groups, shard map and collections.
     pub const META: Self = Self(0);

@@ -5,14 +5,16 @@
 //! * [`figures`]: what a node measures of itself, as values without names.
 //! * [`limits`]: every bound of the system, in one place, with its reason.
 //! * [`budget`]: the memory that bodies of requests and answers may take.
-//! * [`cluster`]: what an operator sees of nodes and replicas, and may ask for.
+//! * [`cluster`]: what an operator sees of nodes, groups and shards, and may ask for.
 //! * [`command`]: what can be replicated in a data group, and its log form.
 //! * [`majority`]: when enough nodes agree.
 //! * [`meta`]: what can be replicated in the meta group, and its log form.
 //! * [`meter`]: counters and distributions, counted where things happen.
+//! * [`moves`]: the entries that carry shards from one data group's log to another's.
 //! * [`payload`]: one log entry's content: a batch of commands or a system step.
 //! * [`outcome`]: what the state machine answers. A replicated value, never an error.
 //! * [`refusal`]: why a node will not serve a call now, and whether it was applied.
+//! * [`reshard`]: what the meta group decides about groups and moves.
 //! * [`service`]: what a node does for its doors: requests, answers, failures.
 //! * [`shard`]: which shard a key is in.
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
@@ -37,9 +39,11 @@ pub mod limits;
 pub mod majority;
 pub mod meta;
 pub mod meter;
+pub mod moves;
 pub mod outcome;
 pub mod payload;
 pub mod refusal;
+pub mod reshard;
 pub mod service;
 pub mod shard;
 pub mod snapshot;
@@ -53,10 +57,11 @@ mod hostile;
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{
-    ClusterId, CollectionId, ConfigVersion, Epoch, Fingerprint, GroupId, Incarnation, NodeId,
-    RequestId, ShardId,
+    ClusterId, CollectionId, ConfigVersion, Epoch, Fingerprint, GroupId, Incarnation, MoveId,
+    NodeId, RequestId, ShardId,
 };
 pub use meta::{Member, MetaCommand, MetaOperation};
 pub use outcome::{Answer, Answers, Outcome, Rejection, Verdict};
 pub use payload::{Content, Payload};
 pub use refusal::{Applied, Refusal};
+pub use shard::ShardSet;

@@ -9,8 +9,14 @@ use std::time::Duration;
 /// Shards of a cluster. A constant of the format: it decides where keys live.
 pub const SHARDS: u16 = 1024;
 
-/// Data groups a cluster may be founded with. Each costs tasks and a timer on every node.
+/// Data groups at a time. Each costs two threads on every node that holds it.
 pub const GROUPS_MAX: u32 = 64;
+
+/// Changes of the shard map that can be looked up afterwards. Each is a small row.
+pub const MAP_CHANGES_KEPT: u64 = 100_000;
+
+/// Rows in one entry of a move, and remembered requests: clients wait while it is applied.
+pub const PART_ITEMS_MAX: usize = 4_096;
 
 /// Nodes a cluster may be founded with.
 pub const NODES_MAX: usize = 9;

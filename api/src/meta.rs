@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
+use crate::reshard::Reshard;
 use crate::topology::{self, Change};
 
 /// One node as the others know it: its name, where peers reach it, and which
@@ -88,6 +89,8 @@ pub enum MetaOperation {
     },
     /// Changes nodes, replicas or settings. The outcome has the topology's version.
     Change(Change),
+    /// Changes groups, pins or moves.
+    Reshard(Reshard),
 }
 
 const OPERATION_FOUND: u8 = 1;
@@ -97,6 +100,7 @@ const OPERATION_ACK_FENCE: u8 = 4;
 const OPERATION_ACK_SWEPT: u8 = 5;
 const OPERATION_INDEX_VALUES: u8 = 6;
 const OPERATION_CHANGE: u8 = 7;
+const OPERATION_RESHARD: u8 = 8;
 
 impl MetaCommand {
     /// The command's log form.
@@ -131,7 +135,12 @@ impl MetaOperation {
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let mut form = BytesMut::new();
-        self.encode(&mut form);
+        let mut asked = self.clone();
+        // The proposer chooses them, and may choose others for a retry.
+        if let Self::Reshard(Reshard::AddGroup { voters, .. }) = &mut asked {
+            voters.clear();
+        }
+        asked.encode(&mut form);
         Fingerprint(xxh3_64(&form))
     }
 
@@ -166,6 +175,10 @@ impl MetaOperation {
                 form.put_u8(OPERATION_CHANGE);
                 put_bytes(form, &topology::encode(change));
             }
+            Self::Reshard(reshard) => {
+                form.put_u8(OPERATION_RESHARD);
+                put_bytes(form, &topology::encode(reshard));
+            }
             Self::IndexValues { collection } => {
                 form.put_u8(OPERATION_INDEX_VALUES);
                 form.put_u32(collection.0);
@@ -195,6 +208,7 @@ impl MetaOperation {
             OPERATION_INDEX_VALUES => {
                 Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
             }
+            OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
         })

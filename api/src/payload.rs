@@ -8,8 +8,10 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes};
-use crate::id::{CollectionId, ConfigVersion, Epoch, ShardId};
-use crate::limits::{BATCH_COMMANDS_MAX, SHARDS};
+use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
+use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
+use crate::moves::Step;
+use crate::reshard::Watermark;
 
 /// One log entry's content, as bytes. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -50,6 +52,25 @@ pub enum Content {
         /// How many rows at most.
         rows_max: u32,
     },
+    /// A step of a move. Its one answer is `Done` if it was taken.
+    Move(MoveId, Step),
+    /// Tells a group that never had a shard what happened before it was made.
+    Prepare(Prepare),
+    /// The group serves nothing from here on: the cluster's last groups are removed.
+    Close,
+}
+
+/// What a new group must know of some collections, and of groups that were closed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Prepare {
+    /// As of this config.
+    pub config: ConfigVersion,
+    /// Its versions and its requests come after this.
+    pub watermark: Watermark,
+    /// The collection that `collections` begins with.
+    pub first: CollectionId,
+    /// For consecutive ids: whether it is searched by value; `None` if it was dropped.
+    pub collections: Vec<Option<bool>>,
 }
 
 const VERSION: u8 = 1;
@@ -58,6 +79,9 @@ const KIND_ASSIGN: u8 = 2;
 const KIND_FENCE: u8 = 3;
 const KIND_SWEEP: u8 = 4;
 const KIND_INDEX: u8 = 5;
+const KIND_MOVE: u8 = 6;
+const KIND_PREPARE: u8 = 7;
+const KIND_CLOSE: u8 = 8;
 
 impl Payload {
     /// Frames `content`, stamped with the leader's time.
@@ -87,6 +111,17 @@ impl Payload {
 }
 
 impl Content {
+    /// The time that a group has at least once it applies this: that of the groups whose
+    /// requests it takes over.
+    #[must_use]
+    pub fn earliest_ms(&self) -> u64 {
+        match self {
+            Self::Move(_, Step::Import(part)) => part.time_ms,
+            Self::Prepare(prepare) => prepare.watermark.time_ms.saturating_add(1),
+            _ => 0,
+        }
+    }
+
     fn kind(&self) -> u8 {
         match self {
             Self::Commands(_) => KIND_COMMANDS,
@@ -94,6 +129,9 @@ impl Content {
             Self::Fence { .. } => KIND_FENCE,
             Self::Sweep { .. } => KIND_SWEEP,
             Self::Index { .. } => KIND_INDEX,
+            Self::Move(..) => KIND_MOVE,
+            Self::Prepare(_) => KIND_PREPARE,
+            Self::Close => KIND_CLOSE,
         }
     }
 
@@ -101,7 +139,8 @@ impl Content {
         match self {
             Self::Commands(commands) => 16 + commands.iter().map(|c| c.len() + 4).sum::<usize>(),
             Self::Assign { shards, .. } => 32 + 2 * shards.len(),
-            Self::Fence { .. } | Self::Sweep { .. } | Self::Index { .. } => 32,
+            Self::Move(_, Step::Import(part)) => part.bytes(),
+            _ => 32,
         }
     }
 
@@ -122,6 +161,18 @@ impl Content {
                 form.put_u32(collection.0);
                 form.put_u32(*rows_max);
             }
+            Self::Move(id, step) => {
+                form.put_u64(id.0);
+                step.encode(form);
+            }
+            Self::Prepare(Prepare { config, watermark, first, collections }) => {
+                form.put_u64(config.0);
+                form.put_u64(watermark.sequence);
+                form.put_u64(watermark.time_ms);
+                form.put_u32(first.0);
+                form.extend(collections.iter().map(|indexed| indexed.map_or(2, u8::from)));
+            }
+            Self::Close => {}
         }
     }
 
@@ -149,6 +200,22 @@ impl Content {
                 collection: CollectionId(reader.u32("collection")?),
                 rows_max: reader.u32("rows at most")?,
             },
+            KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), Step::decode(reader)?),
+            KIND_PREPARE => Self::Prepare(Prepare {
+                config: ConfigVersion(reader.u64("config")?),
+                watermark: Watermark {
+                    sequence: reader.u64("sequence")?,
+                    time_ms: reader.u64("group time")?,
+                },
+                first: CollectionId(reader.u32("collection")?),
+                collections: reader.list("collections", COLLECTIONS_MAX, |form| {
+                    match form.u8("collection")? {
+                        tag @ 0..=2 => Ok((tag < 2).then_some(tag == 1)),
+                        tag => Err(Malformed::UnknownTag { field: "collection", tag: tag.into() }),
+                    }
+                })?,
+            }),
+            KIND_CLOSE => Self::Close,
             _ => return Err(Malformed::UnknownTag { field: "payload kind", tag: kind.into() }),
         })
     }

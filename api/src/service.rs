@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::{Order, Plan};
+use crate::cluster::{Map, Moves, Order, Plan};
 use crate::command::Operation;
 use crate::figures::Figures;
 use crate::id::{GroupId, RequestId, ShardId};
@@ -66,6 +66,16 @@ pub trait Service: Send + Sync + 'static {
         order: Order,
         dry_run: bool,
     ) -> impl Future<Output = Result<Plan, Failure>> + Send;
+
+    /// The configuration with this number, or the latest, which is read linearizably.
+    fn map(
+        &self,
+        call: Call,
+        number: Option<u64>,
+    ) -> impl Future<Output = Result<Map, Failure>> + Send;
+
+    /// The shards that move, as far as this node knows. Needs no majority.
+    fn moves(&self, call: Call) -> impl Future<Output = Result<Moves, Failure>> + Send;
 
     /// Takes note that every group here shall take a snapshot. Returns at once:
     /// cheap however often it is called.
@@ -299,6 +309,36 @@ pub enum Failure {
         /// The names that there are.
         nodes: Vec<String>,
     },
+    /// The cluster has no data group of this id.
+    #[error("there is no data group {gid}; the data groups are {groups:?}")]
+    NoSuchGroup {
+        /// What was asked for.
+        gid: u32,
+        /// The ids that there are.
+        groups: Vec<u32>,
+    },
+    /// The configuration is forgotten, or yet to come.
+    #[error(
+        "configuration {number} {}; there are {oldest} to {latest}",
+        if number < oldest { "is older than those that are kept" } else { "does not exist yet" }
+    )]
+    NoSuchMap {
+        /// What was asked for.
+        number: u64,
+        /// The first that is kept.
+        oldest: u64,
+        /// The last.
+        latest: u64,
+    },
+    /// The last group was removed; the operator adds one.
+    #[error("the cluster has no data group; add one with `rdbctl group add`")]
+    NoGroups,
+    /// No group served the shard in time; the client tries again.
+    #[error("shard {shard} is between two groups; try again, and see `rdbctl moves`")]
+    ShardMoving {
+        /// The shard.
+        shard: ShardId,
+    },
     /// The cluster cannot change so; the text says what the operator does first.
     #[error("{0}")]
     ChangeRefused(String),
@@ -326,6 +366,10 @@ impl Failure {
             | Self::BadCursor
             | Self::Indexing
             | Self::NoSuchNode { .. }
+            | Self::NoSuchGroup { .. }
+            | Self::NoSuchMap { .. }
+            | Self::NoGroups
+            | Self::ShardMoving { .. }
             | Self::ChangeRefused(_)
             | Self::UpgradePending { .. } => Applied::No,
             // An earlier attempt under this id may have run.
@@ -345,6 +389,10 @@ impl Failure {
             Self::BadCursor => "bad_cursor",
             Self::Indexing => "indexing",
             Self::NoSuchNode { .. } => "no_such_node",
+            Self::NoSuchGroup { .. } => "no_such_group",
+            Self::NoSuchMap { .. } => "no_such_map",
+            Self::NoGroups => "no_groups",
+            Self::ShardMoving { .. } => "shard_moving",
             Self::ChangeRefused(_) => "change_refused",
             Self::UpgradePending { .. } => "upgrade_pending",
         }

@@ -9,6 +9,10 @@
 //!   dedup item of its first attempt.
 //! * P2: groups share the shards evenly: counts differ by at most one.
 
+mod set;
+
+pub use set::{BadShards, ShardSet};
+
 use crate::limits::SHARDS;
 use crate::{GroupId, ShardId};
 use bytes::Bytes;

@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! * M5: a node id is given once, and ends only when no group has it.
+//! * M5: the id of a node or a group is given once. A node's ends only when no group has it.
 //! * M6: only a replica that has caught up votes, and only one that votes no more leaves.
 //! * M7: a node copies one replica at a time, and gets none of a group before it has deleted
 //!   its last one.
@@ -27,7 +27,10 @@ use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
 /// The highest level that this build reads. Release 0.1.0 reads 0, which has no [`Change`].
-pub const LEVEL: u32 = 1;
+pub const LEVEL: u32 = crate::reshard::LEVEL;
+
+/// The level from which nodes and replicas change.
+pub const NODES_LEVEL: u32 = 1;
 
 /// Fewer voters survive no loss: no drain and no removal takes a group below it.
 pub const VOTERS_MIN: usize = 3;
@@ -46,6 +49,9 @@ pub struct Topology {
     pub nodes: BTreeMap<NodeId, Node>,
     /// Every group, the meta group included.
     pub groups: BTreeMap<GroupId, Placement>,
+    /// The highest id of a group that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_ended: Option<GroupId>,
 }
 
 /// A node on record.
@@ -86,6 +92,33 @@ pub struct Placement {
     pub settled_voters: BTreeSet<NodeId>,
     /// Its replicas, also those that come and go.
     pub replicas: BTreeMap<NodeId, Replica>,
+    /// How many it shall have; `None`: `cluster.replicas`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<usize>,
+    /// Whether the group comes, stays or goes.
+    #[serde(default, skip_serializing_if = "Life::is_active")]
+    pub life: Life,
+}
+
+/// The life of a group, in order. One that has ended is not on record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Life {
+    /// It has had no leader yet. Its voters are its first membership, and cannot change.
+    Forming,
+    /// It may get shards.
+    #[default]
+    Active,
+    /// It gives its shards away.
+    Leaving,
+    /// No group was left to take them: it stops serving, and its rows are deleted.
+    Closing,
+}
+
+impl Life {
+    fn is_active(&self) -> bool {
+        *self == Self::Active
+    }
 }
 
 /// One stay of a group on a node.
@@ -125,7 +158,14 @@ impl Phase {
 impl Default for Topology {
     fn default() -> Self {
         let settings = Settings { replicas: None, ..Settings::default() };
-        Self { version: 0, level: 0, settings, nodes: BTreeMap::new(), groups: BTreeMap::new() }
+        Self {
+            version: 0,
+            level: 0,
+            settings,
+            nodes: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            last_ended: None,
+        }
     }
 }
 
@@ -133,11 +173,7 @@ impl Topology {
     /// With these founders, who all vote in the meta group and in so many data groups.
     #[must_use]
     pub fn founded(self, founders: BTreeMap<NodeId, Member>, groups: u32) -> Self {
-        let voters: BTreeSet<_> = founders.keys().copied().collect();
-        let replica = Replica { stay: 0, phase: Phase::Ready };
-        let replicas = voters.iter().map(|id| (*id, replica)).collect();
-        let settled_voters = voters.clone();
-        let placement = Placement { version: 0, settled: true, voters, settled_voters, replicas };
+        let placement = Placement::founded(founders.keys().copied().collect(), 0);
         let node = |(id, member)| (id, Node { member, state: State::Active });
         Self {
             nodes: founders.into_iter().map(node).collect(),
@@ -146,6 +182,29 @@ impl Topology {
                 .collect(),
             ..self
         }
+    }
+
+    /// The data groups.
+    pub fn data_groups(&self) -> impl DoubleEndedIterator<Item = (GroupId, &Placement)> {
+        self.groups.range(GroupId(1)..).map(|(gid, placement)| (*gid, placement))
+    }
+
+    /// How far a data group is in its life.
+    #[must_use]
+    pub fn life(&self, group: GroupId) -> Option<Life> {
+        self.groups.get(&group).filter(|_| group != GroupId::META).map(|placement| placement.life)
+    }
+
+    /// The highest id that a group has had.
+    #[must_use]
+    pub fn last_group(&self) -> GroupId {
+        self.groups.keys().next_back().copied().max(self.last_ended).unwrap_or_default()
+    }
+
+    /// Whether the group was there, and is gone for good.
+    #[must_use]
+    pub fn has_ended(&self, group: GroupId) -> bool {
+        Some(group) <= self.last_ended && !self.groups.contains_key(&group)
     }
 
     /// The nodes that are not removed.
@@ -190,6 +249,15 @@ impl Topology {
 }
 
 impl Placement {
+    /// Of a group that begins with these voters, in this version of the topology.
+    #[must_use]
+    pub fn founded(voters: BTreeSet<NodeId>, version: u64) -> Self {
+        let replica = Replica { stay: version, phase: Phase::Ready };
+        let replicas = voters.iter().map(|id| (*id, replica)).collect();
+        let settled_voters = voters.clone();
+        Self { version, settled: true, voters, settled_voters, replicas, ..Self::default() }
+    }
+
     /// How far the node's replica is.
     #[must_use]
     pub fn phase(&self, node: NodeId) -> Option<Phase> {

@@ -96,6 +96,24 @@ crash_points! {
     LearnerDropped "learner-dropped" "It has dropped a member, which is not reported yet.";
     ReplicaStateDeleted "replica-state-deleted" "A lost replica's state is gone, its log is there.";
     ReplicaDeleted "replica-deleted" "Its log is gone too, which is not reported yet.";
+    GroupOpened "group-opened" "A new group's leader has reported that it leads.";
+    GroupPrepared "group-prepared" "It has the fences of earlier drops, and no shard yet.";
+    GroupClosed "group-closed" "A last group has stopped serving, which is not reported yet.";
+    GroupEnded "group-ended" "The meta leader has ended an empty group.";
+    GroupLogDeleted "group-log-deleted" "An ended group's log is gone, its state is there.";
+    MoveBegun "move-begun" "The meta leader has begun a move.";
+    MoveReceiving "move-receiving" "Its target expects the shards.";
+    MoveSending "move-sending" "Its source notes which rows change.";
+    MoveImported "move-imported" "The target has taken in a part that is not the last.";
+    MoveFrozen "move-frozen" "The source has stopped serving the shards.";
+    MoveComplete "move-complete" "The target has the last part, and nothing is decided.";
+    MoveCommitted "move-committed" "The meta group has given it the shards.";
+    MoveActivated "move-activated" "It serves them.";
+    MoveReleased "move-released" "The source knows that it has lost them.";
+    MoveCleared "move-cleared" "A group has deleted some of what a move left.";
+    MoveFinished "move-finished" "It has reported that it is done with the move.";
+    MoveAborted "move-aborted" "The meta group has aborted a move.";
+    MoveCancelled "move-cancelled" "One of its groups has taken note of that.";
 }
 
 impl CrashPoint {

@@ -49,6 +49,10 @@ bugs! {
     /// A command is not asked at apply whether the group owns its shard; only the
     /// router looks, whose map may be old.
     OwnerUnchecked = "owner-unchecked",
+    /// A move leaves the remembered requests behind, so that a retry runs again (O3).
+    RequestsLeftBehind = "requests-left-behind",
+    /// The source of a committed move serves the shards again, beside the target (O1).
+    BothGroupsActive = "both-groups-active",
     /// A snapshot lacks which requests ran before, so that they may run again (D2).
     SnapshotWithoutDedup = "snapshot-without-dedup",
     /// The router repeats an attempt of unknown fate under another id (U2).

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
+use super::{Life, NODES_LEVEL, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
 use crate::cluster::{Setting, Settings};
 use crate::limits::NODES_MAX;
 use crate::{GroupId, Member, NodeId, Verdict};
@@ -18,6 +18,8 @@ use crate::{GroupId, Member, NodeId, Verdict};
 pub enum Change {
     /// Nothing else.
     Raise,
+    /// Raises it to 2.
+    RaiseToReshard,
     /// Changes settings.
     Set(Vec<Setting>),
     /// Gives a node the next id, unless its incarnation has one.
@@ -83,9 +85,14 @@ impl Topology {
     /// (`Mismatch`, `NotFound`), it would leave too few voters (`Conflict`) or too many nodes
     /// (`TooLarge`).
     pub fn apply(&mut self, change: &Change) -> Verdict {
-        let mut next = Self { level: self.level.max(1), version: self.version + 1, ..self.clone() };
+        let mut next =
+            Self { level: self.level.max(NODES_LEVEL), version: self.version + 1, ..self.clone() };
         let checked = match change {
             Change::Raise => Ok(()),
+            Change::RaiseToReshard => {
+                next.level = next.level.max(crate::reshard::LEVEL);
+                Ok(())
+            }
             Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),
             Change::Register { member, replaces } => next.register(member, *replaces),
             Change::Mark { node, state } => next.mark(*node, *state),
@@ -106,6 +113,13 @@ impl Topology {
         }
         *self = Self { version: self.version + 1, ..next };
         Verdict::Done
+    }
+
+    /// Forgets a data group. Nodes that leave need not wait for it any more.
+    pub fn end_group(&mut self, group: GroupId) {
+        self.groups.remove(&group);
+        self.last_ended = self.last_ended.max(Some(group));
+        self.end_ids();
     }
 
     fn set(&mut self, setting: Setting) -> Checked {
@@ -165,7 +179,7 @@ impl Topology {
         let leaves = |id: &NodeId| self.state(*id) == Some(State::Leaving);
         require(*group != GroupId::META || drop.iter().all(leaves))?;
         let placement = self.groups.get_mut(group).ok_or(Verdict::NotFound)?;
-        require(placement.version == *version)?;
+        require(placement.version == *version && placement.life != Life::Forming)?;
         for id in drop {
             require(placement.settled && !placement.voters.contains(id))?;
             let replica = placement.replicas.get_mut(id).ok_or(Verdict::NotFound)?;
