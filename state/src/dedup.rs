@@ -14,7 +14,7 @@
 //!
 //! # Invariants
 //!
-//! * D1: within a class, an id has at most one item.
+//! * D1: an id that has an item in its class does not run. Only moves bring it more items.
 //! * D2: an item is kept until `now > item.time + TTL + SKEW`, or it is evicted
 //!   and the floor is at least its issue time.
 //! * D3: a command without an item runs only if
@@ -40,6 +40,7 @@
 //! still answered from. Results above
 //! [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are left out.
 
+mod export;
 mod row;
 
 use std::collections::{HashMap, VecDeque};
@@ -96,9 +97,13 @@ struct Class {
     rows: VecDeque<RowMark>,
     /// The number of the oldest row. Rows are numbered in order, wrapping.
     first_row: u32,
-    /// Where each id's item is. A hash map, because half a million random ids in
+    /// Where each id's last item is. A hash map, because half a million random ids in
     /// a tree cost several times as much to find; it is looked up, never iterated.
     places: HashMap<RequestId, ItemAddress>,
+    /// Its older items, oldest first: groups do not know which ids the others have.
+    older: HashMap<RequestId, Vec<ItemAddress>>,
+    /// How many items there are in both.
+    items: u64,
     /// The items of the entry that is being applied.
     pending: Pending,
 }
@@ -161,14 +166,9 @@ impl Dedup {
             RequestClass::Client => &self.client,
         };
         let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
-        let rejection = if let Some(place) = class.places.get(&header.id) {
-            let item = class.item(*place, tables, txn)?;
-            if item.id != header.id {
-                let what = format!("item of request {} is another's", header.id);
-                return Err(Fault::corrupt("recall request", tables.path(), what));
-            }
-            if item.fingerprint == header.fingerprint {
-                return Ok(Some(Answer::Executed { outcome: item.outcome, replay: true }));
+        let rejection = if class.places.contains_key(&header.id) {
+            if let Some((_, outcome)) = class.recall(header, tables, txn)? {
+                return Ok(Some(Answer::Executed { outcome, replay: true }));
             }
             Rejection::IdReused
         } else if dropping {
@@ -186,15 +186,51 @@ impl Dedup {
 
     /// Remembers the outcome of a command that [`Self::judge`] let run, and returns its answer.
     pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> Answer {
-        let class = match header.class {
+        let is_first = self.class_mut(header.class).push(header, &outcome);
+        assert!(is_first, "D1: request {} ran twice", header.id);
+        Answer::Executed { outcome, replay: false }
+    }
+
+    /// Remembers a request that ran in another group, unless it is remembered from an earlier
+    /// stay of its shard here.
+    pub(crate) fn import(
+        &mut self,
+        tables: &Tables,
+        txn: &RoTxn<'_>,
+        header: &Header,
+        outcome: &Outcome,
+    ) -> Result<(), Fault> {
+        let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
+        let is_known = class.recall(header, tables, txn)?.is_some_and(|(place, known)| {
+            known == *outcome && class.mark(place).is_none_or(|row| class.keeps(row, now_ms))
+        });
+        if !is_known {
+            class.push(header, outcome);
+        }
+        Ok(())
+    }
+
+    /// Refuses from here on what another group has forgotten (D2). 0 is no floor.
+    pub(crate) fn raise_floors(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        floors_ms: [u64; 2],
+    ) -> Result<(), Fault> {
+        for (class, floor_ms) in [&mut self.internal, &mut self.client].into_iter().zip(floors_ms) {
+            if floor_ms > class.floor_ms.unwrap_or(0) {
+                class.floor_ms = Some(floor_ms);
+                write_number(tables, txn, floor_key(class.class), floor_ms)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn class_mut(&mut self, class: RequestClass) -> &mut Class {
+        match class {
             RequestClass::Internal => &mut self.internal,
             RequestClass::Client => &mut self.client,
-        };
-        let offset = class.pending.push(header, &outcome);
-        let place = ItemAddress { row: class.next_row(), offset };
-        let before = class.places.insert(header.id, place);
-        assert!(before.is_none(), "D1: request {} ran twice", header.id);
-        Answer::Executed { outcome, replay: false }
+        }
     }
 
     /// Ends the entry: writes its rows, and evicts the oldest if there are too many items.
@@ -209,7 +245,7 @@ impl Dedup {
     /// The items remembered now, of both classes.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.internal.places.len() + self.client.places.len()
+        usize::try_from(self.internal.items + self.client.items).unwrap()
     }
 }
 
@@ -227,6 +263,8 @@ impl Class {
             rows: VecDeque::new(),
             first_row: 0,
             places: HashMap::new(),
+            older: HashMap::new(),
+            items: 0,
             pending: Pending::default(),
         };
         let prefix = [class.tag()];
@@ -248,13 +286,64 @@ impl Class {
         let mut row = RowReader::new(body).map_err(malformed)?;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             items += 1;
-            if self.places.insert(item.id, ItemAddress { row: number, offset }).is_some() {
-                let what = format!("request {} has two dedup items", item.id);
-                return Err(Fault::corrupt("read dedup rows", path, what));
-            }
+            self.insert(item.id, ItemAddress { row: number, offset });
         }
         self.rows.push_back(RowMark { time_ms, index, items });
         Ok(())
+    }
+
+    /// Adds an item to the open entry. Returns whether it is the only one of its id.
+    fn push(&mut self, header: &Header, outcome: &Outcome) -> bool {
+        let offset = self.pending.push(header, outcome);
+        self.insert(header.id, ItemAddress { row: self.next_row(), offset })
+    }
+
+    fn insert(&mut self, id: RequestId, place: ItemAddress) -> bool {
+        self.items += 1;
+        let Some(before) = self.places.insert(id, place) else { return true };
+        self.older.entry(id).or_default().push(before);
+        false
+    }
+
+    /// Takes the id's oldest item out of the maps.
+    fn remove(&mut self, id: &RequestId) -> Option<ItemAddress> {
+        self.items -= 1;
+        let Some(older) = self.older.get_mut(id) else { return self.places.remove(id) };
+        let oldest = older.remove(0);
+        if older.is_empty() {
+            self.older.remove(id);
+        }
+        Some(oldest)
+    }
+
+    /// The last item with the header's id and fingerprint.
+    fn recall(
+        &self,
+        header: &Header,
+        tables: &Tables,
+        txn: &RoTxn<'_>,
+    ) -> Result<Option<(ItemAddress, Outcome)>, Fault> {
+        let older = self.older.get(&header.id).into_iter().flatten();
+        for place in older.chain(self.places.get(&header.id)).rev() {
+            let item = self.item(*place, tables, txn)?;
+            if item.id != header.id {
+                let what = format!("item of request {} is another's", header.id);
+                return Err(Fault::corrupt("recall request", tables.path(), what));
+            }
+            if item.fingerprint == header.fingerprint {
+                return Ok(Some((*place, item.outcome)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// An item's row; `None` in the open entry.
+    fn mark(&self, place: ItemAddress) -> Option<&RowMark> {
+        self.rows.get(place.row.wrapping_sub(self.first_row) as usize)
+    }
+
+    fn keeps(&self, row: &RowMark, now_ms: u64) -> bool {
+        now_ms <= row.time_ms.saturating_add(self.ttl_ms).saturating_add(self.skew_ms)
     }
 
     /// The number of the row after the last.
@@ -264,8 +353,7 @@ impl Class {
     }
 
     fn item(&self, place: ItemAddress, tables: &Tables, txn: &RoTxn<'_>) -> Result<Item, Fault> {
-        let position = place.row.wrapping_sub(self.first_row) as usize;
-        let Some(mark) = self.rows.get(position) else {
+        let Some(mark) = self.mark(place) else {
             assert!(place.row == self.next_row(), "an item is in a row or in the open entry");
             let item = self.pending.item(place.offset);
             return item.map_err(|error| malformed(b"open entry", &error, tables.path()));
@@ -284,10 +372,7 @@ impl Class {
     ) -> Result<(), Fault> {
         let now_ms = self.pending.mark.map_or(0, |(time_ms, _)| time_ms);
         for _ in 0..rows_max {
-            let Some(oldest) = self.rows.front() else { break };
-            let kept_until =
-                oldest.time_ms.saturating_add(self.ttl_ms).saturating_add(self.skew_ms);
-            if now_ms <= kept_until {
+            if self.rows.front().is_none_or(|oldest| self.keeps(oldest, now_ms)) {
                 break;
             }
             let _latest_issued = self.forget_oldest(tables, txn)?;
@@ -299,7 +384,7 @@ impl Class {
     /// refuses from then on whatever was issued when they were (D2).
     fn evict(&mut self, items_max: u64, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         let before = self.floor_ms;
-        while self.places.len() as u64 > items_max {
+        while self.items > items_max {
             let latest_issued_ms = self.forget_oldest(tables, txn)?;
             self.floor_ms = self.floor_ms.max(Some(latest_issued_ms));
         }
@@ -324,7 +409,7 @@ impl Class {
         let mut forgotten = 0;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             forgotten += 1;
-            let place = self.places.remove(&item.id);
+            let place = self.remove(&item.id);
             let expected = ItemAddress { row: self.first_row, offset };
             assert!(place == Some(expected), "D1: item of {} is at {place:?}", item.id);
         }

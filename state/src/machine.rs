@@ -6,12 +6,12 @@
 //! setting of a node.
 
 use api::codec::Malformed;
-use api::{Answers, Command, Content, GroupId, MetaCommand, Payload};
+use api::{Answer, Answers, Command, Content, GroupId, MetaCommand, Outcome, Payload};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
 
 use crate::data::batch::Batch;
-use crate::data::{fences, indexing, shards, sweep};
+use crate::data::{fences, indexing, lifecycle, moves, shards, sweep};
 use crate::dedup::Dedup;
 use crate::meta::MetaMachine;
 use crate::row_table::RowTable;
@@ -43,8 +43,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Applies the entry at `index`: one answer per command, none for a system
-    /// step. Total: an error is a [`Fault`], and the process stops.
+    /// Applies the entry at `index`: one answer per command, or per step of a
+    /// move. Total: an error is a [`Fault`], and the process stops.
     pub(crate) fn apply(
         &mut self,
         rows: &mut RowTable,
@@ -57,13 +57,13 @@ impl Machine {
             Fault::corrupt("apply log entry", tables.path(), format!("entry {index}: {error}"))
         };
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
-        let now_ms = self.time.advance(&tables, txn, stamp_ms)?;
+        let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;
         self.dedup.begin(&tables, txn, now_ms, index)?;
         let mut answers = Vec::new();
         match content {
             Content::Commands(forms) => {
                 answers.reserve_exact(forms.len());
-                let mut batch = Batch::new();
+                let mut batch = Batch::new(index);
                 for form in forms {
                     answers.push(if let Some(meta) = &mut self.meta {
                         let command = MetaCommand::decode(form).map_err(malformed)?;
@@ -76,6 +76,14 @@ impl Machine {
             }
             // The meta group ignores the steps of data groups, on every replica alike.
             _ if self.meta.is_some() => {}
+            Content::Assign { .. } | Content::Move(..) if lifecycle::is_closed(&tables, txn)? => {}
+            Content::Move(id, step) => {
+                let verdict = moves::step(rows, txn, &mut self.dedup, id, &step)?;
+                answers
+                    .push(Answer::Executed { outcome: Outcome::bare(verdict, 0), replay: false });
+            }
+            Content::Prepare(prepare) => lifecycle::prepare(rows, txn, &mut self.dedup, &prepare)?,
+            Content::Close => lifecycle::close(rows, txn)?,
             Content::Assign { epoch, shards } => shards::assign(rows, txn, epoch, &shards)?,
             Content::Fence { collection, config } => {
                 // The first fence stays: a repeat changes nothing.

@@ -4,12 +4,13 @@
 //! check passes, the row is from a time when the group owned the shard.
 
 use api::limits::KEY_BYTES_MAX;
+use api::reshard::Size;
 use api::service;
-use api::{CollectionId, Epoch, ShardId};
+use api::{CollectionId, Epoch, ShardId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 
-use crate::data::counts::Counts;
+use crate::data::counts::{self, Counts};
 use crate::data::fences::Fence;
 use crate::data::indexed::Indexed;
 use crate::data::shards::Shard;
@@ -79,6 +80,25 @@ impl View {
         let shards = Shard::read_all(&self.tables, &self.txn)?;
         let served = shards.into_iter().filter(|(_, shard)| shard.is_served());
         Ok(served.map(|(number, shard)| (number, shard.epoch)).collect())
+    }
+
+    /// The shards that the group has, is getting, or once had.
+    pub fn known_shards(&self) -> Result<ShardSet, Fault> {
+        Ok(Shard::read_all(&self.tables, &self.txn)?
+            .into_iter()
+            .map(|(number, _)| number)
+            .collect())
+    }
+
+    /// The epoch in which the group last got or lost the shard; 0 if never.
+    pub fn epoch(&self, shard: ShardId) -> Result<Epoch, Fault> {
+        Ok(Shard::read(&self.tables, &self.txn, shard)?.unwrap_or_default().epoch)
+    }
+
+    /// What the group holds of these shards, served or not.
+    pub fn size(&self, shards: ShardSet) -> Result<Size, Fault> {
+        let counts = counts::by_collection(&self.tables, &self.txn, shards)?;
+        Ok(counts.into_iter().map(|(_, size, _)| size).sum())
     }
 
     /// How much of a collection is in the shards the group serves, fenced or not.

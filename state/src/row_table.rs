@@ -18,7 +18,7 @@ mod cache;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use api::{CollectionId, ShardId};
+use api::{CollectionId, ShardId, moves};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
@@ -43,7 +43,7 @@ pub(crate) struct RowTable {
     pub(crate) shards: Cache<Shard>,
     pub(crate) fences: Cache<Fence>,
     pub(crate) indexed: Cache<Indexed>,
-    counts: Cache<Counts>,
+    pub(crate) counts: Cache<Counts>,
     memtable: Memtable,
 }
 
@@ -55,6 +55,8 @@ struct Target<'k> {
     row_key: &'k [u8],
     /// Whether it has an index entry while it exists.
     indexed: bool,
+    /// It comes with its neighbours, so that buffering gains nothing.
+    in_order: bool,
 }
 
 /// What must be undone of a row that is overwritten or removed.
@@ -138,20 +140,19 @@ impl RowTable {
         self.memtable.range(&self.tables, txn, bounds)
     }
 
-    /// The next row keys of a partition: after `last`, or from its start if `last` is outside it.
+    /// The next row keys with this prefix: after `last`, or from the first if `last` has another.
     pub(crate) fn keys_after(
         &self,
         txn: &RoTxn<'_>,
-        (shard, collection): Partition,
+        prefix: &[u8],
         last: &[u8],
         keys_max: usize,
     ) -> Result<Vec<Vec<u8>>, Fault> {
-        let prefix = key::prefix(shard, collection);
-        let from = match last.starts_with(&prefix) {
+        let from = match last.starts_with(prefix) {
             true => Bound::Excluded(last),
-            false => Bound::Included(&prefix[..]),
+            false => Bound::Included(prefix),
         };
-        let past = key::past_prefix(&prefix);
+        let past = key::past_prefix(prefix);
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         self.range(txn, &(from, past))
             .and_then(|rows| rows.take(keys_max).map(|row| Ok(row?.0.to_vec())).collect())
@@ -189,7 +190,32 @@ impl RowTable {
         Ok((new.map_or(present_version, |row| row.version), decided))
     }
 
-    /// Removes a row of a dropped collection. No client asked for it, so it takes no version.
+    /// Makes a row what it is in another group, with its version.
+    pub(crate) fn import(&mut self, txn: &mut RwTxn<'_>, row: &moves::Row) -> Result<(), Fault> {
+        let target = Target { in_order: true, ..self.target(txn, &row.key)? };
+        let old = self.get(txn, &row.key)?.map(|row| target.old(&row));
+        let new = (row.version > 0)
+            .then(|| Row::new(target.collection, target.user_key, row.version, &row.value));
+        if old.is_none() && new.is_none() {
+            return Ok(());
+        }
+        self.raise_sequence(txn, target.shard, row.version)?;
+        self.replace(txn, &target, old.as_ref(), new)
+    }
+
+    /// Versions up to `sequence` were given in another group (K2).
+    pub(crate) fn raise_sequence(
+        &mut self,
+        txn: &RoTxn<'_>,
+        shard: ShardId,
+        sequence: u64,
+    ) -> Result<(), Fault> {
+        let record = self.shards.get(txn, shard)?.get_or_insert_default();
+        record.sequence = record.sequence.max(sequence);
+        Ok(())
+    }
+
+    /// Removes a row that was dropped or has moved. No client asked, so it takes no version.
     pub(crate) fn sweep(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
         let target = self.target(txn, row_key)?;
         let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
@@ -224,9 +250,10 @@ impl RowTable {
     ) -> Result<(), Fault> {
         let Target { shard, collection, user_key, row_key, .. } = *target;
         let tables = &self.tables;
-        let replaces_long = old.is_some_and(|old| old.is_long);
+        // A long row is replaced directly, which frees its pages at once.
+        let directly = target.in_order || old.is_some_and(|old| old.is_long);
         match &new {
-            Some(row) => self.memtable.write(tables, txn, (row_key, row), replaces_long)?,
+            Some(row) => self.memtable.write(tables, txn, (row_key, row), directly)?,
             None => self.memtable.remove(tables, txn, row_key)?,
         }
 
@@ -278,7 +305,7 @@ impl RowTable {
         let (shard, collection, user_key) = self.split(row_key)?;
         let indexed = self.indexed.get(txn, collection)?;
         let indexed = indexed.as_ref().is_some_and(|indexed| indexed.covers(row_key));
-        Ok(Target { shard, collection, user_key, row_key, indexed })
+        Ok(Target { shard, collection, user_key, row_key, indexed, in_order: false })
     }
 
     fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {

@@ -3,6 +3,7 @@
 //! A sealed value is `body | xxh3_64(key, 0, body):8`. The key is in the seal
 //! so that a value moved to another key does not pass.
 
+use std::ops::Bound;
 use std::path::Path;
 
 use api::codec::Malformed;
@@ -27,6 +28,8 @@ pub(crate) trait Record: Clone + PartialEq {
     const WRITE: &str;
     const READ_ALL: &str = Self::READ;
     const DELETE: &str = Self::WRITE;
+    /// Where these records end, if other rows follow in their table.
+    const END: Bound<&[u8]> = Bound::Unbounded;
 
     fn table(tables: &Tables) -> Table;
     fn encode(&self) -> Vec<u8>;
@@ -50,7 +53,8 @@ pub(crate) trait Record: Clone + PartialEq {
     /// All records, in the order of their keys.
     fn read_all(tables: &Tables, txn: &RoTxn<'_>) -> Result<Vec<(Self::Key, Self)>, Fault> {
         let (mut all, path) = (Vec::new(), tables.path());
-        for row in Self::table(tables).iter(txn).or_fault(Self::READ_ALL, path)? {
+        let rows = Self::table(tables).range(txn, &(Bound::Unbounded, Self::END));
+        for row in rows.or_fault(Self::READ_ALL, path)? {
             let (key, value) = row.or_fault(Self::READ_ALL, path)?;
             let decoded = Key::decode(key).ok_or_else(|| broken(key, path))?;
             all.push((decoded, Self::open(key, value, path)?));

@@ -1,7 +1,7 @@
 //! Tables: the named LMDB databases of one group's environment.
 //!
-//! Every group has all of them; the meta group leaves the data tables empty
-//! and data groups leave `meta` empty. Byte layouts: docs/disk-format.md.
+//! Every group has all of them; the meta group leaves the data tables empty,
+//! and data groups keep their moves in `meta`. Byte layouts: docs/disk-format.md.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

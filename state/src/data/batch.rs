@@ -6,13 +6,15 @@
 
 use api::limits::ANSWER_VALUES_BYTES_MAX;
 use api::outcome::Value;
-use api::{Answer, Command, Outcome, Rejection};
+use api::{Answer, Command, MoveId, Outcome, Rejection, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::InjectedBug;
 use heed::RwTxn;
 
 use super::decision::{Change, Decision, Reply, decide};
+use super::moves;
+use super::shards::Ownership;
 use crate::dedup::Dedup;
 use crate::key;
 use crate::row_table::RowTable;
@@ -21,11 +23,13 @@ use crate::row_table::RowTable;
 pub(crate) struct Batch {
     /// Bytes of values that their answers may still carry.
     answer_bytes_left: usize,
+    /// The index of the entry, and the number of the command in it.
+    place: (u64, u16),
 }
 
 impl Batch {
-    pub(crate) fn new() -> Self {
-        Self { answer_bytes_left: ANSWER_VALUES_BYTES_MAX }
+    pub(crate) fn new(index: u64) -> Self {
+        Self { answer_bytes_left: ANSWER_VALUES_BYTES_MAX, place: (index, 0) }
     }
 
     /// Judges a command and, if it may run, runs it on its row.
@@ -36,6 +40,7 @@ impl Batch {
         dedup: &mut Dedup,
         Command { header, operation }: &Command,
     ) -> Result<Answer, Fault> {
+        self.place.1 += 1;
         let shard = rows.shards.get(txn, header.shard)?.unwrap_or_default();
         if !shard.is_served() && !InjectedBug::OwnerUnchecked.is_active() {
             return Ok(Answer::Rejected(Rejection::NotOwner { epoch: shard.epoch }));
@@ -58,6 +63,10 @@ impl Batch {
             };
             (change, (verdict, value))
         })?;
+        if shard.state == Ownership::Sending && verdict == Verdict::Done {
+            let id = MoveId(shard.last_migration);
+            moves::note_change(&rows.tables, txn, id, self.place, version, &row_key)?;
+        }
         Ok(dedup.record(header, Outcome { verdict, version, value }))
     }
 

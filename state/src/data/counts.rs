@@ -9,12 +9,19 @@
 //!
 //! * K3: counts equal what counting the rows gives.
 
+use std::collections::BTreeMap;
+
 use api::codec::{Malformed, Reader};
+use api::reshard::Size;
+use api::{CollectionId, ShardSet};
 use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RoTxn;
 
 use crate::key::Partition;
 use crate::row::Row;
-use crate::seal::Record;
+use crate::seal::{self, Key, Record};
 use crate::tables::{Table, Tables};
 
 /// How much there is.
@@ -53,6 +60,26 @@ impl Counts {
             digest: self.digest.wrapping_add(other.digest),
         }
     }
+}
+
+/// Size and digest of each collection that has rows in these shards, in order.
+pub(crate) fn by_collection(
+    tables: &Tables,
+    txn: &RoTxn<'_>,
+    shards: ShardSet,
+) -> Result<Vec<(CollectionId, Size, u128)>, Fault> {
+    let (mut sums, path) = (BTreeMap::<_, Counts>::new(), tables.path());
+    for shard in shards.iter() {
+        let rows = tables.counts.prefix_iter(txn, &shard.0.to_be_bytes());
+        for row in rows.or_fault(Counts::READ, path)? {
+            let (key, value) = row.or_fault(Counts::READ, path)?;
+            let (_, collection) = Partition::decode(key).ok_or_else(|| seal::broken(key, path))?;
+            let sum = sums.entry(collection).or_default();
+            *sum = sum.plus(Counts::open(key, value, path)?);
+        }
+    }
+    let split = |(id, Counts { rows, bytes, digest })| (id, Size { rows, bytes }, digest);
+    Ok(sums.into_iter().map(split).collect())
 }
 
 impl Record for Counts {

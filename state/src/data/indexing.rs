@@ -31,7 +31,8 @@ pub(crate) fn step(
     let mut left = rows_max as usize;
     while left > 0 && shard < SHARDS {
         let slice = SLICE_ROWS.min(left);
-        let row_keys = rows.keys_after(txn, (ShardId(shard), collection), &last, slice)?;
+        let row_keys =
+            rows.keys_after(txn, &key::prefix(ShardId(shard), collection), &last, slice)?;
         if row_keys.len() < slice {
             shard += 1;
         }

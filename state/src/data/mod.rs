@@ -14,6 +14,8 @@
 //! * `batch`: runs the commands of an entry.
 //! * `sweep`: how the rows of dropped collections go away.
 //! * `indexing`: how rows get into the value index.
+//! * [`moves`], [`export`], `import`: how shards go to another group.
+//! * `lifecycle`: the first entry of an added group, and the last of a closed one.
 //! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their bytes.
 //! * [`verify`]: whether the tables agree with each other.
 //!
@@ -26,10 +28,14 @@
 pub(crate) mod batch;
 pub mod counts;
 pub(crate) mod decision;
+pub mod export;
 pub mod fences;
+mod import;
 pub(crate) mod index;
 pub(crate) mod indexed;
 pub(crate) mod indexing;
+pub(crate) mod lifecycle;
+pub mod moves;
 pub(crate) mod shards;
 pub(crate) mod sweep;
 pub mod verify;

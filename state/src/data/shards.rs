@@ -4,7 +4,7 @@
 //! shard that the group never owned has no row.
 //!
 //! * epoch: the config in which the owner was decided; only rises.
-//! * last migration: reserved for moving shards; survives their absence.
+//! * last migration: the last move that it took part in here; survives the shard's absence.
 //! * sequence: changes executed in the shard, the source of row versions. It moves
 //!   with the shard and is never reset, so a version never comes twice.
 
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use disk::Fault;
 use heed::RoTxn;
 
+use super::lifecycle;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 use crate::tables::{Table, Tables};
@@ -40,20 +41,32 @@ pub(crate) enum Ownership {
     Absent,
     /// The group owns it and serves it.
     Serving,
+    /// The same, and it notes which rows change: they are being copied.
+    Sending,
+    /// It has all rows, and they do not change any more.
+    Frozen,
+    /// It is getting the rows.
+    Arriving,
+    /// It is deleting them.
+    Leaving,
 }
 
-const STATE_ABSENT: u8 = 0;
-const STATE_SERVING: u8 = 1;
+impl Ownership {
+    /// In the order of their tags.
+    const ALL: [Self; 6] =
+        [Self::Absent, Self::Serving, Self::Sending, Self::Frozen, Self::Arriving, Self::Leaving];
+}
 
 impl Shard {
     pub(crate) fn is_served(&self) -> bool {
-        self.state == Ownership::Serving
+        matches!(self.state, Ownership::Serving | Ownership::Sending)
     }
 
     /// The shard after the group was told to own it in `epoch`. A decision older
-    /// than the known one changes nothing; rows and sequence stay as they are.
+    /// than the known one changes nothing; rows and sequence stay as they are. Only moves
+    /// decide about a shard that has taken part in one (O1).
     pub(crate) fn assigned(self, epoch: Epoch) -> Self {
-        if epoch < self.epoch {
+        if epoch < self.epoch || self.last_migration > 0 {
             return self;
         }
         Self { state: Ownership::Serving, epoch, ..self }
@@ -74,10 +87,7 @@ impl Record for Shard {
 
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(1 + 8 + 8 + 8 + 8);
-        body.push(match self.state {
-            Ownership::Absent => STATE_ABSENT,
-            Ownership::Serving => STATE_SERVING,
-        });
+        body.push(self.state as u8);
         body.extend_from_slice(&self.epoch.0.to_be_bytes());
         body.extend_from_slice(&self.last_migration.to_be_bytes());
         body.extend_from_slice(&self.sequence.to_be_bytes());
@@ -86,11 +96,9 @@ impl Record for Shard {
 
     fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
-        let state = match reader.u8("shard state")? {
-            STATE_ABSENT => Ownership::Absent,
-            STATE_SERVING => Ownership::Serving,
-            tag => return Err(Malformed::UnknownTag { field: "shard state", tag: tag.into() }),
-        };
+        let (field, tag) = ("shard state", reader.u8("shard state")?);
+        let state = Ownership::ALL.get(usize::from(tag));
+        let state = *state.ok_or(Malformed::UnknownTag { field, tag: tag.into() })?;
         let shard = Self {
             state,
             epoch: Epoch(reader.u64("epoch")?),
@@ -109,8 +117,10 @@ pub(crate) fn assign(
     epoch: Epoch,
     shards: &[ShardId],
 ) -> Result<(), Fault> {
+    let sequence = lifecycle::first_sequence(&rows.tables, txn)?;
     for number in shards.iter().filter(|shard| shard.0 < SHARDS) {
-        let shard = rows.shards.get(txn, *number)?.get_or_insert_default();
+        let shard =
+            rows.shards.get(txn, *number)?.get_or_insert(Shard { sequence, ..Shard::default() });
         let after = shard.assigned(epoch);
         assert!(after.epoch >= shard.epoch, "the epoch of shard {number} sank");
         *shard = after;

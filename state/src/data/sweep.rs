@@ -11,6 +11,7 @@ use heed::RwTxn;
 use super::SLICE_ROWS;
 use super::fences::Fence;
 use super::shards::Shard;
+use crate::key;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 
@@ -32,7 +33,8 @@ pub(crate) fn step(
             if left == 0 {
                 return Ok(());
             }
-            let keys = rows.keys_after(txn, (shard, collection), &[], SLICE_ROWS.min(left))?;
+            let keys =
+                rows.keys_after(txn, &key::prefix(shard, collection), &[], SLICE_ROWS.min(left))?;
             if keys.is_empty() {
                 let what = format!("K3: collection {collection} has counts but no row");
                 return Err(Fault::corrupt("sweep collection", rows.tables.path(), what));

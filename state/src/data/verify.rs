@@ -16,7 +16,7 @@ use disk::fault::OrFault;
 use super::counts::Counts;
 use super::index;
 use super::indexed::Indexed;
-use super::shards::Shard;
+use super::shards::{Ownership, Shard};
 use crate::dedup::{self, RowReader};
 use crate::key::{self, KeyBounds, Partition};
 use crate::row::Row;
@@ -122,7 +122,7 @@ impl View {
     }
 }
 
-/// Every row passes its check (K1), is in a shard that is served and whose
+/// Every row passes its check (K1), is in a shard that is here and whose
 /// sequence covers it (K2), is counted (K3), and has its entry if it is indexed (K4).
 /// Returns how many are.
 fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<u64, Fault> {
@@ -205,7 +205,7 @@ fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
 
 fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Report) {
     let (version, sequence) = (row.version, shard.sequence);
-    if !shard.is_served() {
+    if shard.state == Ownership::Absent {
         report.problem(|| format!("row {} is in no served shard", hex::encode(row_key)));
     } else if version == 0 || version > sequence {
         report.problem(|| format!("K2: row {} has {version} of {sequence}", hex::encode(row_key)));

@@ -117,7 +117,7 @@ impl Item {
         })
     }
 
-    fn encoded_bytes(&self) -> usize {
+    pub(super) fn encoded_bytes(&self) -> usize {
         let value = match &self.outcome.value {
             Value::Bytes(bytes) => 4 + bytes.len(),
             Value::None | Value::Omitted => 0,

@@ -45,7 +45,7 @@ pub(super) struct Writer {
     changed: usize,
     /// Rows that it changed directly in `rows`, and whose older records must be cancelled.
     placed: BTreeSet<RowKey>,
-    /// Bytes of the records that it wrote.
+    /// Bytes of the records that it wrote, and of the keys that it removed.
     recorded_bytes: usize,
     /// The numbers of its first record, and of the next one.
     begun_at: u64,
@@ -86,17 +86,16 @@ impl Writer {
 }
 
 impl Memtable {
-    /// Writes a row. `replaces_long` says whether the old one [`is_long`].
+    /// Writes a row: `directly` into `rows`, or wherever that is cheaper.
     pub(crate) fn write(
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         (row_key, row): (&[u8], &Row<'_>),
-        replaces_long: bool,
+        directly: bool,
     ) -> Result<(), Fault> {
         assert!(row.version > 0, "versions start at 1");
-        // A long row is replaced directly, which frees its pages at once.
-        if self.writer.buffering && !is_long(row) && !replaces_long {
+        if self.writer.buffering && !is_long(row) && !directly {
             let mut stored = Vec::with_capacity(row.stored_bytes());
             row.write_to(&mut stored).expect("memory takes it");
             return self.buffer(tables, txn, (row_key, &stored));
@@ -117,6 +116,8 @@ impl Memtable {
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
         let was_buffered = self.note_placed(row_key);
+        // Merging goes on in a table that only shrinks, so that its records go as well.
+        self.writer.recorded_bytes += row_key.len();
         assert!(was_placed || was_buffered, "a row that was read is removed");
         Ok(())
     }
@@ -124,10 +125,15 @@ impl Memtable {
     /// Notes that `rows` is up to date for this key. Returns whether a row was buffered.
     fn note_placed(&mut self, row_key: &[u8]) -> bool {
         self.writer.changed += 1;
-        if self.writer.bands.contains_key(&Band::of(row_key)) {
-            self.writer.placed.insert(row_key.into());
+        let (band, was_buffered) = (Band::of(row_key), self.buffered.remove(row_key).is_some());
+        // A merged row has records until those of its pass are deleted.
+        let Writer { pass, merged, placed, .. } = &mut self.writer;
+        let in_pass =
+            pass.as_ref().is_some_and(|pass| pass.band == band && *row_key <= *pass.behind);
+        if was_buffered || in_pass || merged.is_some_and(|(merged, _)| merged == band) {
+            placed.insert(row_key.into());
         }
-        self.buffered.remove(row_key).is_some()
+        was_buffered
     }
 
     /// Buffers a row, replacing the one that was buffered under its key.
@@ -192,6 +198,8 @@ impl Memtable {
             let left = self.buffered.range::<_, [u8]>(left);
             let slice: Vec<(RowKey, u64)> = left
                 .take_while(|(row_key, _)| Band::of(row_key) == pass.band)
+                // Later records outlive this pass, so their rows stay buffered.
+                .filter(|(_, number)| **number < pass.begun_at)
                 .take(SLICE_ROWS)
                 .map(|(row_key, number)| (row_key.clone(), *number))
                 .collect();

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
-    ShardId, Verdict,
+    ShardId, ShardSet, Verdict, reshard, topology,
 };
 
+use super::history;
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
 
 /// What a command came to, and what it changed.
@@ -22,7 +23,7 @@ pub(super) struct Step {
 /// A part of the state that has to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// The cluster, its nodes, groups and shards.
+    /// The cluster and its first nodes.
     Founding,
     /// The topology, from level 1 on.
     Topology,
@@ -32,6 +33,14 @@ pub(super) enum Change {
     Collection(Arc<str>),
     /// The drop of this collection.
     Drop(CollectionId),
+    /// Whether this group may own shards.
+    Group(GroupId),
+    /// The owner of this shard.
+    Shard(ShardId),
+    /// Pins and moves.
+    Sharding,
+    /// What differs from the map before.
+    Map(history::Groups),
 }
 
 /// Whether the operation must wait: until a drop is decided, or until there is
@@ -46,12 +55,13 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::AckFence { .. }
         | MetaOperation::AckSwept { .. }
         | MetaOperation::IndexValues { .. }
-        | MetaOperation::Change(_) => false,
+        | MetaOperation::Change(_)
+        | MetaOperation::Reshard(_) => false,
     }
 }
 
-/// Runs the operation on the state.
-pub(super) fn run(state: &mut MetaState, operation: &MetaOperation) -> Step {
+/// Runs an operation that was issued at `now_ms` on the state.
+pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64) -> Step {
     let config = state.config;
     let step = match operation {
         MetaOperation::Found { cluster, shards, groups, members } => {
@@ -63,16 +73,50 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation) -> Step {
         MetaOperation::AckFence { collection, group } => ack_fence(state, *collection, *group),
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
-        MetaOperation::Change(change) => {
-            let verdict = Arc::make_mut(&mut state.topology).apply(change);
-            let changes = Vec::from_iter((verdict == Verdict::Done).then_some(Change::Topology));
-            Step { outcome: Outcome::bare(verdict, state.topology.version), changes }
+        MetaOperation::Change(change) => change_topology(state, change),
+        MetaOperation::Reshard(change) => {
+            let before = state.clone();
+            Step { outcome: state.reshard(change, now_ms), changes: changes(&before, state) }
         }
     };
     let moved = step.changes.contains(&Change::Counters);
     let expected = config.0 + u64::from(moved);
     assert_eq!(state.config.0, expected, "M2: config moves by one, and only with what it counts");
     step
+}
+
+/// From level 2 on, the nodes of the data groups belong to the numbered map.
+fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
+    let before = state.clone();
+    let verdict = Arc::make_mut(&mut state.topology).apply(change);
+    if state.topology.level >= reshard::LEVEL && !history::difference(&before, state).is_empty() {
+        advance(state);
+    }
+    Step {
+        outcome: Outcome::bare(verdict, state.topology.version),
+        changes: changes(&before, state),
+    }
+}
+
+/// What differs after a change of nodes, groups or shards. That makes no collection and no drop.
+fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
+    let mut changes =
+        Vec::from_iter((before.topology != after.topology).then_some(Change::Topology));
+    if before.config == after.config {
+        return changes;
+    }
+    changes.extend([Change::Counters, Change::Sharding]);
+    let difference = history::difference(before, after);
+    changes.extend((!difference.is_empty()).then_some(Change::Map(difference)));
+    let moved = ShardSet::ALL.iter().filter(|id| before.shard(*id) != after.shard(*id));
+    changes.extend(moved.map(Change::Shard));
+    if before.groups != after.groups {
+        changes.extend((&*before.groups ^ &*after.groups).into_iter().map(Change::Group));
+        changes.extend(before.drops.keys().copied().map(Change::Drop));
+        let dropping = before.collections.iter().filter(|(_, it)| it.dropping);
+        changes.extend(dropping.map(|(name, _)| Change::Collection(name.clone())));
+    }
+    changes
 }
 
 fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]) -> Step {
@@ -87,14 +131,18 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     }
     advance(state);
     let epoch = Epoch(state.config.0);
-    let owner = |id| ShardOwner { group: api::shard::founding_owner(ShardId(id), groups), epoch };
+    let owner =
+        |id| ShardOwner { group: Some(api::shard::founding_owner(ShardId(id), groups)), epoch };
     state.founding = Some(founding);
     // Settings may have come before.
     let topology = Arc::unwrap_or_clone(std::mem::take(&mut state.topology));
     state.topology = Arc::new(topology.founded(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
-    done(0, vec![Change::Counters, Change::Founding, Change::Topology])
+    let mut changes = vec![Change::Counters, Change::Founding, Change::Topology];
+    changes.extend(state.groups.iter().copied().map(Change::Group));
+    changes.extend(ShardSet::ALL.iter().map(Change::Shard));
+    done(0, changes)
 }
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);
@@ -131,6 +179,9 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     Arc::make_mut(&mut state.collections).insert(name.clone(), dropping);
     let drop = Drop { config: state.config, ..Drop::default() };
     Arc::make_mut(&mut state.drops).insert(id, drop);
+    if state.groups.is_empty() {
+        state.conclude_drops();
+    }
     done(id.0, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
 }
 

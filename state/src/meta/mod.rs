@@ -13,18 +13,22 @@
 //!
 //! * M1: a collection id is given once, for ever.
 //! * M2: the config number grows by one with every change that a router sees.
-//! * M3: every shard of a founded cluster has an owner that is one of its groups.
+//! * M3: a shard's owner is one of the groups. It has none only after the last ones were removed.
 //! * M4: a name whose collection is being dropped stays taken until every group
 //!   has fenced it, so nobody sees the drop half done.
 
 mod apply;
+mod history;
+mod reshard;
 mod rows;
+pub mod sharding;
 mod state;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
+use api::limits::MAP_CHANGES_KEPT;
 use api::{Answer, MetaCommand};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
@@ -34,7 +38,7 @@ pub use state::{Collection, Drop, Founding, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;
 use crate::tables::Tables;
-use apply::Step;
+use apply::{Change, Step};
 
 /// The meta state as of one commit.
 pub type MetaView = Arc<MetaState>;
@@ -45,12 +49,18 @@ pub(crate) struct MetaMachine {
     pub(crate) state: MetaState,
     /// After the last commit.
     pub(crate) views: watch::Sender<MetaView>,
+    /// The length of the history: a constant of the format, smaller in tests.
+    pub(crate) changes_kept: u64,
 }
 
 impl MetaMachine {
     pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let state = rows::load(tables, txn)?;
-        Ok(Self { views: watch::Sender::new(Arc::new(state.clone())), state })
+        Ok(Self {
+            views: watch::Sender::new(Arc::new(state.clone())),
+            state,
+            changes_kept: MAP_CHANGES_KEPT,
+        })
     }
 
     /// Judges a command and, if it may run, runs it.
@@ -65,7 +75,12 @@ impl MetaMachine {
         if let Some(answer) = dedup.judge(tables, txn, header, blocked)? {
             return Ok(answer);
         }
-        let Step { outcome, changes } = apply::run(&mut self.state, operation);
+        let Step { outcome, changes } = apply::run(&mut self.state, operation, header.issued_at_ms);
+        for change in &changes {
+            if let Change::Map(difference) = change {
+                history::record(tables, txn, &mut self.state, difference, self.changes_kept)?;
+            }
+        }
         rows::write(tables, txn, &self.state, &changes)?;
         Ok(dedup.record(header, outcome))
     }

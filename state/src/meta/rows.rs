@@ -6,16 +6,19 @@
 //! * `2` -> `config:8 | next collection:4`
 //! * `3 | node:8` -> `name | peer | incarnation:16`, for each founder
 //! * `4 | group:4` -> `state:1`, 1 for active
-//! * `5 | shard:2` -> `owner:4 | epoch:8 | move:1`, 0 for no move
+//! * `5 | shard:2` -> `owner:4 | epoch:8 | 0:1`; owner 0 is none
 //! * `6 | collection name` -> `cid:4 | state:1`, 1 for active, 2 for dropping,
 //!   3 for active and searched by value
 //! * `7 | cid:4` -> `config:8 | fenced | swept`, each `count:4 | group:4...`
 //! * `8` -> the topology as a text, from level 1 on; without it, all founders vote everywhere
+//! * `9` -> pins and moves as a text, from level 2 on
+//! * `10 | config:8` -> a change of the map: see `history`
 //!
 //! Texts carry a 32-bit length. Kinds, states and moves that are not listed
 //! are of a later release and stop this one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -30,6 +33,7 @@ use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
 use super::apply::Change;
+use super::sharding::Sharding;
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
 use crate::seal;
 use crate::tables::Tables;
@@ -42,6 +46,8 @@ const KIND_SHARD: u8 = 5;
 const KIND_COLLECTION: u8 = 6;
 const KIND_DROP: u8 = 7;
 const KIND_TOPOLOGY: u8 = 8;
+const KIND_SHARDING: u8 = 9;
+pub(super) const KIND_HISTORY: u8 = 10;
 
 const GROUP_ACTIVE: u8 = 1;
 const MOVE_NONE: u8 = 0;
@@ -52,7 +58,11 @@ const COLLECTION_INDEXED: u8 = 3;
 /// Reads the whole state and checks it.
 pub(super) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<MetaState, Fault> {
     let mut rows = Loading::default();
-    for row in tables.meta.iter(txn).or_fault("read meta rows", tables.path())? {
+    let range = |bounds| tables.meta.range(txn, &bounds).or_fault("read meta rows", tables.path());
+    // The history stays on the disk.
+    let before = range((Bound::Unbounded, Bound::Excluded(&[KIND_HISTORY][..])))?;
+    let behind = range((Bound::Included(&[KIND_HISTORY + 1][..]), Bound::Unbounded))?;
+    for row in before.chain(behind) {
         let (key, value) = row.or_fault("read meta rows", tables.path())?;
         let body = seal::open(key, value).ok_or_else(|| seal::broken(key, tables.path()))?;
         rows.take(key, body).map_err(|error| corrupt(&error.to_string(), tables.path()))?;
@@ -85,19 +95,21 @@ pub(super) fn write(
                 for (id, member) in state.topology.members() {
                     set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
-                for id in state.groups.iter() {
-                    set(key(KIND_GROUP, &id.0.to_be_bytes()), Some(vec![GROUP_ACTIVE]))?;
-                }
-                for (id, owner) in (0_u16..).zip(state.shards.iter()) {
-                    set(key(KIND_SHARD, &id.to_be_bytes()), Some(owner_body(owner)))?;
-                }
+            }
+            Change::Group(id) => {
+                let body = state.groups.contains(id).then(|| vec![GROUP_ACTIVE]);
+                set(key(KIND_GROUP, &id.0.to_be_bytes()), body)?;
+            }
+            Change::Shard(id) => {
+                set(
+                    key(KIND_SHARD, &id.0.to_be_bytes()),
+                    state.shard(*id).as_ref().map(owner_body),
+                )?;
             }
             Change::Topology if state.topology.level == 0 => {}
-            Change::Topology => {
-                let mut body = BytesMut::new();
-                put_bytes(&mut body, &topology::encode(&*state.topology));
-                set(key(KIND_TOPOLOGY, &[]), Some(body.into()))?;
-            }
+            Change::Topology => set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?,
+            Change::Sharding => set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?,
+            Change::Map(_) => {}
             Change::Counters => {
                 let mut body = state.config.0.to_be_bytes().to_vec();
                 body.extend_from_slice(&state.next_collection.0.to_be_bytes());
@@ -121,6 +133,7 @@ struct Loading {
     counters: Option<(ConfigVersion, CollectionId)>,
     nodes: BTreeMap<NodeId, Member>,
     topology: Option<Topology>,
+    sharding: Sharding,
     groups: BTreeSet<GroupId>,
     shards: BTreeMap<ShardId, ShardOwner>,
     collections: BTreeMap<Arc<str>, Collection>,
@@ -157,6 +170,7 @@ impl Loading {
             KIND_DROP => {
                 self.drops.insert(CollectionId(key.u32("collection")?), read_drop(&mut body)?);
             }
+            KIND_SHARDING => self.sharding = topology::decode(&body.bytes("sharding")?)?,
             KIND_TOPOLOGY => self.topology = Some(topology::decode(&body.bytes("topology")?)?),
             tag => return Err(Malformed::UnknownTag { field: "row kind", tag: tag.into() }),
         }
@@ -181,6 +195,7 @@ impl Loading {
             founding: self.founding,
             topology,
             groups: Arc::new(self.groups),
+            sharding: Arc::new(self.sharding),
             shards: Arc::new(self.shards.into_values().collect()),
             collections: Arc::new(self.collections),
             drops: Arc::new(self.drops),
@@ -195,6 +210,12 @@ fn key(kind: u8, name: &[u8]) -> Vec<u8> {
 
 fn collection_key(name: &str) -> Vec<u8> {
     key(KIND_COLLECTION, name.as_bytes())
+}
+
+fn json_body(value: &impl serde::Serialize) -> Vec<u8> {
+    let mut body = BytesMut::new();
+    put_bytes(&mut body, &topology::encode(value));
+    body.into()
 }
 
 fn founding_body(founding: &Founding) -> Vec<u8> {
@@ -228,11 +249,13 @@ fn read_member(body: &mut Reader) -> Result<Member, Malformed> {
 
 fn owner_body(owner: &ShardOwner) -> Vec<u8> {
     let ShardOwner { group, epoch } = owner;
-    [group.0.to_be_bytes().as_slice(), &epoch.0.to_be_bytes(), &[MOVE_NONE]].concat()
+    [group.map_or(0, |it| it.0).to_be_bytes().as_slice(), &epoch.0.to_be_bytes(), &[MOVE_NONE]]
+        .concat()
 }
 
 fn read_owner(body: &mut Reader) -> Result<ShardOwner, Malformed> {
-    let owner = ShardOwner { group: GroupId(body.u32("owner")?), epoch: Epoch(body.u64("epoch")?) };
+    let group = Some(GroupId(body.u32("owner")?)).filter(|it| *it != GroupId::META);
+    let owner = ShardOwner { group, epoch: Epoch(body.u64("epoch")?) };
     expect(MOVE_NONE, body, "shard move")?;
     Ok(owner)
 }

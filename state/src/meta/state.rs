@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::topology::Topology;
-use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId};
+use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, ShardSet};
+
+use super::sharding::Sharding;
 
 /// What the meta group knows, as of one log position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,10 +20,12 @@ pub struct MetaState {
     pub founding: Option<Founding>,
     /// The nodes, and which of them hold each group.
     pub topology: Arc<Topology>,
-    /// All data groups.
+    /// The data groups that may own shards: all but those that are forming.
     pub groups: Arc<BTreeSet<GroupId>>,
     /// Who owns each shard, by its number. Empty before the founding.
     pub shards: Arc<Vec<ShardOwner>>,
+    /// Pins and moves.
+    pub sharding: Arc<Sharding>,
     /// Live collections and those being dropped, by name.
     pub collections: Arc<BTreeMap<Arc<str>, Collection>>,
     /// Drops that are not finished in every group.
@@ -44,8 +48,8 @@ pub struct Founding {
 /// Who owns a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardOwner {
-    /// The group that serves it.
-    pub group: GroupId,
+    /// The group that serves it; `None` after the last group was removed.
+    pub group: Option<GroupId>,
     /// The config that decided it.
     pub epoch: Epoch,
 }
@@ -81,6 +85,7 @@ impl Default for MetaState {
             topology: Arc::default(),
             groups: Arc::default(),
             shards: Arc::default(),
+            sharding: Arc::default(),
             collections: Arc::default(),
             drops: Arc::default(),
             // 0 stands for "no collection" in a header.
@@ -140,10 +145,10 @@ impl MetaState {
         self.collections.keys().map(|name| name.as_ref().to_owned()).collect()
     }
 
-    /// The group that owns the shard; `None` before the founding.
+    /// The group that owns the shard; `None` before the founding, and without groups.
     #[must_use]
     pub fn owner(&self, shard: ShardId) -> Option<GroupId> {
-        self.shard(shard).map(|owner| owner.group)
+        self.shard(shard)?.group
     }
 
     /// Who owns the shard, and since when; `None` before the founding.
@@ -156,8 +161,33 @@ impl MetaState {
     #[must_use]
     pub fn shards_of(&self, group: GroupId) -> Vec<(ShardId, Epoch)> {
         let numbered = (0..).map(ShardId).zip(self.shards.iter());
-        let owned = numbered.filter(|(_, owner)| owner.group == group);
+        let owned = numbered.filter(|(_, owner)| owner.group == Some(group));
         owned.map(|(id, owner)| (id, owner.epoch)).collect()
+    }
+
+    /// The same without their epochs.
+    #[must_use]
+    pub fn owned_by(&self, group: GroupId) -> ShardSet {
+        ShardSet::ALL.iter().filter(|shard| self.owner(*shard) == Some(group)).collect()
+    }
+
+    /// The shards of every group that has some.
+    #[must_use]
+    pub fn owners(&self) -> BTreeMap<GroupId, ShardSet> {
+        let mut owners = BTreeMap::<_, ShardSet>::new();
+        for shard in ShardSet::ALL.iter() {
+            if let Some(group) = self.owner(shard) {
+                owners.entry(group).or_default().insert(shard);
+            }
+        }
+        owners
+    }
+
+    /// Ends the drops that wait for no group.
+    pub(super) fn conclude_drops(&mut self) {
+        let gone = BTreeSet::from_iter(self.dropped_unswept().map(|(id, _)| id));
+        Arc::make_mut(&mut self.collections).retain(|_, it| !gone.contains(&it.id));
+        Arc::make_mut(&mut self.drops).retain(|_, drop| drop.swept != *self.groups);
     }
 
     /// Collections being dropped that some group has not fenced yet.
@@ -214,7 +244,8 @@ impl MetaState {
         if self.shards.len() != shards {
             return Some(format!("{} shards have an owner, not {shards}", self.shards.len()));
         }
-        let stray = self.shards.iter().find(|owner| !self.groups.contains(&owner.group));
-        stray.map(|owner| format!("a shard is owned by group {}, which is none", owner.group))
+        let stray =
+            self.shards.iter().filter_map(|it| it.group).find(|it| !self.groups.contains(it));
+        stray.map(|group| format!("a shard is owned by group {group}, which is none"))
     }
 }

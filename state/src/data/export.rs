@@ -1,0 +1,148 @@
+//! Export: the source of a move reads the next part.
+//!
+//! First come the rows, in order; then the remembered requests and the rows that have changed,
+//! again and again. Parts need no common snapshot, nor the same replica: a row that changes after
+//! it was read has a note behind the cursor.
+
+use std::ops::Bound;
+
+use api::limits::PART_ITEMS_MAX;
+use api::moves::{self, Cursor, End, Part};
+use api::{MoveId, ShardSet};
+use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+
+use super::counts;
+use super::moves::{Stage, changes_prefix};
+use super::shards::Shard;
+use crate::key;
+use crate::row::{self, Row};
+use crate::seal::{self, Record};
+use crate::view::View;
+
+/// The cursor behind all rows.
+const PAST_ROWS: &[u8] = &[0xff];
+
+/// What looking at a row counts as, beside its bytes.
+const ROW_BYTES: usize = 32;
+
+/// A part, and how far it is from being the last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Export {
+    /// The part.
+    pub part: Part,
+    /// Over how many entries of the source's log changed rows are left to read; `None` while
+    /// other things are. With 0 the copy has caught up.
+    pub behind: Option<u64>,
+}
+
+/// A part in the making.
+pub(crate) struct Filling {
+    pub(crate) part: Part,
+    pub(crate) shards: ShardSet,
+    bytes_left: usize,
+}
+
+impl Filling {
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes_left == 0 || self.part.rows.len() == PART_ITEMS_MAX
+    }
+
+    pub(crate) fn spend(&mut self, bytes: usize) {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+
+    fn push(&mut self, row_key: &[u8], row: Option<Row<'_>>) {
+        let (version, value) = row.map_or((0, &[][..]), |row| (row.version, row.value));
+        self.spend(row_key.len() + value.len());
+        let (key, value) = (Bytes::copy_from_slice(row_key), Bytes::copy_from_slice(value));
+        self.part.rows.push(moves::Row { key, version, value });
+    }
+}
+
+impl View {
+    /// The part behind `cursor`, which ends with the row that reaches `bytes_max`. `None` unless
+    /// this replica is sending the move, or has frozen it.
+    pub fn export(
+        &self,
+        id: MoveId,
+        cursor: &Cursor,
+        bytes_max: usize,
+    ) -> Result<Option<Export>, Fault> {
+        let side = self.side(id)?.filter(|it| matches!(it.stage, Stage::Sending | Stage::Frozen));
+        let Some(side) = side else { return Ok(None) };
+        let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
+        let part = Part { next, time_ms: self.group_time_ms()?, ..Part::default() };
+        let mut filling = Filling { part, shards: side.shards, bytes_left: bytes_max.max(1) };
+        let has_rest = self.export_rows(&mut filling)? && self.export_requests(&mut filling)?;
+        let behind = has_rest.then(|| self.export_changes(id, &mut filling)).transpose()?;
+        let is_last = side.stage == Stage::Frozen && behind == Some(0);
+        let end = is_last.then(|| self.end(side.shards)).transpose()?;
+        Ok(Some(Export { part: Part { end, ..filling.part }, behind }))
+    }
+
+    /// Returns whether none is left.
+    fn export_rows(&self, filling: &mut Filling) -> Result<bool, Fault> {
+        let last = filling.part.next.row.clone();
+        for shard in filling.shards.iter() {
+            let (first, past) = (shard.0.to_be_bytes(), (shard.0 + 1).to_be_bytes());
+            if last[..] >= past[..] {
+                continue;
+            }
+            let after = (&last[..]).max(&first[..]);
+            for found in self.range(&(Bound::Excluded(after), Bound::Excluded(&past[..])))? {
+                let (row_key, stored) = found.or_fault("export rows", self.path())?;
+                let broken = |what| row::broken(row_key, what, self.path());
+                let (_, collection, user_key) =
+                    key::split(row_key).ok_or_else(|| broken("key is short"))?;
+                filling.spend(ROW_BYTES);
+                filling
+                    .push(row_key, Some(Row::open(collection, user_key, stored).map_err(broken)?));
+                if filling.is_full() {
+                    filling.part.next.row = Bytes::copy_from_slice(row_key);
+                    return Ok(false);
+                }
+            }
+        }
+        filling.part.next.row = Bytes::from_static(PAST_ROWS);
+        Ok(true)
+    }
+
+    /// Returns [`Export::behind`].
+    fn export_changes(&self, id: MoveId, filling: &mut Filling) -> Result<u64, Fault> {
+        let (prefix, path) = (changes_prefix(id), self.path());
+        let after = [&prefix, &filling.part.next.change[..]].concat();
+        let notes =
+            self.tables.meta.range(&self.txn, &(Bound::Excluded(&after[..]), Bound::Unbounded));
+        for note in notes.or_fault("export changes", path)? {
+            let (key, value) = note.or_fault("export changes", path)?;
+            let Some(place) = key.strip_prefix(&prefix[..]) else { break };
+            let body = seal::open(key, value).and_then(<[u8]>::split_first_chunk);
+            let (index, (version, row_key)) =
+                place.first_chunk().zip(body).ok_or_else(|| seal::broken(key, path))?;
+            if filling.is_full() {
+                return Ok(self.applied_index()?.saturating_sub(u64::from_be_bytes(*index)) + 1);
+            }
+            filling.spend(ROW_BYTES);
+            filling.part.next.change = Bytes::copy_from_slice(place);
+            // A row that was written again has a later note.
+            let row = self.rows.get(&self.txn, row_key)?;
+            if row.is_none_or(|row| row.version == u64::from_be_bytes(*version)) {
+                filling.push(row_key, row);
+            }
+        }
+        Ok(0)
+    }
+
+    fn end(&self, shards: ShardSet) -> Result<End, Fault> {
+        let Self { tables, txn, .. } = self;
+        let sequence =
+            |shard| Ok((shard, Shard::read(tables, txn, shard)?.unwrap_or_default().sequence));
+        Ok(End {
+            floors_ms: self.floors_ms()?,
+            sequences: shards.iter().map(sequence).collect::<Result<_, Fault>>()?,
+            counts: counts::by_collection(tables, txn, shards)?,
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Import: the target of a move takes in one part.
+//!
+//! Collections that the target has fenced are left out, and are not compared. The source's fences
+//! need not travel: it sweeps only what every group has fenced.
+//!
+//! # Invariants
+//!
+//! * O3: what is activated is what was frozen: rows, versions, counts, requests, floors.
+
+use api::ShardSet;
+use api::limits::KEY_BYTES_MAX;
+use api::moves::{End, Part};
+use disk::Fault;
+use failpoints::InjectedBug;
+use heed::RwTxn;
+
+use super::counts;
+use super::moves::Stage;
+use crate::dedup::Dedup;
+use crate::key;
+use crate::row_table::RowTable;
+
+/// Returns the stage that the move is in afterwards.
+pub(super) fn part(
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
+    dedup: &mut Dedup,
+    shards: ShardSet,
+    part: &Part,
+) -> Result<Stage, Fault> {
+    for row in &part.rows {
+        let belongs = |it: &(_, _, &[u8])| shards.contains(it.0) && it.2.len() <= KEY_BYTES_MAX;
+        let Some((_, collection, _)) = key::split(&row.key).filter(belongs) else {
+            return Ok(Stage::Failed);
+        };
+        if rows.fences.get(txn, collection)?.is_none() {
+            rows.import(txn, row)?;
+        }
+    }
+    for (header, outcome) in &part.requests {
+        if !shards.contains(header.shard) {
+            return Ok(Stage::Failed);
+        }
+        if !InjectedBug::RequestsLeftBehind.is_active() {
+            dedup.import(&rows.tables, txn, header, outcome)?;
+        }
+    }
+    let Some(end) = &part.end else { return Ok(Stage::Receiving) };
+    if !adds_up(rows, txn, shards, end)? {
+        return Ok(Stage::Failed);
+    }
+    for (shard, sequence) in &end.sequences {
+        rows.raise_sequence(txn, *shard, *sequence)?;
+    }
+    dedup.raise_floors(&rows.tables, txn, end.floors_ms)?;
+    Ok(Stage::Complete)
+}
+
+fn adds_up(
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
+    shards: ShardSet,
+    end: &End,
+) -> Result<bool, Fault> {
+    rows.counts.write_back(txn)?;
+    let own = counts::by_collection(&rows.tables, txn, shards)?;
+    for (one, other) in [(&own, &end.counts), (&end.counts, &own)] {
+        for counts in one {
+            let found = other.binary_search_by_key(&counts.0, |its| its.0);
+            let is_same = found.is_ok_and(|at| other.get(at) == Some(counts));
+            if !is_same && rows.fences.get(txn, counts.0)?.is_none() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(end.sequences.iter().map(|(shard, _)| *shard).eq(shards.iter()))
+}

@@ -1,0 +1,83 @@
+//! Lifecycle: what does a new group learn first, and what does a last one leave behind?
+//!
+//! Both are numbers in the `system` table: `first sequence`, and `closed`.
+//!
+//! # Invariants
+//!
+//! * O6: a group has the fence of every earlier drop before it has a shard.
+
+use api::CollectionId;
+use api::payload::Prepare;
+use api::reshard::Watermark;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::{RoTxn, RwTxn};
+
+use super::fences::Fence;
+use super::indexed::Indexed;
+use super::shards::{Ownership, Shard};
+use crate::dedup::Dedup;
+use crate::row_table::RowTable;
+use crate::seal::Record;
+use crate::tables::Tables;
+use crate::time::{read_number, write_number};
+use crate::view::View;
+
+const KEY_FIRST_SEQUENCE: &[u8] = b"first sequence";
+const KEY_CLOSED: &[u8] = b"closed";
+
+/// Without rows, there is nothing to sweep or to index. So it is ignored once there may be some.
+pub(crate) fn prepare(
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
+    dedup: &mut Dedup,
+    Prepare { config, watermark, first, collections }: &Prepare,
+) -> Result<(), Fault> {
+    rows.shards.write_back(txn)?;
+    if !rows.tables.shards.is_empty(txn).or_fault(Shard::READ_ALL, rows.tables.path())? {
+        return Ok(());
+    }
+    for (collection, indexed) in (first.0..=u32::MAX).map(CollectionId).zip(collections) {
+        let fence = rows.fences.get(txn, collection)?;
+        if indexed.is_none() || fence.is_some() {
+            fence.get_or_insert(Fence { config: *config, swept: true });
+            *rows.indexed.get(txn, collection)? = None;
+        } else if *indexed == Some(true) {
+            *rows.indexed.get(txn, collection)? = Some(Indexed::All);
+        }
+    }
+    let sequence = watermark.sequence.max(first_sequence(&rows.tables, txn)?);
+    write_number(&rows.tables, txn, KEY_FIRST_SEQUENCE, sequence)?;
+    dedup.raise_floors(&rows.tables, txn, [watermark.time_ms; 2])
+}
+
+/// Stops serving, for good.
+pub(crate) fn close(rows: &mut RowTable, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    rows.shards.write_back(txn)?;
+    for (number, shard) in Shard::read_all(&rows.tables, txn)? {
+        if shard.is_served() {
+            *rows.shards.get(txn, number)? = Some(Shard { state: Ownership::Frozen, ..shard });
+        }
+    }
+    write_number(&rows.tables, txn, KEY_CLOSED, 1)
+}
+
+pub(crate) fn is_closed(tables: &Tables, txn: &RoTxn<'_>) -> Result<bool, Fault> {
+    Ok(read_number(tables, txn, KEY_CLOSED)?.is_some())
+}
+
+/// The sequence of a shard that is assigned, not moved, to this group.
+pub(super) fn first_sequence(tables: &Tables, txn: &RoTxn<'_>) -> Result<u64, Fault> {
+    Ok(read_number(tables, txn, KEY_FIRST_SEQUENCE)?.unwrap_or(0))
+}
+
+impl View {
+    /// How far the group has got. Final once it is closed.
+    pub fn watermark(&self) -> Result<Watermark, Fault> {
+        let shards = Shard::read_all(&self.tables, &self.txn)?;
+        Ok(Watermark {
+            sequence: shards.iter().map(|(_, shard)| shard.sequence).max().unwrap_or(0),
+            time_ms: self.group_time_ms()?.max(self.latest_issued_ms()?),
+        })
+    }
+}

@@ -1,0 +1,260 @@
+//! Moves: what the steps of a move do in its source and its target.
+//!
+//! Leaders may propose a step twice, or late. So a move begins only on shards that have seen no
+//! later one, and after that its stage decides.
+//!
+//! Kept sealed in the table `meta`:
+//!
+//! * `1 | move:8` -> `stage:1 | shards:128 | cursor`
+//! * `2 | move:8 | log index:8 | command:2` -> `version:8 | row key`: a row has changed
+//!
+//! # Invariants
+//!
+//! * O2: no client's command takes effect between a shard's freeze and the decision.
+//! * O5: rows of a shard that is not served are seen by nobody, and an absent shard has none.
+
+use std::ops::Bound;
+
+use api::codec::{Malformed, Reader};
+use api::moves::{Cursor, Step};
+use api::{Epoch, MoveId, ShardSet, Verdict};
+use bytes::{BufMut, Bytes, BytesMut};
+use disk::Fault;
+use disk::fault::OrFault;
+use failpoints::InjectedBug;
+use heed::{RoTxn, RwTxn};
+
+use super::shards::Ownership;
+use super::{SLICE_ROWS, import};
+use crate::dedup::Dedup;
+use crate::row_table::RowTable;
+use crate::seal::{self, Key, Record};
+use crate::tables::{Table, Tables};
+use crate::view::View;
+
+const KIND_MOVE: u8 = 1;
+const KIND_CHANGE: u8 = 2;
+
+/// A move, as one of its two groups knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Side {
+    /// How far it is here.
+    pub stage: Stage,
+    /// Its shards.
+    pub shards: ShardSet,
+    /// In the target: where the next part begins.
+    pub cursor: Cursor,
+}
+
+/// How far a move is in one group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The source serves the shards, and notes what changes.
+    Sending,
+    /// It waits for the decision.
+    Frozen,
+    /// The target takes in parts.
+    Receiving,
+    /// It has all that was frozen, and waits for the decision.
+    Complete,
+    /// It got something else than what was frozen. The move can only be aborted.
+    Failed,
+    /// Either has heard the decision, and deletes what it does not need.
+    Clearing,
+}
+
+impl Stage {
+    /// In the order of their tags.
+    const ALL: [Self; 6] = [
+        Self::Sending,
+        Self::Frozen,
+        Self::Receiving,
+        Self::Complete,
+        Self::Failed,
+        Self::Clearing,
+    ];
+}
+
+/// Takes the step (`Done`), unless it is out of turn (`Mismatch`). `Conflict`: it has failed.
+pub(crate) fn step(
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
+    dedup: &mut Dedup,
+    id: MoveId,
+    step: &Step,
+) -> Result<Verdict, Fault> {
+    use Ownership::{Absent, Arriving, Frozen, Leaving, Sending, Serving};
+    let known = Side::read(&rows.tables, txn, id)?;
+    let stage = known.as_ref().map(|side| side.stage);
+    let (shards, mut cursor) = match (known, step) {
+        (Some(side), _) => (side.shards, side.cursor),
+        (None, Step::Send(shards)) if are_free(rows, txn, id, *shards, Serving)? => {
+            (*shards, Cursor::default())
+        }
+        (None, Step::Receive(shards)) if are_free(rows, txn, id, *shards, Absent)? => {
+            (*shards, Cursor::default())
+        }
+        (None, _) => return Ok(Verdict::Mismatch),
+    };
+    let (stage, state) = match (stage, step) {
+        (None, Step::Send(_)) => (Some(Stage::Sending), Some(Sending)),
+        (None, Step::Receive(_)) => (Some(Stage::Receiving), Some(Arriving)),
+        (Some(Stage::Receiving), Step::Import(part)) if part.next.parts == cursor.parts + 1 => {
+            cursor = part.next.clone();
+            (Some(import::part(rows, txn, dedup, shards, part)?), None)
+        }
+        (Some(Stage::Sending), Step::Freeze) => (Some(Stage::Frozen), Some(Frozen)),
+        (Some(Stage::Complete), Step::Activate(_)) => (None, Some(Serving)),
+        (Some(Stage::Frozen), Step::Release(_)) if InjectedBug::BothGroupsActive.is_active() => {
+            (Some(Stage::Clearing), Some(Serving))
+        }
+        (Some(Stage::Sending | Stage::Frozen), Step::Cancel) => {
+            (Some(Stage::Clearing), Some(Serving))
+        }
+        (Some(Stage::Frozen), Step::Release(_))
+        | (Some(Stage::Receiving | Stage::Complete | Stage::Failed), Step::Cancel) => {
+            (Some(Stage::Clearing), Some(Leaving))
+        }
+        (Some(Stage::Clearing), Step::Clear(rows_max)) => {
+            let is_clear = clear(rows, txn, id, shards, *rows_max as usize)?;
+            (stage.filter(|_| !is_clear), None)
+        }
+        _ => return Ok(Verdict::Mismatch),
+    };
+    if let Some(state) = state {
+        let epoch = if let Step::Activate(it) | Step::Release(it) = step { *it } else { Epoch(0) };
+        for number in shards.iter() {
+            let shard = rows.shards.get(txn, number)?.get_or_insert_default();
+            (shard.state, shard.epoch, shard.last_migration) =
+                (state, shard.epoch.max(epoch), id.0);
+        }
+    }
+    Side::write(&rows.tables, txn, id, stage.map(|stage| Side { stage, shards, cursor }).as_ref())?;
+    Ok(if stage == Some(Stage::Failed) { Verdict::Conflict } else { Verdict::Done })
+}
+
+/// Whether all shards are in this state, and have seen only earlier moves.
+fn are_free(
+    rows: &mut RowTable,
+    txn: &RoTxn<'_>,
+    id: MoveId,
+    shards: ShardSet,
+    state: Ownership,
+) -> Result<bool, Fault> {
+    for number in shards.iter() {
+        let shard = rows.shards.get(txn, number)?.unwrap_or_default();
+        if shard.state != state || shard.last_migration >= id.0 {
+            return Ok(false);
+        }
+    }
+    Ok(!shards.is_empty())
+}
+
+/// Deletes up to `left` notes and rows. Returns whether that was all.
+fn clear(
+    rows: &mut RowTable,
+    txn: &mut RwTxn<'_>,
+    id: MoveId,
+    shards: ShardSet,
+    mut left: usize,
+) -> Result<bool, Fault> {
+    left -=
+        forget_changes(&rows.tables, txn, id, left).or_fault("clear move", rows.tables.path())?;
+    for number in shards.iter() {
+        let mut shard = rows.shards.get(txn, number)?.unwrap_or_default();
+        // After an abort, the source may have begun another move of it.
+        while left > 0 && shard.state == Ownership::Leaving && shard.last_migration == id.0 {
+            let slice = SLICE_ROWS.min(left);
+            let keys = rows.keys_after(txn, &number.0.to_be_bytes(), &[], slice)?;
+            keys.iter().try_for_each(|row_key| rows.sweep(txn, row_key))?;
+            left -= keys.len();
+            if keys.len() < slice {
+                shard.state = Ownership::Absent;
+                *rows.shards.get(txn, number)? = Some(shard);
+            }
+        }
+    }
+    Ok(left > 0)
+}
+
+fn forget_changes(
+    tables: &Tables,
+    txn: &mut RwTxn<'_>,
+    id: MoveId,
+    most: usize,
+) -> heed::Result<usize> {
+    let first = changes_prefix(id);
+    let last = tables.meta.prefix_iter(txn, &first)?.take(most).last().transpose()?;
+    let Some(last) = last.map(|(key, _)| key.to_vec()) else { return Ok(0) };
+    tables.meta.delete_range(txn, &(Bound::Included(&first[..]), Bound::Included(&last[..])))
+}
+
+/// What the keys of a move's notes start with.
+pub(super) fn changes_prefix(id: MoveId) -> Vec<u8> {
+    [&[KIND_CHANGE][..], &id.0.to_be_bytes()].concat()
+}
+
+/// Notes that a command of the entry at `index` wrote or deleted this version of a row.
+pub(super) fn note_change(
+    tables: &Tables,
+    txn: &mut RwTxn<'_>,
+    id: MoveId,
+    (index, command): (u64, u16),
+    version: u64,
+    row_key: &[u8],
+) -> Result<(), Fault> {
+    let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
+    let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
+    tables.meta.put(txn, &key, &value).or_fault("note changed row", tables.path())
+}
+
+impl View {
+    /// A move that this data group is not done with.
+    pub fn side(&self, id: MoveId) -> Result<Option<Side>, Fault> {
+        Side::read(&self.tables, &self.txn, id)
+    }
+
+    /// All of them, oldest first.
+    pub fn sides(&self) -> Result<Vec<(MoveId, Side)>, Fault> {
+        Side::read_all(&self.tables, &self.txn)
+    }
+}
+
+impl Key for MoveId {
+    fn encode(self) -> impl AsRef<[u8]> {
+        [&[KIND_MOVE][..], &self.0.to_be_bytes()].concat()
+    }
+
+    fn decode(key: &[u8]) -> Option<Self> {
+        key.strip_prefix(&[KIND_MOVE])?.try_into().ok().map(u64::from_be_bytes).map(Self)
+    }
+}
+
+impl Record for Side {
+    type Key = MoveId;
+    const NAME: &str = "move";
+    const READ: &str = "read move";
+    const WRITE: &str = "write move";
+    const END: Bound<&[u8]> = Bound::Excluded(&[KIND_CHANGE]);
+
+    fn table(tables: &Tables) -> Table {
+        tables.meta
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut body = BytesMut::new();
+        body.put_u8(self.stage as u8);
+        self.shards.encode(&mut body);
+        self.cursor.encode(&mut body);
+        body.into()
+    }
+
+    fn decode(body: &[u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(Bytes::copy_from_slice(body));
+        let tag = reader.u8("stage")?;
+        let stage = Stage::ALL.get(usize::from(tag));
+        let stage = *stage.ok_or(Malformed::UnknownTag { field: "stage", tag: tag.into() })?;
+        let (shards, cursor) = (ShardSet::decode(&mut reader)?, Cursor::decode(&mut reader)?);
+        reader.end().map(|()| Self { stage, shards, cursor })
+    }
+}

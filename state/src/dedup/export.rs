@@ -1,0 +1,98 @@
+//! Export: what another group needs of this one's remembered requests.
+//!
+//! Items go with their shards. Those that expired here are covered by the group's time, and
+//! those that were evicted by its floors; both go along.
+
+use std::ops::Bound;
+
+use api::codec::Malformed;
+use api::limits::PART_ITEMS_MAX;
+use api::{CollectionId, Header, Outcome, RequestClass, ShardSet};
+use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+
+use super::row::Item;
+use super::{RowReader, floor_key, malformed};
+use crate::data::export::Filling;
+use crate::seal;
+use crate::time::read_number;
+use crate::view::View;
+
+/// Passing over the items of other shards counts as this fraction of their bytes.
+const SKIPPED_PARTS: usize = 32;
+
+impl View {
+    /// Adds the items of the part's shards. Returns whether none is left.
+    pub(crate) fn export_requests(&self, filling: &mut Filling) -> Result<bool, Fault> {
+        let [mut internal, mut client] = filling.part.next.requests.clone();
+        let is_all = self.export_class(RequestClass::Internal, &mut internal, filling)?
+            && self.export_class(RequestClass::Client, &mut client, filling)?;
+        filling.part.next.requests = [internal, client];
+        Ok(is_all)
+    }
+
+    fn export_class(
+        &self,
+        class: RequestClass,
+        last: &mut Bytes,
+        filling: &mut Filling,
+    ) -> Result<bool, Fault> {
+        let (after, past) = ([&[class.tag()], &last[..]].concat(), [class.tag() + 1]);
+        let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&past[..]));
+        let (rows, path) = (self.tables.dedup.range(&self.txn, &bounds), self.path());
+        for row in rows.or_fault("export requests", path)? {
+            let (key, value) = row.or_fault("export requests", path)?;
+            let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
+            let found = items_of(body, class, filling.shards);
+            let (items, bytes) = found.map_err(|error| malformed(key, &error, path))?;
+            if filling.is_full() || filling.part.requests.len() + items.len() > PART_ITEMS_MAX {
+                return Ok(false);
+            }
+            filling.spend(bytes + body.len() / SKIPPED_PARTS);
+            filling.part.requests.extend(items);
+            *last = Bytes::copy_from_slice(key.get(1..).unwrap_or_default());
+        }
+        Ok(true)
+    }
+
+    /// The floor of each class; 0 if it has none.
+    pub(crate) fn floors_ms(&self) -> Result<[u64; 2], Fault> {
+        let floor = |class| read_number(&self.tables, &self.txn, floor_key(class));
+        Ok([floor(RequestClass::Internal)?, floor(RequestClass::Client)?]
+            .map(Option::unwrap_or_default))
+    }
+
+    /// The latest issue time that is remembered or was evicted.
+    pub(crate) fn latest_issued_ms(&self) -> Result<u64, Fault> {
+        let ([internal, client], path) = (self.floors_ms()?, self.path());
+        let mut latest = internal.max(client);
+        for row in self.tables.dedup.iter(&self.txn).or_fault("read dedup rows", path)? {
+            let (key, value) = row.or_fault("read dedup rows", path)?;
+            let row = seal::open(key, value).and_then(|body| RowReader::new(body).ok());
+            latest = latest.max(row.ok_or_else(|| seal::broken(key, path))?.latest_issued_ms);
+        }
+        Ok(latest)
+    }
+}
+
+/// The items of one row that belong to these shards, and their bytes.
+fn items_of(
+    body: &[u8],
+    class: RequestClass,
+    shards: ShardSet,
+) -> Result<(Vec<(Header, Outcome)>, usize), Malformed> {
+    let (mut row, mut items, mut bytes) = (RowReader::new(body)?, Vec::new(), 0);
+    let (issued_at_ms, collection) = (row.latest_issued_ms, CollectionId(0));
+    while let Some((_, item)) = row.next()? {
+        if shards.contains(item.shard) {
+            bytes += item.encoded_bytes();
+            let Item { shard, id, fingerprint, outcome } = item;
+            items.push((
+                Header { id, class, issued_at_ms, fingerprint, shard, collection },
+                outcome,
+            ));
+        }
+    }
+    Ok((items, bytes))
+}

@@ -1,0 +1,248 @@
+//! Reshard: what can happen to groups, pins and moves, and under which conditions. Pure.
+//!
+//! These rules are part of the log's format. Which moves are worth making is the proposer's to
+//! decide.
+//!
+//! # Invariants
+//!
+//! * O4: a move is committed or aborted, never both, and a shard is in one undecided move at most.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::limits::GROUPS_MAX;
+use api::outcome::Value;
+use api::reshard::{LEVEL, Reshard, Size, Watermark};
+use api::topology::{Life, Placement, State};
+use api::{Epoch, GroupId, MoveId, NodeId, Outcome, ShardSet, Verdict};
+
+use super::sharding::{Abort, Move, Sharding};
+use super::state::{MetaState, ShardOwner};
+
+type Checked = Result<(), Verdict>;
+
+fn require(holds: bool) -> Checked {
+    holds.then_some(()).ok_or(Verdict::Mismatch)
+}
+
+impl MetaState {
+    /// Makes the change (`Done`), or nothing: it is made already (`Already`), its group or move
+    /// is unknown (`NotFound`) or in another state (`Mismatch`), it would remove the last group
+    /// (`Conflict`) or make too many (`TooLarge`).
+    pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> Outcome {
+        let mut next = self.clone();
+        let is_open = self.topology.level >= LEVEL && self.founding.is_some();
+        let checked = require(is_open).and_then(|()| next.take(change, now_ms));
+        if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
+            return Outcome::bare(verdict, self.config.0);
+        }
+        next.assign_unowned();
+        next.config.0 += 1;
+        if next.topology != self.topology {
+            Arc::make_mut(&mut next.topology).version += 1;
+        }
+        *self = next;
+        let mut outcome = Outcome::bare(Verdict::Done, self.config.0);
+        if let Reshard::AddGroup { .. } = change {
+            outcome.value =
+                Value::Bytes(self.topology.last_group().0.to_be_bytes().to_vec().into());
+        }
+        outcome
+    }
+
+    fn take(&mut self, change: &Reshard, now_ms: u64) -> Checked {
+        match change {
+            Reshard::AddGroup { voters, size, replaces } => {
+                self.add_group(voters, *size, *replaces)
+            }
+            Reshard::OpenGroup(group) => self.open_group(*group),
+            Reshard::RemoveGroup { group, last } => self.remove_group(*group, *last),
+            Reshard::KeepGroup(group) => self.keep_group(*group),
+            Reshard::EndGroup { group, watermark } => self.end_group(*group, *watermark),
+            Reshard::Pin { shards, to } => self.pin(*shards, *to),
+            Reshard::Begin { from, to, shards } => self.begin(*from, *to, *shards, now_ms),
+            Reshard::Commit { id, size } => self.commit(*id, *size),
+            Reshard::Abort { id, why } => self.abort(*id, why),
+            Reshard::Finish { id, group } => self.finish(*id, *group, now_ms),
+        }
+    }
+
+    fn add_group(
+        &mut self,
+        voters: &BTreeSet<NodeId>,
+        size: Option<usize>,
+        replaces: Option<GroupId>,
+    ) -> Checked {
+        if let Some(old) = replaces {
+            require(self.life(old)? == Life::Forming)?;
+            self.forget_group(old);
+        }
+        let topology = Arc::make_mut(&mut self.topology);
+        let fits = topology.data_groups().count() < GROUPS_MAX as usize;
+        let gid = topology.last_group().0.checked_add(1).filter(|_| fits);
+        let gid = GroupId(gid.ok_or(Verdict::TooLarge)?);
+        require(voters.iter().all(|id| topology.state(*id) == Some(State::Active)))?;
+        require(!voters.is_empty() && size != Some(0))?;
+        let placement = Placement::founded(voters.clone(), topology.version + 1);
+        topology.groups.insert(gid, Placement { size, life: Life::Forming, ..placement });
+        Ok(())
+    }
+
+    fn open_group(&mut self, group: GroupId) -> Checked {
+        if self.life(group)? == Life::Forming {
+            self.set_life(group, Life::Active);
+            Arc::make_mut(&mut self.groups).insert(group);
+            // Earlier drops do not wait for it: it fences them before it has a shard (O6).
+            for drop in Arc::make_mut(&mut self.drops).values_mut() {
+                drop.fenced.insert(group);
+                drop.swept.insert(group);
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_group(&mut self, group: GroupId, last: bool) -> Checked {
+        if self.topology.has_ended(group) {
+            return Ok(());
+        }
+        match self.life(group)? {
+            Life::Forming => self.forget_group(group),
+            Life::Active => self.set_life(group, Life::Leaving),
+            Life::Leaving | Life::Closing => return Ok(()),
+        }
+        let sharding = self.sharding_mut();
+        sharding.pins.remove(&group);
+        sharding.moves.retain(|_, it| it.to != group || it.committed.is_some());
+        if self.topology.data_groups().all(|(_, it)| it.life >= Life::Leaving) {
+            last.then_some(()).ok_or(Verdict::Conflict)?;
+            Arc::clone(&self.groups).iter().for_each(|gid| self.set_life(*gid, Life::Closing));
+        }
+        Ok(())
+    }
+
+    fn keep_group(&mut self, group: GroupId) -> Checked {
+        if self.life(group)? == Life::Leaving {
+            self.set_life(group, Life::Active);
+        }
+        require(self.life(group)? != Life::Closing)
+    }
+
+    fn end_group(&mut self, group: GroupId, watermark: Option<Watermark>) -> Checked {
+        let owned = self.owned_by(group);
+        match (self.life(group)?, watermark) {
+            (Life::Leaving, None) => require(owned.is_empty())?,
+            (Life::Closing, Some(Watermark { sequence, time_ms })) => {
+                let known = &mut self.sharding_mut().watermark;
+                known.sequence = known.sequence.max(sequence);
+                known.time_ms = known.time_ms.max(time_ms);
+                self.give(owned, None);
+            }
+            _ => return Err(Verdict::Mismatch),
+        }
+        self.forget_group(group);
+        Ok(())
+    }
+
+    /// Nothing waits for the group any more. It has no shard and no undecided move.
+    fn forget_group(&mut self, group: GroupId) {
+        Arc::make_mut(&mut self.topology).end_group(group);
+        Arc::make_mut(&mut self.groups).remove(&group);
+        let sharding = self.sharding_mut();
+        sharding.pins.remove(&group);
+        sharding.aborts.retain(|it| it.from != group && it.to != group);
+        sharding.moves.retain(|_, it| !it.occupies(group) || it.finished.replace(group).is_none());
+        for drop in Arc::make_mut(&mut self.drops).values_mut() {
+            drop.fenced.remove(&group);
+            drop.swept.remove(&group);
+        }
+        self.conclude_drops();
+    }
+
+    fn pin(&mut self, shards: ShardSet, to: Option<GroupId>) -> Checked {
+        require(to.map(|to| self.life(to)).transpose()? < Some(Life::Leaving))?;
+        let sharding = self.sharding_mut();
+        sharding.pins.values_mut().for_each(|pinned| *pinned = *pinned - shards);
+        if let Some(to) = to {
+            sharding.pins.insert(to, sharding.pinned_to(to) | shards);
+            let strays = |it: &Move| it.to != to && it.shards.overlaps(shards);
+            sharding.moves.retain(|_, it| it.committed.is_some() || !strays(it));
+        }
+        sharding.pins.retain(|_, pinned| !pinned.is_empty());
+        Ok(())
+    }
+
+    fn begin(&mut self, from: GroupId, to: GroupId, shards: ShardSet, now_ms: u64) -> Checked {
+        require(self.life(from)? != Life::Closing && self.life(to)? == Life::Active)?;
+        require(from != to && !shards.is_empty() && (shards - self.owned_by(from)).is_empty())?;
+        let (id, sharding) = (MoveId(self.config.0 + 1), self.sharding_mut());
+        require(!shards.overlaps(sharding.pinned() - sharding.pinned_to(to)))?;
+        require(!sharding.undecided().any(|(_, other)| other.shards.overlaps(shards)))?;
+        sharding.tally = sharding.tally_at(now_ms);
+        sharding.moves.insert(id, Move { from, to, shards, committed: None, finished: None });
+        Ok(())
+    }
+
+    fn commit(&mut self, id: MoveId, size: Size) -> Checked {
+        let (epoch, sharding) = (Epoch(self.config.0 + 1), self.sharding_mut());
+        let it = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
+        if it.committed.is_none() {
+            it.committed = Some(epoch);
+            let Move { from, to, shards, .. } = *it;
+            sharding.aborts.retain(|it| (it.from, it.to) != (from, to));
+            sharding.tally.size = [sharding.tally.size, size].into_iter().sum();
+            self.give(shards, Some(to));
+        }
+        Ok(())
+    }
+
+    fn abort(&mut self, id: MoveId, why: &str) -> Checked {
+        let sharding = self.sharding_mut();
+        let Move { from, to, committed, .. } =
+            sharding.moves.remove(&id).ok_or(Verdict::NotFound)?;
+        let times = sharding.abort(from, to).map_or(1, |it| it.times.saturating_add(1));
+        sharding.aborts.retain(|it| (it.from, it.to) != (from, to));
+        sharding.aborts.push(Abort { from, to, id, why: why.to_owned(), times });
+        require(committed.is_none())
+    }
+
+    fn finish(&mut self, id: MoveId, group: GroupId, now_ms: u64) -> Checked {
+        let sharding = self.sharding_mut();
+        let it = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
+        require(it.committed.is_some())?;
+        if it.occupies(group) && it.finished.replace(group).is_some() {
+            sharding.moves.remove(&id);
+            sharding.tally.until_ms = now_ms;
+        }
+        Ok(())
+    }
+
+    /// The first new group gets the shards of the closed ones, once all of those have reported.
+    fn assign_unowned(&mut self) {
+        let first =
+            |life| self.topology.data_groups().find(|(_, it)| it.life == life).map(|it| it.0);
+        if let (None, Some(group)) = (first(Life::Closing), first(Life::Active)) {
+            let unowned = ShardSet::ALL.iter().filter(|shard| self.owner(*shard).is_none());
+            self.give(unowned.collect(), Some(group));
+        }
+    }
+
+    fn give(&mut self, shards: ShardSet, group: Option<GroupId>) {
+        for shard in shards.iter() {
+            if let Some(owner) = Arc::make_mut(&mut self.shards).get_mut(usize::from(shard.0)) {
+                *owner = ShardOwner { group, epoch: Epoch(self.config.0 + 1) };
+            }
+        }
+    }
+
+    fn life(&self, group: GroupId) -> Result<Life, Verdict> {
+        self.topology.life(group).ok_or(Verdict::NotFound)
+    }
+
+    fn set_life(&mut self, group: GroupId, life: Life) {
+        Arc::make_mut(&mut self.topology).groups.entry(group).and_modify(|it| it.life = life);
+    }
+
+    fn sharding_mut(&mut self) -> &mut Sharding {
+        Arc::make_mut(&mut self.sharding)
+    }
+}
