@@ -15,10 +15,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Applied;
+pub use api::ShardSet;
 pub use api::cluster::{
-    Action, Group, Node, NodeState, Order, Overview, Plan, Removed, Replica, Role, Setting,
-    Settings, Step, Warning, WarningCode,
+    Action, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Order, Overview,
+    Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
+    WarningCode,
 };
+pub use api::reshard::Size;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use reqwest::{Method, StatusCode, Url};
@@ -57,12 +60,17 @@ impl Client {
             let newer = |a, b| std::cmp::max_by_key(a, b, freshness);
             return Ok(others.into_iter().flatten().fold(first, newer));
         }
-        self.manage("overview", Method::GET, &["cluster"], &[], false).await
+        self.manage("overview", Method::GET, &["cluster"], &[], &[]).await
     }
 
     /// Has the cluster take an order, or with `dry_run` say what it would do. Returns before the
     /// work is done: [`Overview::has_done`] tells when it is. An order may be repeated.
     pub async fn order(&self, order: &Order, dry_run: bool) -> Result<Plan, Error> {
+        let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
+        let (body, group) = (|json: Value| json.to_string().into_bytes(), &mut String::new());
+        if let Order::RemoveGroup { gid, .. } | Order::KeepGroup(gid) = order {
+            *group = gid.to_string();
+        }
         let (what, method, path, body) = match order {
             Order::Drain(name) => ("drain", Method::POST, vec!["nodes", name, "drain"], vec![]),
             Order::Undrain(name) => {
@@ -70,8 +78,40 @@ impl Client {
             }
             Order::Remove(name) => ("remove", Method::DELETE, vec!["nodes", name], vec![]),
             Order::Set(all) => ("set", Method::PATCH, vec!["cluster", "settings"], patch(all)),
+            Order::AddGroup { replicas } => {
+                ("add group", Method::POST, vec!["groups"], body(json!({"replicas": replicas})))
+            }
+            Order::RemoveGroup { last, .. } => {
+                query.extend(last.iter().flat_map(|id| [("last", "true"), ("confirm", id)]));
+                ("remove group", Method::DELETE, vec!["groups", group], vec![])
+            }
+            Order::KeepGroup(_) => {
+                ("keep group", Method::POST, vec!["groups", group, "keep"], vec![])
+            }
+            Order::Pin { shards, to } => (
+                "move",
+                Method::POST,
+                vec!["shards", "move"],
+                body(json!({"shards": shards, "to": to})),
+            ),
+            Order::Unpin(shards) => {
+                ("unpin", Method::POST, vec!["shards", "unpin"], body(json!({"shards": shards})))
+            }
+            Order::BalanceLeaders => ("balance", Method::POST, vec!["leaders", "balance"], vec![]),
         };
-        self.manage(what, method, &path, &body, dry_run).await
+        self.manage(what, method, &path, &body, &query).await
+    }
+
+    /// The configuration with this number, or the latest.
+    pub async fn map(&self, number: Option<u64>) -> Result<Map, Error> {
+        let number = number.map(|number| number.to_string());
+        let query = number.as_deref().map(|number| ("number", number));
+        self.manage("map", Method::GET, &["map"], &[], query.as_slice()).await
+    }
+
+    /// The shards that move, as one node knows them.
+    pub async fn moves(&self) -> Result<Moves, Error> {
+        self.manage("moves", Method::GET, &["moves"], &[], &[]).await
     }
 
     /// Retries a request to a route that release 0.1.0 lacks.
@@ -81,11 +121,13 @@ impl Client {
         method: Method,
         path: &[&str],
         body: &[u8],
-        dry_run: bool,
+        query: &[(&str, &str)],
     ) -> Result<T, Error> {
         let request = |url, key: &str, patience| {
             let mut url = at(url, path);
-            url.set_query(dry_run.then_some("dry_run=true"));
+            for (name, value) in query {
+                url.query_pairs_mut().append_pair(name, value);
+            }
             command(self.shared.http.request(method.clone(), url), body, key, patience)
         };
         let mut refusals = Refusals::default();
@@ -96,7 +138,7 @@ impl Client {
             self.shared.prefer(endpoint);
             Ok(json(&it.body))
         };
-        let reads = dry_run || method.is_safe();
+        let reads = query.contains(&("dry_run", "true")) || method.is_safe();
         let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
         match (result, refusals.last) {
             // A node's own reason says more than a dead or old endpoint that came last.

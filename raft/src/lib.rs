@@ -1,13 +1,14 @@
 //! Raft: the groups on a node, and what its nodes say to each other.
 //!
 //! openraft runs the algorithm; this crate gives it a network, a log and a state, and puts
-//! clients' requests through it. Four folders are the conversations between nodes, each with
+//! clients' requests through it. Five folders are the conversations between nodes, each with
 //! its sender, receiver and limits:
 //!
 //! * [`campaign`]: elections, failover, leadership transfer.
 //! * [`replication`]: entries and heartbeats.
 //! * [`snapshot`]: whole states: when they are taken, and how they travel.
 //! * [`request`]: clients' writes and reads.
+//! * `sharding`: which group owns a shard, and how shards get there.
 //!
 //! Four carry them:
 //!
@@ -26,6 +27,7 @@ pub mod node;
 mod placement;
 pub mod replication;
 pub mod request;
+mod sharding;
 pub mod snapshot;
 pub mod transport;
 

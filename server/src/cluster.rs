@@ -155,7 +155,7 @@ fn progress(overview: Option<Overview>, order: &Order, plan: &Plan) -> (StatusCo
         Some(overview) => (overview.has_done(order, plan), overview.steps),
         None => (plan.steps.is_empty(), plan.steps.clone()),
     };
-    (if is_done { StatusCode::OK } else { StatusCode::ACCEPTED }, Plan { steps, ..*plan })
+    (if is_done { StatusCode::OK } else { StatusCode::ACCEPTED }, Plan { steps, ..plan.clone() })
 }
 
 /// The query's `dry_run` and `wait`.

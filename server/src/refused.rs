@@ -189,11 +189,14 @@ fn status_of(failure: &Failure) -> (StatusCode, bool) {
         },
         // Another node's clock may agree with the proxy's.
         Failure::Untimely { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),
-        Failure::Indexing => (StatusCode::SERVICE_UNAVAILABLE, true),
+        Failure::Indexing | Failure::ShardMoving { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),
+        Failure::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
         Failure::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
         Failure::IdExpired | Failure::TooManyCollections { .. } => (StatusCode::CONFLICT, false),
         Failure::ChangeRefused(_) | Failure::UpgradePending { .. } => (StatusCode::CONFLICT, false),
-        Failure::NoSuchNode { .. } => (StatusCode::NOT_FOUND, false),
+        Failure::NoSuchNode { .. } | Failure::NoSuchGroup { .. } | Failure::NoSuchMap { .. } => {
+            (StatusCode::NOT_FOUND, false)
+        }
         Failure::BadCursor => (StatusCode::BAD_REQUEST, false),
     }
 }

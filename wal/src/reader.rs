@@ -76,6 +76,18 @@ where
         self.group.span.read().sizes.beyond(bytes_max)
     }
 
+    /// Replaces [`Options::tail_bytes`](crate::Options::tail_bytes) for this log.
+    pub fn keep_in_memory(&self, bytes_max: usize) {
+        // Entries go with the next append: only the writer knows that no truncation is under way.
+        self.group.span.write().tail.bytes_max = bytes_max;
+    }
+
+    /// The last entry that is durable.
+    #[must_use]
+    pub fn flushed_index(&self) -> Option<u64> {
+        self.group.owner.mark.index()
+    }
+
     /// The entries of the range that the log holds: all of them, or as many as
     /// fit into `bytes_max`, but at least one.
     async fn read(&self, asked: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {

@@ -12,7 +12,7 @@ pub(crate) struct Tail<E> {
     first: u64,
     held: VecDeque<SizedEntry<E>>,
     bytes: usize,
-    bytes_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
 /// An entry and the size of its record.

@@ -1,15 +1,19 @@
 //! Handover: others lead what this node leads, before it goes or loses its vote, or because
-//! its disk is nearly full.
+//! its disk is nearly full or slow, or to spread the leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::metrics::RaftMetrics;
+use tokio::time::Instant;
 
-use api::{NodeId, majority};
+use api::wire::peer;
+use api::wire::peer::campaign_client::CampaignClient;
+use api::{GroupId, NodeId, majority};
 
 use crate::membership::view::Cluster;
+use crate::node::Node;
 use crate::node::binding::Types;
 use crate::node::group::Group;
 use crate::node::space::Space;
@@ -30,6 +34,37 @@ const LACKS_MAX: u64 = 16;
 
 /// A member keeps up if it gets within this time what the leader had before.
 const NEAR: Duration = Duration::from_secs(1);
+
+/// A disk is slow if a majority has had an entry for so long, and it has not.
+const SLOW: Duration = Duration::from_millis(200);
+
+/// At so many looks in a row.
+const SLOW_LOOKS: u32 = 3;
+
+/// For so long after that, the node is given no group to lead.
+const SLOW_KEPT: Duration = Duration::from_secs(600);
+
+/// Asks a group's `leader` to hand over, and waits for that, but not for long.
+pub(crate) async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
+    let asked = async {
+        if let Some(peer) = cluster.peer(leader) {
+            let request =
+                peer::HandOverRequest { route: Some(cluster.route(gid, leader)), to: to.0 };
+            let _asked_again_later =
+                CampaignClient::new(peer.control.clone()).hand_over(request).await;
+        } else if let Ok(group) = cluster.group(gid) {
+            to_voter(&group, cluster, to).await;
+        }
+    };
+    let _late = tokio::time::timeout(HANDOVER_PATIENCE, asked).await;
+}
+
+/// Has that node lead the group, if it votes and keeps up.
+pub(super) async fn to_voter(group: &Group, cluster: &Cluster, node: NodeId) {
+    let mut near = near(group, cluster, [node].into()).await;
+    near.retain(|id| cluster.view().voters(group.gid).iter().all(|voters| voters.contains(id)));
+    to_one_of(group, cluster, &near).await;
+}
 
 /// Those of the other `members` that keep up with this leader.
 pub(crate) async fn near(
@@ -87,12 +122,41 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
     }
 }
 
-/// Hands groups to nodes with plenty of room whenever this node's disk is nearly full. Until
-/// one takes over, it goes on leading.
-pub(crate) async fn make_way(cluster: Arc<Cluster>, space: Arc<Space>) {
+/// Hands groups to nodes with plenty of room whenever this node's disk is nearly full or slow.
+/// Until one takes over, it goes on leading.
+pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
+    let mut slow_looks = 0;
     loop {
-        let made_way = space.figures().is_short() && pass_on(&cluster, &space).await;
+        slow_looks = if lags(&cluster).await { slow_looks + 1 } else { 0 };
+        let is_slow = slow_looks >= SLOW_LOOKS;
+        if is_slow {
+            *node.slow_at.lock() = Some(Instant::now());
+        }
+        if slow_looks == SLOW_LOOKS {
+            tracing::warn!("this node's disk is much slower than the others: they should lead");
+        }
+        let is_unfit = is_slow || node.space.figures().is_short();
+        let made_way = is_unfit && pass_on(&cluster, &node.space).await;
         tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
+    }
+}
+
+/// Whether a group that this node leads has committed what its own disk takes long for.
+async fn lags(cluster: &Cluster) -> bool {
+    let led = cluster.view().led_by(cluster.me).into_iter();
+    let mut led = Vec::from_iter(led.map(|it| (it.committed().map(|at| at.index), it)));
+    let lags = |(committed, group): &(_, Arc<Group>)| group.log.flushed_index() < *committed;
+    led.retain(lags);
+    if !led.is_empty() {
+        tokio::time::sleep(SLOW).await;
+    }
+    led.iter().any(lags)
+}
+
+impl Node {
+    /// Whether its disk was lately much slower than those of the others.
+    pub(crate) fn has_slow_disk(&self) -> bool {
+        self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
     }
 }
 
@@ -103,6 +167,7 @@ async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
     for group in &led {
         let mut candidates = followers(group, cluster);
         candidates.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
+        candidates.retain(|(id, _)| cluster.view().answer(*id).is_some_and(|it| !it.slow_disk));
         // Not all groups to one of them.
         let turn = group.gid.0 as usize % candidates.len().max(1);
         if let Some((candidate, _)) = candidates.get(turn) {

@@ -17,6 +17,7 @@
 
 pub(crate) mod failover;
 pub(crate) mod handover;
+pub(crate) mod idle;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,6 +103,17 @@ impl Campaign for Campaigning {
             Ok(peer::ConfirmResponse { follows: group.follows(&vote) })
         });
         Ok(Response::new(answers.boxed()))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<peer::HandOverRequest>,
+    ) -> Result<Response<peer::Blank>, Status> {
+        let group = self.0.group(&request, |message| message.route.as_ref())?;
+        if let Some(cluster) = self.0.cluster() {
+            handover::to_voter(&group, &cluster, request.get_ref().to.into()).await;
+        }
+        Ok(Response::new(peer::Blank {}))
     }
 
     async fn transfer(

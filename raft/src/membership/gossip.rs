@@ -160,7 +160,9 @@ pub(super) fn doubt(
 ) -> Option<String> {
     let vouched = || heard.values().flatten().filter(|hello| hello.remembered);
     let knows = |id: NodeId| id == me || vouched().any(|hello| hello.node == id.0);
-    let mut voters = topology.groups.values().flat_map(|it| [&it.voters, &it.settled_voters]);
+    // A group that was made smaller than the others must not speak for them.
+    let groups = topology.groups.values().filter(|it| it.size.is_none());
+    let mut voters = groups.flat_map(|it| [&it.voters, &it.settled_voters]);
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
         return Some("waiting for a majority of the voters to note its start".to_owned());
     }

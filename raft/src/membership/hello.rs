@@ -61,6 +61,7 @@ impl Founding for Greeting {
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
         let SpaceFigures { free_bytes, reserve_bytes } = node.space.figures();
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
+        hello.slow_disk = node.has_slow_disk();
         hello.machine.clone_from(&node.machine);
         // Only members have a generation. Release 0.1.0 does not name its cluster.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;

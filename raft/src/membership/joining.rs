@@ -112,7 +112,7 @@ pub(super) async fn admit(
 
 async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result<(), String> {
     let (node, topology, name) = (&router.node, cluster.topology(), &member.name);
-    let mut nodes = cluster.outdated();
+    let mut nodes = cluster.outdated(topology::NODES_LEVEL);
     nodes.retain(|other| other != name);
     if !nodes.is_empty() {
         return Err(Failure::UpgradePending { nodes }.to_string());
@@ -133,6 +133,9 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
         return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }
     let hello = node.greet(&node.peers.stranger(name, &member.peer)).await;
+    if hello.as_ref().is_some_and(|hello| hello.level < topology.level) {
+        return Err("this node runs an older release than the cluster; upgrade it".to_owned());
+    }
     if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
         return Err(format!(
             "the cluster cannot reach this node at {}; correct its own entry in peer.seeds",

@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
 use api::majority::Voters;
-use api::topology::{LEVEL, Phase, State, Topology};
+use api::topology::{Phase, State, Topology};
 use api::wire::peer;
 use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Refusal};
 use state::MetaView;
@@ -110,12 +111,12 @@ impl Cluster {
         id == self.me || self.view().answer(id).is_some()
     }
 
-    /// The nodes that keep the level from rising: whoever answers under their names has not
-    /// said that it reads this build's.
-    pub(crate) fn outdated(&self) -> Vec<String> {
+    /// The nodes that keep the cluster below this level: whoever answers under their names has not
+    /// said that it reads it.
+    pub(crate) fn outdated(&self, level: u32) -> Vec<String> {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
-            view.topology.level < LEVEL && peer.contact.answer().is_none_or(|it| it.level < LEVEL)
+            view.topology.level < level && peer.contact.answer().is_none_or(|it| it.level < level)
         };
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
@@ -156,6 +157,24 @@ impl Cluster {
     /// The same at this moment.
     pub fn meta(&self) -> Result<MetaView, Refusal> {
         Ok(self.watch_meta()?.borrow().clone())
+    }
+
+    /// The same as soon as it has reached this config.
+    pub(crate) async fn meta_from(
+        &self,
+        config: u64,
+        waited: Duration,
+    ) -> Result<MetaView, Refusal> {
+        let mut views = self.watch_meta()?;
+        let reached = tokio::time::timeout(waited, views.wait_for(|meta| meta.config.0 >= config));
+        let reached =
+            reached.await.map_err(|_| Refusal::Expired { group: GroupId::META, waited })?;
+        reached.map(|meta| Arc::clone(&meta)).map_err(|_| Refusal::Stopping)
+    }
+
+    /// Who leads a group, as far as this node knows.
+    pub(crate) fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.access(group).ok()?.leader()
     }
 
     /// The connections to another node.

@@ -45,6 +45,12 @@ impl Word {
     }
 }
 
+/// The same disk with a reserve that only one with plenty has.
+pub(crate) fn with_margin(disk: SpaceFigures) -> SpaceFigures {
+    let reserve_bytes = disk.reserve_bytes.saturating_add(disk.reserve_bytes / MARGIN_PARTS);
+    SpaceFigures { reserve_bytes, ..disk }
+}
+
 impl Disks {
     /// A voter said this of its disk, or nothing.
     pub fn heard(&self, voter: NodeId, disk: Option<SpaceFigures>) {
@@ -61,11 +67,7 @@ impl Disks {
     #[must_use]
     pub fn has_plenty(&self, voter: NodeId) -> bool {
         let recent = self.heard.lock().get(&voter).copied().filter(Word::is_recent);
-        recent.and_then(|word| word.disk).is_some_and(
-            |SpaceFigures { free_bytes, reserve_bytes }| {
-                free_bytes >= reserve_bytes.saturating_add(reserve_bytes / MARGIN_PARTS)
-            },
-        )
+        recent.and_then(|word| word.disk).is_some_and(|disk| !with_margin(disk).is_short())
     }
 
     fn disk_of(&self, voter: NodeId) -> Option<SpaceFigures> {
@@ -75,10 +77,30 @@ impl Disks {
     /// Refuses writes unless a majority of the voters has room; `own` is the disk of `me`.
     /// Nothing is refused while no voter's disk is known to be short.
     pub fn admit(&self, me: NodeId, own: SpaceFigures, voters: &Voters) -> Result<(), Refusal> {
+        self.judge(me, own, voters, |disk| disk)
+    }
+
+    /// The same for a move, which needs plenty: a file that it fills does not shrink again.
+    pub fn admit_move(
+        &self,
+        me: NodeId,
+        own: SpaceFigures,
+        voters: &Voters,
+    ) -> Result<(), Refusal> {
+        self.judge(me, own, voters, with_margin)
+    }
+
+    fn judge(
+        &self,
+        me: NodeId,
+        own: SpaceFigures,
+        voters: &Voters,
+        need: fn(SpaceFigures) -> SpaceFigures,
+    ) -> Result<(), Refusal> {
         let heard = self.heard.lock();
         // A node of release 0.1.0 does not tell, and counts as the leader does.
         let disk =
-            |id| if id == me { Some(own) } else { Some(heard.get(&id)?.disk.unwrap_or(own)) };
+            |id| Some(need(if id == me { own } else { heard.get(&id)?.disk.unwrap_or(own) }));
         let is_there = |id| id == me || heard.get(&id).is_some_and(Word::is_recent);
         let has_room = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
         match voters.iter().flatten().filter_map(|id| disk(*id)).find(|disk| disk.is_short()) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use failpoints::InjectedBug;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -26,6 +27,7 @@ use crate::request::group_time::GroupTime;
 use crate::request::read_index::ReadIndex;
 use crate::request::reader::{Confirm, Reader};
 use crate::request::writer::{Propose, Writer};
+use crate::sharding::outbound::Outbound;
 use crate::transport::BoxFuture;
 use crate::transport::network::Network;
 
@@ -85,6 +87,10 @@ pub struct Group {
     pub(crate) arrivals_failed: Counter,
     /// How long entries of this node took until a majority had them.
     pub(crate) commits: Arc<Durations>,
+    /// When it last took entries or a heartbeat from a leader.
+    pub(crate) heard: Arc<Mutex<Option<Instant>>>,
+    /// What its leader knows of the shards that it sends away.
+    pub(crate) outbound: Arc<Outbound>,
     /// The way to its leader.
     path: Arc<Path>,
     /// Its log, for figures.
@@ -122,6 +128,7 @@ impl Group {
             time: Arc::clone(&time),
             space,
             confirmations,
+            outbound: Arc::default(),
             forwarded: Counter::default(),
             commits: Arc::clone(&commits),
         });
@@ -143,6 +150,8 @@ impl Group {
             leader_changes,
             arrivals_failed: Counter::default(),
             commits,
+            heard: Arc::default(),
+            outbound: Arc::clone(&path.outbound),
             path,
             log,
             snapshot_at_bytes,
@@ -257,8 +266,8 @@ impl Group {
 
     /// The time for an entry that this node proposes as the leader.
     #[must_use]
-    pub fn stamp_ms(&self) -> u64 {
-        self.path.stamp_ms()
+    pub fn stamp_ms(&self, earliest_ms: u64) -> u64 {
+        self.path.stamp_ms(earliest_ms)
     }
 
     /// Refuses what takes so many bytes if the group has no room for them. Its leader judges.
@@ -338,6 +347,7 @@ struct Path {
     time: Arc<GroupTime>,
     space: Arc<Space>,
     confirmations: Arc<Confirmations>,
+    outbound: Arc<Outbound>,
     /// Commands sent on to the leader.
     forwarded: Counter,
     commits: Arc<Durations>,
@@ -360,10 +370,10 @@ impl Path {
         }
     }
 
-    fn stamp_ms(&self) -> u64 {
+    fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         let term = self.leadership.borrow().term;
-        self.time
-            .stamp(term, self.clock.stamp_ms(self.cluster.me, self.cluster.view().voters(self.gid)))
+        let clock_ms = self.clock.stamp_ms(self.cluster.me, self.cluster.view().voters(self.gid));
+        self.time.stamp(term, clock_ms.max(earliest_ms))
     }
 
     /// Refuses what there is no room for, wherever it came from.
@@ -382,7 +392,7 @@ impl Path {
 impl Propose for Path {
     fn propose(
         &self,
-        commands: Vec<Bytes>,
+        mut commands: Vec<Bytes>,
         may_forward: bool,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
@@ -390,13 +400,19 @@ impl Propose for Path {
         match self.target(may_forward) {
             Err(refusal) => Box::pin(async { Err(refusal) }),
             Ok(Target::Here) => {
+                let refused = self.outbound.filter(&mut commands);
+                if commands.is_empty() {
+                    return Box::pin(async { Ok(refused.among(Vec::new())) });
+                }
                 if let Err(refusal) = self.admit(&commands) {
                     return Box::pin(async { Err(refusal) });
                 }
                 let content = Content::Commands(commands);
-                let payload = Payload::encode(self.stamp_ms(), &content);
+                let payload = Payload::encode(self.stamp_ms(0), &content);
                 let (handle, commits) = (self.handle.clone(), Arc::clone(&self.commits));
-                Box::pin(async move { Ok(handle.propose(group, payload, commits).await?.0) })
+                Box::pin(async move {
+                    Ok(refused.among(handle.propose(group, payload, commits).await?.0))
+                })
             }
             Ok(Target::There(leader)) => {
                 self.forwarded.add_many(commands.len() as u64);

@@ -50,6 +50,12 @@ pub fn opened_bytes(map_bytes: usize, environments: u32, addresses: u64) -> usiz
     map_bytes.saturating_mul(OPENED_TIMES).max(OPENED_BYTES_MIN).min(share).max(map_bytes)
 }
 
+/// Whether so many maps of this bound leave the process a quarter of its `addresses`.
+#[must_use]
+pub fn fit(map_bytes: usize, environments: usize, addresses: u64) -> bool {
+    map_bytes.saturating_mul(environments) as u64 <= addresses / 4 * 3
+}
+
 /// What a command takes of a map, in parts of its own length: its row, the index entries
 /// and pages that are not quite full.
 const MAP_COST: u64 = 2;
@@ -100,6 +106,15 @@ impl Maps {
         let admitted = self.admitted_bytes.iter().map(|bytes| bytes.load(Ordering::Relaxed));
         let used_bytes = self.used_bytes.load(Ordering::Relaxed) + MAP_COST * admitted.sum::<u64>();
         if self.fills_map(used_bytes) {
+            return Err(Refusal::MapFull { used_bytes, map_bytes: self.map_bytes });
+        }
+        Ok(())
+    }
+
+    /// Refuses a move that leaves less than twice the usual room in its state or in the log.
+    pub fn admit_move(&self, state_bytes: u64) -> Result<(), Refusal> {
+        let used_bytes = state_bytes.max(self.log_bytes.load(Ordering::Relaxed));
+        if self.fills_map(used_bytes + self.map_bytes / MAP_PARTS) {
             return Err(Refusal::MapFull { used_bytes, map_bytes: self.map_bytes });
         }
         Ok(())

@@ -9,6 +9,7 @@ pub mod claim;
 pub mod clock;
 pub mod codec;
 pub mod disks;
+pub(crate) mod duty;
 pub mod figures;
 pub mod group;
 pub mod handle;
@@ -138,6 +139,8 @@ pub struct Node {
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) space: Arc<Space>,
     pub(crate) sizes: Mutex<sizes::Sizes>,
+    /// When its disk was last found much slower than those of the others.
+    pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     asked: Arc<Asked>,
     scrubbed: Mutex<ScrubFigures>,
     pub(crate) switchboard: Arc<Switchboard>,
@@ -176,6 +179,7 @@ impl Node {
             peers: Arc::new(peers),
             space: Arc::new(space),
             sizes: Mutex::default(),
+            slow_at: Mutex::default(),
             asked: Arc::default(),
             scrubbed: Mutex::default(),
             switchboard: Arc::default(),

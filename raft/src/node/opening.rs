@@ -10,8 +10,8 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
 
-use api::limits::APPEND_ENTRIES_MAX;
-use api::topology::Phase;
+use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
+use api::topology::{Life, Phase};
 use api::{ClusterId, GroupId};
 use disk::Fault;
 
@@ -32,6 +32,9 @@ const API_QUEUE: u64 = 4096;
 /// How long a member that is not first waits before it writes the first
 /// membership itself: the first one usually has by then.
 const INITIALIZE_AFTER: Duration = Duration::from_secs(2);
+
+/// About how long the first members of an added group take to hear of it and open it.
+const OPENED_AFTER: Duration = Duration::from_millis(100);
 
 /// Why the data cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -81,17 +84,20 @@ impl Node {
     ) -> Result<(), OpenError> {
         // An environment for each data group, the meta group and the log.
         let (bound, addresses) = (self.options.storage.map_bytes, disk::machine::addresses());
-        let map_bytes = maps::opened_bytes(bound, adopted.groups + 2, addresses);
+        let topology = cluster.topology();
+        let environments = u32::try_from(topology.groups.len() + 1).unwrap_or(u32::MAX);
+        let map_bytes = maps::opened_bytes(bound, environments, addresses);
+        // Groups that are added later share a quarter of the addresses.
+        let later = (topology.last_group(), maps::opened_bytes(bound, 2 * GROUPS_MAX, addresses));
         let wal = self.open_log(adopted, map_bytes).await?;
-        self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes });
+        self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes, later });
         self.open_group(GroupId::META).await?;
         self.behind.lock().insert(GroupId::META);
         // New replicas are the keepers' to open, and do not count for readiness.
-        let topology = cluster.topology();
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
             self.open_group(gid).await?.set_caught_up();
-            self.behind.lock().insert(gid);
+            self.behind.lock().extend((topology.life(gid) != Some(Life::Forming)).then_some(gid));
         }
         self.switchboard.0.store(Some(Arc::clone(cluster)));
         Ok(())
@@ -132,7 +138,7 @@ impl Node {
     ///
     /// If the node has not opened its log yet.
     pub(crate) async fn open_group(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
-        let Opened { cluster, wal, map_bytes } = self.opened.get().expect("the log is open");
+        let Opened { cluster, wal, map_bytes, later } = self.opened.get().expect("the log is open");
         if let Ok(group) = cluster.group(gid) {
             return Ok(group);
         }
@@ -142,7 +148,7 @@ impl Node {
         let watermark = Arc::new(Watermark { flushed, log: log.reader() });
         let incarnation = self.registry.identity().incarnation;
         let options = state::OpenOptions {
-            map_bytes: *map_bytes,
+            map_bytes: if gid > later.0 { later.1 } else { *map_bytes },
             driver: disk.state_driver(),
             flush: disk.flush(),
             on_fault: Arc::new(self.world.on_fault()),
@@ -188,6 +194,32 @@ impl Node {
         Ok(())
     }
 
+    /// The same for a group that has ended, if it was here. Its folder goes last: that is what
+    /// reminds the next start.
+    pub(crate) async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
+        let wal = self.opened.get().expect("the log is open").wal.clone();
+        self.released(&wal, gid).await;
+        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
+        blocking(move || {
+            wal.forget(gid)?;
+            CrashPoint::GroupLogDeleted.reached();
+            disk::file::remove_folder(&folder)
+        })
+        .await?;
+        tracing::info!(group = %gid, "the group has ended, and nothing of it is left here");
+        Ok(())
+    }
+
+    /// The groups that have a folder here.
+    pub(super) async fn stored_groups(&self) -> Vec<GroupId> {
+        let states = self.options.data.join(STATE_FOLDER);
+        let gid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(GroupId);
+        blocking(move || {
+            states.read_dir().into_iter().flatten().flatten().filter_map(gid).collect()
+        })
+        .await
+    }
+
     /// Takes a data group out of the view and closes it. Its files stay.
     ///
     /// # Panics
@@ -212,6 +244,8 @@ pub(super) struct Opened {
     pub(super) wal: wal::Wal,
     /// How large the log's map and each state's are opened.
     map_bytes: usize,
+    /// The last group of that time, and the size for those after it.
+    later: (GroupId, usize),
 }
 
 impl Opened {
@@ -277,12 +311,22 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
 /// Writes the first membership, unless some member has by now. Every member
 /// writes the same one, so it does not matter who is first.
 pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
-    let replica = cluster.topology().replica(group.gid, cluster.me);
-    if adopted.founded || replica.is_none_or(|replica| replica.stay > 0) {
-        return;
-    }
-    let members = adopted.founders();
-    let rank = members.range(..adopted.node_id).count();
+    let topology = cluster.topology();
+    let Some(placement) = topology.groups.get(&group.gid) else { return };
+    let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.stay == 0);
+    let (members, first) =
+        if placement.life == Life::Forming && placement.voters.contains(&cluster.me) {
+            // Until the others have opened it. It is led from where the meta group is, if it can be.
+            tokio::time::sleep(OPENED_AFTER).await;
+            let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
+            (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))
+        } else if !adopted.founded && is_first_stay {
+            (adopted.founders(), None)
+        } else {
+            return;
+        };
+    let order = |id| (Some(id) != first, id);
+    let rank = members.keys().filter(|id| order(**id) < order(cluster.me)).count();
     tokio::time::sleep(INITIALIZE_AFTER * u32::try_from(rank).unwrap_or(u32::MAX)).await;
     if !matches!(group.handle.is_initialized().await, Ok(false)) {
         return;

@@ -80,6 +80,13 @@ impl Space {
         Ok(())
     }
 
+    /// Refuses shards that would make the state of such a group so large. They must leave room
+    /// for clients. Other states do not count: a full one is relieved by moving its shards.
+    pub fn admit_move(&self, state_bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Refusal> {
+        self.disks.admit_move(me, self.figures(), voters)?;
+        self.maps.admit_move(state_bytes)
+    }
+
     /// What was measured last.
     #[must_use]
     pub fn figures(&self) -> SpaceFigures {

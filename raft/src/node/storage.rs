@@ -66,8 +66,8 @@ pub struct StorageOptions {
 pub struct SnapshotTrigger {
     /// After this many bytes of log, or as many as the last snapshot has, if it has more.
     pub log_bytes: u64,
-    /// After this many in any case, so that all logs fit their map. A log keeps no more
-    /// than that of what a snapshot has.
+    /// In any case after its share of this many, which the logs of a node divide evenly, so that
+    /// they fit their map. A log keeps no more than that of what a snapshot has.
     pub log_bytes_max: u64,
     /// After an eighth of that already, if log and state together are above
     /// this many millionths of the free disk.

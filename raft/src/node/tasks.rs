@@ -1,5 +1,6 @@
 //! Tasks: what runs on a node, from its start until it stops?
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use api::GroupId;
 use state::MetaView;
 
-use crate::campaign::{failover, handover};
+use crate::campaign::{failover, handover, idle};
 use crate::membership::identity::Adopted;
 use crate::membership::reconciler::Reconciler;
 use crate::membership::view::{Cluster, View};
@@ -19,9 +20,10 @@ use crate::node::group::Group;
 use crate::node::{Fatal, Node, opening, scrubber, sizes};
 use crate::placement::driver::Driver;
 use crate::placement::keeper::Keeper;
-use crate::placement::{overview, planner};
+use crate::placement::{leaders, overview, planner};
 use crate::request::remote;
 use crate::request::router::Router;
+use crate::sharding::Mover;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
 
@@ -101,7 +103,7 @@ impl Node {
     /// Starts what the groups need beside consensus.
     fn look_after(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted, router: Arc<Router>) {
         let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
-        self.place(cluster, &router);
+        self.spawn(Arc::clone(self).place(Arc::clone(cluster), Arc::clone(&router)));
         let groups = |view: &View| view.groups.values().cloned().collect();
         self.spawn_each(cluster, groups, move |node, cluster, group| {
             let (router, adopted) = (Arc::clone(&router), adopted.clone());
@@ -110,8 +112,9 @@ impl Node {
                 let Reconciler { group, cluster, router, adopted } = &reconciler;
                 let initialize = opening::initialize(group, cluster, adopted);
                 let driver = Box::pin(Driver { router, cluster, group }.run());
+                let mover = Mover { router, cluster, group }.run();
                 let catch_up = node.catch_up(cluster, group, adopted);
-                tokio::join!(biased; initialize, reconciler.run(), driver, catch_up);
+                tokio::join!(biased; initialize, reconciler.run(), driver, mover, catch_up);
             }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
@@ -121,27 +124,38 @@ impl Node {
         let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
         self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().note_founded(meta));
-        self.spawn(handover::make_way(cluster(), Arc::clone(&self.space)));
+        self.spawn(handover::make_way(node(), cluster()));
+        self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
         let (space, asked) = (Arc::clone(&self.space), Arc::clone(&self.asked));
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
     }
 
-    /// Starts the planner, and what each group needs whether it has a replica here or not.
-    fn place(&self, cluster: &Arc<Cluster>, router: &Arc<Router>) {
-        let shared = || (Arc::clone(cluster), Arc::clone(router));
-        for &gid in cluster.topology().groups.keys() {
-            let (cluster, router) = shared();
+    /// Runs the planners, and what each group needs whether it has a replica here or not.
+    async fn place(self: Arc<Self>, cluster: Arc<Cluster>, router: Arc<Router>) {
+        let start = |gid| {
+            let (cluster, router) = (Arc::clone(&cluster), Arc::clone(&router));
             if gid != GroupId::META {
                 self.spawn(remote::follow(Arc::clone(&cluster), gid));
             }
             self.spawn(
                 async move { Keeper { router: &router, cluster: &cluster, gid }.run().await },
             );
-        }
-        let (cluster, router) = shared();
-        self.spawn(async move { planner::run(&router, &cluster).await });
+        };
+        let groups = async {
+            // Also those that ended while this node was away.
+            let mut started = BTreeSet::from_iter(self.stored_groups().await);
+            started.iter().copied().for_each(start);
+            let mut views = cluster.subscribe();
+            views.mark_changed();
+            while views.changed().await.is_ok() {
+                let topology = cluster.topology();
+                started.retain(|gid| !topology.has_ended(*gid));
+                topology.groups.keys().copied().filter(|gid| started.insert(*gid)).for_each(start);
+            }
+        };
+        tokio::join!(biased; groups, planner::run(&router, &cluster), leaders::run(&self, &cluster));
     }
 
     /// Feeds the view from the meta group.
@@ -157,12 +171,7 @@ impl Node {
     async fn catch_up(&self, cluster: &Cluster, group: &Group, adopted: &Adopted) {
         const PATIENCE: Duration = Duration::from_secs(5);
         const PAUSE: Duration = Duration::from_millis(50);
-        loop {
-            if let Ok(read) = group.reader.read_index(false, PATIENCE).await
-                && group.wait_applied(read, Instant::now() + PATIENCE).await.is_ok()
-            {
-                break;
-            }
+        while group.catch_up(PATIENCE).await.is_err() {
             sleep(PAUSE).await;
         }
         // Before the founding is applied, nobody knows who owns a shard.

@@ -48,7 +48,13 @@ pub(super) enum Next {
 impl Driver<'_> {
     /// Acts whenever this node leads the group.
     pub(crate) async fn run(self) {
-        super::repeat(self.cluster, || self.step()).await;
+        let rests = |it: &Placement| {
+            it.settled
+                && it.voters.contains(&self.cluster.me)
+                && it.nodes(|phase| phase == Phase::Waiting).next().is_none()
+        };
+        let rests = || self.cluster.topology().groups.get(&self.group.gid).is_none_or(rests);
+        super::repeat(self.cluster, rests, || self.step()).await;
     }
 
     async fn step(&self) -> Result<bool, Failure> {

@@ -4,12 +4,13 @@
 //!
 //! * C5: a new replica neither stands nor votes before it has caught up. It may have been a
 //!   voter in the old memberships that it reads, and has forgotten what it acknowledged then.
-//! * M9: a replica is deleted only while the meta group says that this very stay has left. Its
-//!   vote is kept.
+//! * M9: a replica is deleted only while the meta group says that this very stay has left, or
+//!   that its group has ended. Its vote is kept.
 
 use std::time::Duration;
 
 use failpoints::CrashPoint;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use api::service::Failure;
@@ -36,9 +37,26 @@ pub(crate) struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// Acts whenever the replica's phase changes.
+    /// Acts whenever the replica's phase changes, until the group has ended and is deleted.
     pub(crate) async fn run(self) {
-        super::repeat(self.cluster, || self.step()).await;
+        let ended = Notify::new();
+        let rests = || self.replica().is_none_or(|replica| replica.phase == Phase::Ready);
+        // Between two steps, so that none is cut short.
+        let step = || async {
+            if !self.cluster.topology().has_ended(self.gid) {
+                return self.step().await;
+            }
+            ended.notify_one();
+            Ok(false)
+        };
+        tokio::select! {
+            biased;
+            () = ended.notified() => {}
+            () = super::repeat(self.cluster, rests, step) => {}
+        }
+        let node = &self.router.node;
+        node.close_group(self.gid).await;
+        let _reported = node.delete_ended(self.gid).await.map_err(|error| self.broken(error));
     }
 
     fn replica(&self) -> Option<Replica> {

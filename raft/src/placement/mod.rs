@@ -9,14 +9,16 @@
 //! * `driver`, on each group's leader, changes the group's membership to that.
 //! * `keeper`, on every node, opens, closes and deletes that node's replicas.
 //!
+//! `leaders` spreads the leaders over the machines.
 //! `orders` are what operators ask for, and `overview` is what they see.
 
 pub(crate) mod driver;
 pub(crate) mod keeper;
+pub(crate) mod leaders;
 mod orders;
 pub(crate) mod overview;
 pub(crate) mod planner;
-mod policy;
+pub(crate) mod policy;
 #[cfg(test)]
 mod tests;
 
@@ -37,9 +39,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A call of the node's own.
 pub(crate) const OWN_CALL: Call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
 
-/// Takes steps for ever. A step returns whether there may be another.
+/// Takes steps for ever. A step returns whether there may be another. While the loop `rests`,
+/// only a new view can bring one.
 async fn repeat<F: Future<Output = Result<bool, Failure>>>(
     cluster: &Cluster,
+    rests: impl Fn() -> bool,
     step: impl Fn() -> F,
 ) {
     let mut views = cluster.subscribe();
@@ -47,6 +51,10 @@ async fn repeat<F: Future<Output = Result<bool, Failure>>>(
         views.mark_unchanged();
         match step().await {
             Ok(true) => continue,
+            Ok(false) if rests() => {
+                let _news = views.changed().await;
+                continue;
+            }
             Ok(false) => {}
             Err(failure) => tracing::debug!(%failure, "a step has to wait"),
         }

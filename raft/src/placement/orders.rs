@@ -8,11 +8,12 @@ use tokio::time::Instant;
 use api::cluster::{Order, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, Failure};
-use api::topology::{Change, State, Topology, VOTERS_MIN};
+use api::topology::{Change, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
-use super::overview;
 use super::policy::{self, Health};
+use super::{leaders, overview};
+use crate::membership::view::Cluster;
 use crate::request::router::Router;
 
 impl Router {
@@ -25,12 +26,23 @@ impl Router {
     ) -> Result<Plan, Failure> {
         let (cluster, begun) = (self.node.cluster()?, Instant::now());
         let mut topology = Topology::clone(&*self.topology(&cluster, call).await?);
-        let (change, node) = change_of(&topology, order)?;
         // A node that was killed a moment ago counts as dead.
         self.node.greet_all().await;
         let health = self.node.health(&cluster, &topology);
+        let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
+        let (change, node) = match order {
+            Order::Drain(name) => mark(&topology, name, State::Draining)?,
+            Order::Undrain(name) => mark(&topology, name, State::Active)?,
+            Order::Remove(name) => mark(&topology, name, State::Leaving)?,
+            Order::Set(settings) => {
+                settings.iter().try_for_each(|setting| check(*setting))?;
+                (Change::Set(settings.clone()), None)
+            }
+            Order::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
+            _ => return Box::pin(self.reshard(&cluster, call, order, dry_run)).await,
+        };
         let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-        let mut nodes = cluster.outdated();
+        let mut nodes = cluster.outdated(NODES_LEVEL);
         if matches!(order, Order::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
             nodes.retain(|other| *other != name);
         }
@@ -41,7 +53,6 @@ impl Router {
         let steps = overview::steps(&topology, &future);
         let mut version = topology.version;
         if !dry_run {
-            let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
             let (outcome, _) =
                 self.meta_write(&cluster, call, MetaOperation::Change(change)).await?;
             judge(outcome.verdict, &name)?;
@@ -49,24 +60,37 @@ impl Router {
             CrashPoint::OrderTaken.reached();
             version = outcome.version;
         }
-        Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps })
+        Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })
     }
 }
 
-/// The change that an order asks for, and the node that it names.
-fn change_of(topology: &Topology, order: &Order) -> Result<(Change, Option<NodeId>), Failure> {
-    let (name, state) = match order {
-        Order::Drain(name) => (name, State::Draining),
-        Order::Undrain(name) => (name, State::Active),
-        Order::Remove(name) => (name, State::Leaving),
-        Order::Set(settings) => {
-            settings.iter().try_for_each(|setting| check(*setting))?;
-            return Ok((Change::Set(settings.clone()), None));
-        }
-    };
+async fn balance(
+    cluster: &Cluster,
+    topology: &Topology,
+    health: &Health,
+    dry_run: bool,
+) -> Result<Plan, Failure> {
+    let nodes = cluster.outdated(LEVEL);
+    if !nodes.is_empty() {
+        return Err(Failure::UpgradePending { nodes });
+    }
+    let wanted = leaders::wanted(cluster, topology, health);
+    if !dry_run {
+        leaders::balance(cluster, &wanted).await;
+    }
+    let handovers = leaders::named(cluster, &wanted);
+    Ok(Plan { version: topology.version, dry_run, handovers, ..Plan::default() })
+}
+
+/// The change that gives the node of this name a state, and its id.
+fn mark(
+    topology: &Topology,
+    name: &str,
+    state: State,
+) -> Result<(Change, Option<NodeId>), Failure> {
     let (node, _) = topology.named(name).ok_or_else(|| {
         let nodes = topology.members().map(|(_, member)| member.name.clone()).collect();
-        Failure::NoSuchNode { name: name.clone(), nodes }
+        Failure::NoSuchNode { name: name.to_owned(), nodes }
     })?;
     Ok((Change::Mark { node, state }, Some(node)))
 }

@@ -2,27 +2,51 @@
 
 use std::collections::BTreeSet;
 
-use api::cluster::{self, Action, NodeState, Overview, Role, Step, Warning, WarningCode};
-use api::topology::{Phase, Placement, State, Topology};
-use api::{GroupId, Member, NodeId};
+use api::cluster::{
+    self, Action, GroupState, NodeState, Overview, Role, Step, Transfer, Warning, WarningCode,
+};
+use api::service::Failure;
+use api::topology::{LEVEL, Life, NODES_LEVEL, Phase, Placement, State, Topology};
+use api::{GroupId, Member, NodeId, ShardSet};
+use state::MetaState;
 
+use super::leaders;
 use super::policy::{self, Health};
 use crate::membership::view::Cluster;
 use crate::node::Node;
+use crate::sharding::progress;
 
 /// Asks nobody, and does not touch the disk.
 pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
-    let topology = &*cluster.topology();
+    let (meta, known) = (&*cluster.meta().unwrap_or_default(), cluster.topology());
+    let is_newer = meta.founding.is_some() && meta.topology.version > known.version;
+    let topology = if is_newer { &*meta.topology } else { &*known };
     let health = node.health(cluster, topology);
     let future = policy::forecast(topology, &health);
-    let look = Look { node, cluster, topology, steps: steps(topology, &future), future, health };
+    let (transfers, owners) = (progress::transfers(meta, &health), meta.owners());
+    let handovers = leaders::named(cluster, &leaders::wanted(cluster, topology, &health));
+    let look = Look {
+        cluster,
+        meta,
+        transfers,
+        topology,
+        steps: steps(topology, &future),
+        future,
+        health,
+    };
     let removed = topology.nodes.iter().filter(|(_, node)| node.state == State::Removed);
     let removed =
         removed.map(|(id, it)| cluster::Removed { name: it.member.name.clone(), node_id: id.0 });
-    let groups = topology.groups.keys().map(|&gid| cluster::Group {
+    let groups = topology.groups.iter().map(|(gid, placement)| cluster::Group {
         gid: gid.0,
-        leader: cluster.access(gid).ok().and_then(|it| it.leader()).map(|id| cluster.name(id)),
-        shards: cluster.meta().map_or(0, |meta| meta.shards_of(gid).len()),
+        leader: cluster.leader(*gid).map(|id| cluster.name(id)),
+        shards: owners.get(gid).map_or(0, ShardSet::len),
+        state: match placement.life {
+            Life::Forming => GroupState::Forming,
+            Life::Active => GroupState::Active,
+            Life::Leaving => GroupState::Leaving,
+            Life::Closing => GroupState::Closing,
+        },
     });
     Overview {
         version: topology.version,
@@ -33,6 +57,9 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         groups: groups.collect(),
         warnings: look.warnings(),
         steps: look.steps,
+        config: meta.config.0,
+        transfers: look.transfers,
+        handovers,
     }
 }
 
@@ -63,13 +90,14 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
 }
 
 struct Look<'a> {
-    node: &'a Node,
     cluster: &'a Cluster,
+    meta: &'a MetaState,
     topology: &'a Topology,
     health: Health,
     /// Where the topology comes to rest.
     future: Topology,
     steps: Vec<Step>,
+    transfers: Vec<Transfer>,
 }
 
 impl Look<'_> {
@@ -88,14 +116,7 @@ impl Look<'_> {
             name: member.name.clone(),
             node_id: id.0,
             address: member.peer.clone(),
-            machine: match self.cluster.peer(id) {
-                Some(peer) => peer
-                    .contact
-                    .last_answer()
-                    .map(|it| it.machine.clone())
-                    .filter(|it| !it.is_empty()),
-                None => (id == self.cluster.me).then(|| self.node.machine.clone()),
-            },
+            machine: self.health.machines.get(&id).cloned(),
             state: self.state(id),
             reachable: self.health.answers(id),
             replicas: self.topology.groups.iter().filter_map(replica).collect(),
@@ -129,6 +150,8 @@ impl Look<'_> {
             (WarningCode::NoSpare, self.no_spare()),
             (WarningCode::SingleVoter, self.single_voter()),
             (WarningCode::LoneSeeds, self.lone_seeds()),
+            (WarningCode::NoGroups, self.no_groups()),
+            (WarningCode::MovesFail, self.moves_fail()),
         ];
         all.into_iter().filter_map(|(code, text)| Some(Warning { code, message: text? })).collect()
     }
@@ -155,8 +178,9 @@ impl Look<'_> {
     }
 
     fn upgrade_pending(&self) -> Option<String> {
-        let old = Some(self.cluster.outdated().join(", ")).filter(|old| !old.is_empty())?;
+        let old = Some(self.cluster.outdated(LEVEL).join(", ")).filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.answers(id)) {
+            _ if self.topology.level >= NODES_LEVEL => "every change of groups waits".to_owned(),
             Some(silent) => format!("the replacement of {silent} waits"),
             None => "every change of nodes waits".to_owned(),
         };
@@ -183,6 +207,17 @@ impl Look<'_> {
             "{alone} is the only voter of a group: if it is lost, nothing heals; it takes three \
              nodes and three replicas to survive a loss"
         ))
+    }
+
+    fn no_groups(&self) -> Option<String> {
+        self.topology.data_groups().next().is_none().then(|| Failure::NoGroups.to_string())
+    }
+
+    fn moves_fail(&self) -> Option<String> {
+        self.transfers.iter().find_map(|&Transfer { from, to, .. }| {
+            let why = progress::lasting_abort(self.meta, GroupId(from), GroupId(to))?;
+            Some(format!("moves from group {from} to {to} are tried again and again, since {why}"))
+        })
     }
 
     fn lone_seeds(&self) -> Option<String> {

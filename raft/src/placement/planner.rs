@@ -6,11 +6,11 @@ use failpoints::CrashPoint;
 
 use api::GroupId;
 use api::service::Failure;
-use api::topology::{Change, LEVEL, Topology};
+use api::topology::{Change, LEVEL, NODES_LEVEL, Topology};
 
 use super::policy::{self, Health};
 use crate::membership::view::Cluster;
-use crate::node::Node;
+use crate::node::{Node, disks};
 use crate::request::router::Router;
 
 /// How long a copy waits for a silent node if another one could take it.
@@ -18,7 +18,7 @@ const AWAY_AFTER: Duration = Duration::from_secs(15);
 
 /// Acts whenever this node leads the meta group.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    super::repeat(cluster, || step(router, cluster)).await;
+    super::repeat(cluster, || false, || step(router, cluster)).await;
 }
 
 async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
@@ -27,8 +27,13 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
         return Ok(false);
     }
     let topology = cluster.topology();
-    if topology.level < LEVEL {
-        return Ok(cluster.outdated().is_empty() && router.change(cluster, Change::Raise).await?);
+    for (level, raise) in [(LEVEL, Change::RaiseToReshard), (NODES_LEVEL, Change::Raise)] {
+        if topology.level < level && cluster.outdated(level).is_empty() {
+            return router.change(cluster, raise).await;
+        }
+    }
+    if topology.level < NODES_LEVEL {
+        return Ok(false);
     }
     let health = router.node.health(cluster, &topology);
     let Some(step) = policy::next(&topology, &health) else { return Ok(false) };
@@ -44,17 +49,24 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
 
 impl Node {
     /// What this node has heard of the nodes and groups of `topology`.
-    pub(super) fn health(&self, cluster: &Cluster, topology: &Topology) -> Health {
+    pub(crate) fn health(&self, cluster: &Cluster, topology: &Topology) -> Health {
         let view = cluster.view();
         let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
         let mut health = Health { bytes: bytes.collect(), ..Health::default() };
         health.bytes.extend(self.sizes.lock().states.clone());
         let own = self.space.figures();
         health.room.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
+        health.machines.insert(cluster.me, self.machine.clone());
+        let is_fit = !self.has_slow_disk() && !disks::with_margin(own).is_short();
+        health.fit_to_lead.extend(is_fit.then_some(cluster.me));
         let patience = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
+            let machine = peer.contact.last_answer().map(|hello| hello.machine.clone());
+            health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
             if let Some(hello) = view.answer(id) {
+                let is_fit = !hello.slow_disk && self.space.disks.has_plenty(id);
+                health.fit_to_lead.extend(is_fit.then_some(id));
                 health.room.insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
                 continue;
             }

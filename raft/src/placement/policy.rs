@@ -1,14 +1,15 @@
 //! Policy: where should a group's replicas be, and which of them vote? Pure.
 //!
 //! A group has `cluster.replicas` replicas, or one on every active node if those are fewer.
-//! The largest odd number of them vote. A replica stays where it is unless its node goes or is
-//! dead, and it votes until its replacement has caught up. The meta group is on every node, and
-//! has as many voters as the others.
+//! The largest odd number of them vote. A replica moves if its node goes or is dead, or to spread
+//! replicas: first each group's over the machines, then all over the nodes until those differ by
+//! at most one. It votes until its replacement has caught up. The meta group is on every node,
+//! and has `cluster.replicas` voters too.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::topology::{Change, Move, Phase, Placement, State, Topology, VOTERS_MIN};
+use api::topology::{Change, Life, Move, Phase, Placement, State, Topology, VOTERS_MIN};
 use api::{GroupId, NodeId, majority};
 
 /// A new replica takes so many times its state's size: a snapshot lies beside it.
@@ -27,7 +28,11 @@ pub(crate) struct Health {
     /// Those that have been silent for `cluster.replace_after`.
     pub(super) dead: BTreeSet<NodeId>,
     /// The size of each group's state.
-    pub(super) bytes: BTreeMap<GroupId, u64>,
+    pub(crate) bytes: BTreeMap<GroupId, u64>,
+    /// The boot id of each node's machine, as it was heard last.
+    pub(super) machines: BTreeMap<NodeId, String>,
+    /// The nodes that answer, and whose disks are neither nearly full nor slow.
+    pub(super) fit_to_lead: BTreeSet<NodeId>,
 }
 
 impl Health {
@@ -38,16 +43,102 @@ impl Health {
     pub(super) fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
         majority::agrees(std::slice::from_ref(voters), |id| self.answers(id))
     }
+
+    /// Whether a majority of the group's voters answers.
+    pub(crate) fn serves(&self, topology: &Topology, group: GroupId) -> bool {
+        topology.groups.get(&group).is_some_and(|it| self.has_majority(&it.settled_voters))
+    }
+
+    /// Whether too many of these voters are dead, wiped or removed to wait for a majority.
+    pub(crate) fn has_lost(&self, topology: &Topology, voters: &BTreeSet<NodeId>) -> bool {
+        let stays = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
+        !majority::agrees(std::slice::from_ref(voters), |id| self.answers(id) || stays(id))
+    }
+
+    /// How many of `others` are on the node's machine. One that was never heard is alone on its.
+    pub(super) fn beside(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) -> usize {
+        let machine = self.machines.get(&node);
+        let is_beside =
+            |id: &NodeId| *id == node || machine.is_some() && self.machines.get(id) == machine;
+        others.into_iter().filter(is_beside).count()
+    }
+
+    /// The best `count` of the nodes, one after the other. `rank` is told how many were chosen
+    /// on a node's machine.
+    fn choose<R: Ord>(
+        &self,
+        mut nodes: Vec<NodeId>,
+        count: usize,
+        rank: impl Fn(NodeId, usize) -> R,
+    ) -> Vec<NodeId> {
+        let mut chosen = Vec::new();
+        while chosen.len() < count {
+            let best =
+                nodes.iter().min_by_key(|id| rank(**id, self.beside(**id, chosen.iter().copied())));
+            let Some(&best) = best else { break };
+            nodes.retain(|id| *id != best);
+            chosen.push(best);
+        }
+        chosen
+    }
+}
+
+/// How many replicas of data groups each node has or is about to have.
+type Loads = BTreeMap<NodeId, usize>;
+
+fn loads(topology: &Topology) -> Loads {
+    let mut loads = Loads::new();
+    for node in topology.data_groups().flat_map(|(_, placement)| loaded(topology, placement)) {
+        *loads.entry(node).or_default() += 1;
+    }
+    loads
+}
+
+/// The nodes that a group counts for. Of too many replicas, learners are about to go.
+fn loaded(topology: &Topology, placement: &Placement) -> impl Iterator<Item = NodeId> {
+    let holders = || placement.nodes(|phase| phase <= Phase::Ready);
+    let too_many = size(topology, placement.size).is_some_and(|size| holders().count() > size);
+    holders().filter(move |id| {
+        !too_many || placement.voters.contains(id) || placement.phase(*id) < Some(Phase::Ready)
+    })
+}
+
+/// How many replicas a group shall have; `None`: as many as it has.
+fn size(topology: &Topology, own: Option<usize>) -> Option<usize> {
+    Some(own.or(topology.settings.replicas)?.min(topology.active().count()))
 }
 
 /// The next step of some group. The meta group comes last: its voters follow the data.
 pub(super) fn next(topology: &Topology, health: &Health) -> Option<Move> {
-    let size = topology.settings.replicas?.min(topology.active().count());
-    topology
-        .groups
-        .iter()
-        .rev()
-        .find_map(|(&group, placement)| Choice { topology, health, group, placement, size }.step())
+    let loads = &loads(topology);
+    let formed = topology.groups.iter().rev().filter(|(_, it)| it.life != Life::Forming);
+    let choices = Vec::from_iter(formed.filter_map(|(&group, placement)| {
+        let size = size(topology, placement.size)?;
+        Some(Choice { topology, health, loads, group, placement, size })
+    }));
+    let needed = choices.iter().filter(|it| !it.is_whole()).find_map(Choice::step);
+    // Spreading waits for all other changes, so that it goes by loads that stay.
+    if needed.is_some() || choices.iter().any(Choice::is_changing) {
+        return needed;
+    }
+    let best = choices.iter().filter_map(|it| Some((it.spread()?, it))).min_by_key(|it| it.0);
+    let ((_, to), &Choice { group, placement, .. }) = best?;
+    let (version, voters) = (placement.version, placement.voters.clone());
+    Some(Move { group, version, voters, add: [to].into(), drop: [].into() })
+}
+
+/// The first voters of a new group, if a majority of them answers and has room.
+pub(crate) fn founders(
+    topology: &Topology,
+    health: &Health,
+    own_size: Option<usize>,
+) -> Option<BTreeSet<NodeId>> {
+    let (loads, nodes) = (loads(topology), Vec::from_iter(topology.active()));
+    let count = odd(size(topology, own_size).unwrap_or(nodes.len()));
+    let is_fit = |id| health.room.get(&id).is_some_and(|room| *room > 0);
+    let rank = |id, beside| (health.dead.contains(&id), !is_fit(id), beside, loads.get(&id));
+    let voters = BTreeSet::from_iter(health.choose(nodes, count, rank));
+    majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
 }
 
 /// Where the topology comes to rest if the nodes stay as they are, and groups have majorities.
@@ -104,6 +195,7 @@ fn votes(placement: &Placement, node: NodeId) -> bool {
 struct Choice<'a> {
     topology: &'a Topology,
     health: &'a Health,
+    loads: &'a Loads,
     group: GroupId,
     placement: &'a Placement,
     /// How many replicas it shall have.
@@ -129,11 +221,50 @@ impl Choice<'_> {
         is_news.then_some(Move { group, version: placement.version, voters, add, drop })
     }
 
+    /// Whether it is a data group that has all it needs, on nodes that stay and answer.
+    fn is_whole(&self) -> bool {
+        let Self { topology, health, placement, .. } = *self;
+        let is_sound = |id| {
+            placement.phase(id) == Some(Phase::Ready)
+                && topology.state(id) == Some(State::Active)
+                && health.answers(id)
+        };
+        self.group != GroupId::META
+            && (self.holders().count(), placement.voters.len()) == (self.size, odd(self.size))
+            && self.holders().all(is_sound)
+    }
+
+    /// Whether it is in the middle of a change that can go on.
+    fn is_changing(&self) -> bool {
+        let Self { topology, health, placement, .. } = *self;
+        let moves = || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.answers(id));
+        (!placement.settled || moves()) && health.serves(topology, self.group)
+    }
+
+    /// A node where one of its replicas would be better off, after what that would add to the
+    /// replicas on one machine and on one node. `step` then finds the one that is too many.
+    fn spread(&self) -> Option<((isize, isize), NodeId)> {
+        if !self.is_whole() || self.placement.life != Life::Active {
+            return None;
+        }
+        let cost = |node, from| {
+            let beside = self.health.beside(node, self.holders().filter(|id| *id != from));
+            (beside.cast_signed(), self.load(node).cast_signed())
+        };
+        let others = self.topology.active().filter(|id| !self.holds(*id));
+        let swaps = others.flat_map(|to| self.holders().map(move |from| (from, to)));
+        let mut swaps = Vec::from_iter(swaps.map(|(from, to)| {
+            let (old, new) = (cost(from, from), cost(to, from));
+            ((new.0 - old.0, new.1 - old.1), to)
+        }));
+        swaps.sort_unstable();
+        swaps.into_iter().find(|(more, to)| *more < (0, 0) && self.can_take(*to))
+    }
+
     /// The nodes that shall hold it in the end; of the meta group, those that may vote.
     fn chosen(&self) -> Vec<NodeId> {
         let (placement, is_meta) = (self.placement, self.group == GroupId::META);
         let mut chosen = if is_meta { self.best_for_meta() } else { self.best_for_data() };
-        chosen.truncate(self.size);
         // Without a replacement a drain waits, and so does a removal that would leave too few.
         for (state, size) in [(State::Draining, self.size), (State::Leaving, VOTERS_MIN)] {
             let going = self.holders().filter(|id| self.topology.state(*id) == Some(state));
@@ -145,32 +276,34 @@ impl Choice<'_> {
         chosen
     }
 
-    /// The active nodes that could hold a data group, best first.
+    /// The active nodes that should hold a data group, best first.
     fn best_for_data(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
-        let mut fit =
+        let fit =
             Vec::from_iter(topology.active().filter(|id| self.holds(*id) || self.can_take(*id)));
-        fit.sort_by_cached_key(|&id| {
+        health.choose(fit, self.size, |id, beside| {
             let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
             let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
             // Whether to give its replica up; then, among too many holders, who stays.
-            ((dead, stuck, !self.holds(id)), (silent, learns, Reverse(phase), self.load(id)))
-        });
-        fit
+            (
+                (dead, stuck, !self.holds(id)),
+                (silent, beside, self.load(id), learns, Reverse(phase)),
+            )
+        })
     }
 
-    /// The active nodes that could vote in the meta group, best first.
+    /// The active nodes that should vote in the meta group, best first.
     fn best_for_meta(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
         let is_gone = |id| health.away.contains(&id) || health.dead.contains(&id);
-        let mut fit =
+        let fit =
             Vec::from_iter(topology.active().filter(|id| votes(placement, *id) || !is_gone(*id)));
-        fit.sort_by_cached_key(|&id| {
+        health.choose(fit, self.size, |id, beside| {
             let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
-            (dead, !placement.voters.contains(&id), silent, Reverse(self.load(id)))
-        });
-        fit
+            let learns = !placement.voters.contains(&id);
+            (dead, learns && silent, beside, learns, silent, Reverse(self.load(id)))
+        })
     }
 
     /// Who shall vote next. Nobody is promoted who has not caught up, or is silent.
@@ -206,14 +339,11 @@ impl Choice<'_> {
             && self.health.room.get(&node).is_some_and(|room| *room / ROOM_FACTOR > bytes)
     }
 
-    /// In how many other data groups the node votes, or is about to.
+    /// How many other data groups count for the node.
     fn load(&self, node: NodeId) -> usize {
-        let counts = |(gid, placement): &(&GroupId, &Placement)| {
-            let comes = placement.phase(node).is_some_and(|phase| phase < Phase::Ready);
-            ![GroupId::META, self.group].contains(gid)
-                && (comes || placement.voters.contains(&node))
-        };
-        self.topology.groups.iter().filter(counts).count()
+        let is_own = self.group != GroupId::META
+            && loaded(self.topology, self.placement).any(|id| id == node);
+        self.loads.get(&node).map_or(0, |load| load - usize::from(is_own))
     }
 }
 

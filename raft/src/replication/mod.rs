@@ -28,6 +28,7 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use api::GroupId;
 use api::wire::peer;
 use api::wire::peer::replication_client::ReplicationClient;
 use api::wire::peer::replication_server::Replication;
@@ -61,7 +62,11 @@ where
     // stream before it asks for one would dial a dead follower without a pause.
     let Some(first) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
     let leads = link.leads_by(&first.vote);
-    let requests = holding_commits(while_leading(requests, leads));
+    // Clients of moving shards wait until every node knows what the meta group has committed.
+    let requests = match link.route().group == GroupId::META.0 {
+        true => while_leading(requests, leads).left_stream(),
+        false => holding_commits(while_leading(requests, leads)).right_stream(),
+    };
     let requests = stream::once(ready(first)).chain(requests);
     let mut client = ReplicationClient::new(link.peer()?.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -184,8 +189,12 @@ async fn open(
     let is_open = move || switchboard.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = requests.take_while(taken).filter_map(ready);
-    let results = group.handle.append(Box::pin(whole)).map(|result| match result {
-        Ok(result) => Ok(message::append_result(&result)),
+    let heard = Arc::clone(&group.heard);
+    let results = group.handle.append(Box::pin(whole)).map(move |result| match result {
+        Ok(result) => {
+            *heard.lock() = result.is_ok().then(Instant::now);
+            Ok(message::append_result(&result))
+        }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
     Ok(Box::pin(results))

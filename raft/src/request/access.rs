@@ -42,7 +42,7 @@ impl Access {
         }
     }
 
-    pub(super) fn leadership(&self) -> &watch::Receiver<Leadership> {
+    pub(crate) fn leadership(&self) -> &watch::Receiver<Leadership> {
         match self {
             Self::Local(group) => &group.leadership,
             Self::Remote(remote) => &remote.leadership,
@@ -53,8 +53,11 @@ impl Access {
         self.leadership().borrow().leader
     }
 
-    /// Whether the replica has left this node, which goes on.
+    /// Whether the replica has left this node, or the group has ended. The node goes on.
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self, Self::Local(group) if group.is_closed())
+        match self {
+            Self::Local(group) => group.is_closed(),
+            Self::Remote(remote) => remote.has_ended(),
+        }
     }
 }

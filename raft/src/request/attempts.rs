@@ -26,6 +26,7 @@ use api::{
     Answer, Applied, CollectionId, Fingerprint, GroupId, Header, Outcome, Refusal, Rejection,
     RequestClass, RequestId, ShardId,
 };
+use state::MetaView;
 
 use crate::node::group::Leadership;
 use crate::request::access::Access;
@@ -36,6 +37,9 @@ use crate::request::writer::Origin;
 /// Pauses between attempts: long enough not to burn the CPU during an
 /// election, short enough not to add to it.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Between attempts on a shard that is frozen, or whose writers are slowed down.
+const FROZEN_PAUSE: Duration = Duration::from_millis(70);
 
 /// Makes request ids for requests that bring none.
 pub(super) struct RequestIds {
@@ -168,7 +172,37 @@ impl Attempts {
             self.last = Some(refusal);
             return Ok(());
         }
-        Err(if self.ambiguous { self.unknown(group) } else { refusal.into() })
+        Err(self.give_up(group, refusal.into()))
+    }
+
+    /// The end of a request that cannot go on, for this reason (U3).
+    pub(super) fn give_up(&self, group: GroupId, failure: Failure) -> Failure {
+        if self.ambiguous { self.unknown(group) } else { failure }
+    }
+
+    /// Waits after `group` did not serve the shard: until its move is decided, or for the moment
+    /// that its new owner takes to activate it.
+    pub(super) async fn wait_for_shard(
+        &self,
+        mut maps: watch::Receiver<MetaView>,
+        group: GroupId,
+        shard: ShardId,
+    ) -> Result<(), Failure> {
+        if self.left() <= FROZEN_PAUSE + RETRY_PAUSE {
+            return Err(self.give_up(group, Failure::ShardMoving { shard }));
+        }
+        let is_frozen = maps.borrow().sharding.is_undecided(shard);
+        let pause =
+            if is_frozen { FROZEN_PAUSE } else { RETRY_PAUSE.min(self.started.elapsed() / 32) };
+        let is_news = |map: &MetaView| {
+            map.owner(shard) != Some(group) || map.sharding.is_undecided(shard) != is_frozen
+        };
+        tokio::select! {
+            biased;
+            Ok(_) = maps.wait_for(is_news) => {}
+            () = tokio::time::sleep(pause.max(Duration::from_millis(1))) => {}
+        }
+        Ok(())
     }
 
     /// Waits before the next attempt: for a change of leader, or a moment. Fails if the
@@ -182,7 +216,7 @@ impl Attempts {
         if change_or_pause(&mut leadership).await || group.is_closed() {
             return Ok(());
         }
-        Err(if self.ambiguous { self.unknown(group.gid()) } else { Refusal::Stopping.into() })
+        Err(self.give_up(group.gid(), Refusal::Stopping.into()))
     }
 }
 
@@ -205,6 +239,8 @@ pub(super) enum Tried {
     New,
     /// Certainly or possibly not executed: try again with the same id.
     Again,
+    /// Not executed by this attempt: the group does not serve the shard.
+    Elsewhere,
     /// Certainly not executed, because the issue time was out of bounds.
     Restamp(u64),
     /// Certainly not executed by this attempt: the collection is going.
@@ -256,7 +292,7 @@ pub(super) async fn attempt(
 /// What comes after a rejection. `may_run`: the attempt had an issue time.
 fn rejected(rejection: Rejection, may_run: bool, attempts: &Attempts) -> Result<Tried, Failure> {
     match rejection {
-        Rejection::NotOwner { .. } => Ok(Tried::Again),
+        Rejection::NotOwner { .. } => Ok(Tried::Elsewhere),
         Rejection::Dropping => Ok(Tried::Dropping),
         Rejection::IdReused => Err(Failure::IdReused),
         // It is forgotten whether an earlier attempt ran (U5): of this node, or of another

@@ -14,7 +14,7 @@ use api::service::{Bounds, Range, Row};
 use api::wire::peer;
 use api::wire::peer::read_request::{self, scan};
 use api::wire::peer::read_response::{self, Result as Outcome};
-use api::{CollectionId, Epoch, Refusal, ShardId};
+use api::{CollectionId, Epoch, Refusal, ShardId, ShardSet};
 use state::read::ReadRejection;
 use state::scan::{Position, ScanPart, ScanRequest};
 
@@ -34,7 +34,7 @@ pub(crate) struct Query {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Rows {
     One { shard: ShardId, key: Bytes },
-    Page { range: Range, after: Option<Position>, limit: usize },
+    Page { range: Range, after: Option<Position>, limit: usize, shards: Vec<ShardId> },
 }
 
 /// The rows that a replica has, or why it does not answer for them.
@@ -49,9 +49,15 @@ impl Query {
             Rows::One { shard, key } => state
                 .get(*shard, collection, key)?
                 .map(|row| ScanPart { rows: Vec::from_iter(row), ..ScanPart::default() }),
-            Rows::Page { range, after, limit } => {
+            Rows::Page { range, after, limit, shards } => {
                 let (after, limit) = (after.as_ref(), *limit);
-                state.scan(&ScanRequest { collection, range, after, limit, shards: None })?
+                state.scan(&ScanRequest {
+                    collection,
+                    range,
+                    after,
+                    limit,
+                    shards: Some(shards),
+                })?
             }
         }))
     }
@@ -86,15 +92,22 @@ impl Query {
             Rows::One { shard, key } => {
                 read_request::Rows::One(read_request::Get { shard: shard.0.into(), key })
             }
-            Rows::Page { range, after, limit } => read_request::Rows::Page(read_request::Scan {
-                range: Some(match range {
-                    Range::Values(values) => scan::Range::Values(bounds(values)),
-                    Range::Keys(keys) => scan::Range::Keys(bounds(keys)),
-                    Range::Value(value) => scan::Range::Value(value),
-                }),
-                after: after.map(|Position { value, key }| peer::Row { key, value, version: 0 }),
-                limit: limit as u64,
-            }),
+            Rows::Page { range, after, limit, shards } => {
+                read_request::Rows::Page(read_request::Scan {
+                    range: Some(match range {
+                        Range::Values(values) => scan::Range::Values(bounds(values)),
+                        Range::Keys(keys) => scan::Range::Keys(bounds(keys)),
+                        Range::Value(value) => scan::Range::Value(value),
+                    }),
+                    after: after.map(|Position { value, key }| peer::Row {
+                        key,
+                        value,
+                        version: 0,
+                    }),
+                    limit: limit as u64,
+                    shards: Some(ShardSet::from_iter(shards).to_string()),
+                })
+            }
         };
         let (collection, stale) = (self.collection.0, self.stale);
         peer::ReadRequest { route: Some(route), timeout_ms, collection, stale, rows: Some(rows) }
@@ -113,6 +126,12 @@ impl Query {
                 },
                 after: page.after.map(|row| Position { value: row.value, key: row.key }),
                 limit: page.limit.try_into().ok().filter(|it| (1..=RANGE_ROWS_MAX).contains(it))?,
+                shards: page
+                    .shards
+                    .map_or(Ok(ShardSet::ALL), |it| it.parse())
+                    .ok()?
+                    .iter()
+                    .collect(),
             },
         };
         Some(Self { collection: CollectionId(message.collection), stale: message.stale, rows })

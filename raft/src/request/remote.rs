@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,21 +45,29 @@ pub(crate) struct Remote {
     pub(super) writer: Arc<Writer>,
     pub(super) time: GroupTime,
     state_bytes: AtomicU64,
+    ended: AtomicBool,
 }
 
-/// Puts the group's [`Remote`] into the view, and feeds it whenever no replica is here.
+/// Keeps the group's [`Remote`] in the view until it ends, and feeds it while no replica is here.
 pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     let (leaders, leadership) = watch::channel(Leadership::default());
     let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
     let (writer, time) = (Writer::new(gid, Arc::new(path)), GroupTime::default());
-    let remote = Arc::new(Remote { gid, leadership, writer, time, state_bytes: 0.into() });
+    let remote = Arc::new(Remote {
+        gid,
+        leadership,
+        writer,
+        time,
+        state_bytes: 0.into(),
+        ended: false.into(),
+    });
     cluster.update(|view| drop(view.remotes.insert(gid, Arc::clone(&remote))));
     let sources = |view: &View| match view.serving(gid) {
         Some(_) => BTreeSet::new(),
         None => view.holders(gid),
     };
     let mut views = cluster.subscribe();
-    loop {
+    while !cluster.topology().has_ended(gid) {
         let heard = sources(&cluster.view());
         let listen = async {
             join_all(heard.iter().map(|voter| remote.listen(&cluster, *voter, &leaders))).await;
@@ -67,10 +75,12 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
         };
         tokio::select! {
             biased;
-            _ = views.wait_for(|view| sources(view) != heard) => {}
+            _ = views.wait_for(|view| sources(view) != heard || view.topology.has_ended(gid)) => {}
             () = listen => {}
         }
     }
+    cluster.update(|view| drop(view.remotes.remove(&gid)));
+    remote.ended.store(true, Ordering::SeqCst);
 }
 
 /// What a replica tells those who have none, until it closes.
@@ -89,6 +99,10 @@ pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::G
 }
 
 impl Remote {
+    pub(super) fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::SeqCst)
+    }
+
     /// The size of its state, as a voter told it last.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.state_bytes.load(Ordering::Relaxed)

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use api::cluster::{Order, Plan};
+use api::cluster::{Map, Moves, Order, Plan};
 use api::figures::Figures;
 use api::service::{
     Call, Consistency, Failure, Found, Get, Page, Ran, Route, Scan, Service, Write, Written,
@@ -37,6 +37,7 @@ use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::request::access::Access;
 use crate::request::attempts::{Attempts, RequestIds, Tried, attempt, header};
+use crate::request::group_time::UNKNOWN_MS;
 use crate::request::query::{Query, Rows};
 
 /// Serves requests on one node.
@@ -52,6 +53,11 @@ struct Owner {
 }
 
 impl Owner {
+    /// Waits after the group did not serve the shard.
+    async fn wait(&self, cluster: &Cluster, attempts: &Attempts) -> Result<(), Failure> {
+        Box::pin(attempts.wait_for_shard(cluster.watch_meta()?, self.group.gid(), self.shard)).await
+    }
+
     fn route(&self, cluster: &Cluster) -> Route {
         let leader = self.group.leader().map(|leader| cluster.name(leader));
         Route { shard: self.shard, group: self.group.gid(), leader }
@@ -70,7 +76,7 @@ impl Router {
     }
 
     /// The catalogue and map, no older than this call (U1).
-    async fn fresh_meta_view(
+    pub(super) async fn fresh_meta_view(
         &self,
         cluster: &Cluster,
         attempts: &mut Attempts,
@@ -159,18 +165,25 @@ impl Router {
     }
 
     /// Where `key` of the collection lives, by the newest view. Waits until that is known.
+    /// `None`: nowhere, because the last group was removed.
     async fn place(
+        &self,
         cluster: &Cluster,
         name: &str,
         key: &[u8],
+        stale: bool,
         attempts: &mut Attempts,
-    ) -> Result<Owner, Failure> {
+    ) -> Result<Option<Owner>, Failure> {
         let shard = api::shard::of_key(name, key);
         loop {
-            let owner =
-                cluster.meta()?.owner(shard).ok_or(Refusal::NoLeader { group: GroupId::META });
-            match owner.and_then(|owner| cluster.access(owner)) {
-                Ok(group) => return Ok(Owner { group, shard }),
+            let mut map = cluster.meta()?;
+            if map.owner(shard).is_none() && !stale {
+                let fresh = Box::pin(self.fresh_meta_view(cluster, attempts)).await;
+                map = fresh.map_err(|failure| attempts.give_up(GroupId::META, failure))?;
+            }
+            let Some(owner) = map.owner(shard) else { return Ok(None) };
+            match cluster.access(owner) {
+                Ok(group) => return Ok(Some(Owner { group, shard })),
                 Err(refusal) => attempts.refused(GroupId::META, refusal)?,
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
@@ -201,7 +214,8 @@ impl Router {
                 return Ok(Written { outcome, replay: false, route: None });
             };
             let key = write.operation.key();
-            let place = Self::place(cluster, &write.collection, key, attempts).await?;
+            let place = self.place(cluster, &write.collection, key, false, attempts).await?;
+            let place = place.ok_or_else(|| attempts.give_up(GroupId::META, Failure::NoGroups))?;
             let issued = *issued_at_ms.get_or_insert_with(|| {
                 attempts.issue_time(place.group.time().now_ms(), self.node.wall_ms())
             });
@@ -216,9 +230,16 @@ impl Router {
                     return Ok(Written { outcome, replay, route: Some(route) });
                 }
                 Tried::Again => {}
+                Tried::Elsewhere => {
+                    place.wait(cluster, attempts).await?;
+                    continue;
+                }
                 Tried::New => continue,
                 Tried::Restamp(now_ms) => {
                     issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
+                    if issued == UNKNOWN_MS {
+                        continue;
+                    }
                 }
                 Tried::Dropping if attempts.ambiguous => {
                     return Err(attempts.unknown(place.group.gid()));
@@ -250,9 +271,12 @@ impl Router {
                 Tried::Executed { outcome, replay } => return Ok((outcome, replay)),
                 Tried::New => continue,
                 Tried::Restamp(now_ms) => {
-                    issued = attempts.issue_time(now_ms, self.node.wall_ms());
+                    let restamped = attempts.issue_time(now_ms, self.node.wall_ms());
+                    if std::mem::replace(&mut issued, restamped) == UNKNOWN_MS {
+                        continue;
+                    }
                 }
-                Tried::Again | Tried::Dropping => {}
+                Tried::Again | Tried::Elsewhere | Tried::Dropping => {}
             }
             attempts.pause(meta).await?;
         }
@@ -293,7 +317,8 @@ impl Router {
                 self.collection(cluster, &get.collection, false, attempts).await?
             };
             let Some(collection) = collection else { return Ok(Found { row: None, route: None }) };
-            let place = Self::place(cluster, &get.collection, &get.key, attempts).await?;
+            let place = self.place(cluster, &get.collection, &get.key, stale, attempts).await?;
+            let Some(place) = place else { return Ok(Found { row: None, route: None }) };
             let rows = Rows::One { shard: place.shard, key: get.key.clone() };
             let query = Query { collection, stale, rows };
             self.prepare(&place.group, stale, attempts.clone()).await?;
@@ -312,7 +337,8 @@ impl Router {
                 Some(Err(ReadRejection::Dropping)) if stale => {
                     return Ok(Found { row: None, route: None });
                 }
-                // The replica or the shard moved, or the collection goes: look again.
+                Some(Err(ReadRejection::NotOwner { .. })) => place.wait(cluster, attempts).await?,
+                // The replica moved, or the collection goes: look again.
                 _ => attempts.pause(&place.group).await?,
             }
         }
@@ -399,6 +425,14 @@ impl Service for Router {
 
     async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
         self.take_order(call, &order, dry_run).await
+    }
+
+    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+        self.read_map(call, number).await
+    }
+
+    async fn moves(&self, call: Call) -> Result<Moves, Failure> {
+        self.read_moves(call).await
     }
 
     fn ask_snapshots(&self) -> Result<Noted, Failure> {

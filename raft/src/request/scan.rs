@@ -1,23 +1,21 @@
 //! Scan: one page of a collection, merged from all groups.
 //!
-//! Each group answers from one view and names the shards it covered. The page
-//! counts only if every shard of the map was covered exactly once, by the owner
-//! this node knows or a newer one: a shard that moved between two groups' views
-//! would otherwise be missed, or read twice.
+//! Each shard is asked for at its owner, which answers from one view and names the shards that it
+//! served. Those that were on the move are asked for again, alone. So every shard is read exactly
+//! once, and a page ends although some shard may be frozen at any moment.
 //!
-//! Rows of one group are from one instant; rows of different groups are not. A
+//! Rows of one shard are from one instant; rows of different shards need not be. A
 //! value that two writes move from one key to another can be missed.
 //!
 //! A page begins behind the place that the last row of the page before had, whatever
 //! has become of that row. If nobody can tell any more which rows are behind it, the
 //! cursor is refused.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX, SHARDS};
+use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX};
 use api::service::{Consistency, Failure, Get, Page, Range, Row, Scan};
-use api::{CollectionId, Epoch, GroupId, Refusal, ShardId};
+use api::{CollectionId, GroupId, Refusal, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 use futures::future::try_join_all;
@@ -32,8 +30,8 @@ use crate::request::query::{Query, Reply, Rows};
 use crate::request::router::Router;
 
 impl Router {
-    /// Reads one page, once the groups have indexed what it needs. `None`: shards or replicas
-    /// changed, read again.
+    /// Reads one page, once the groups have indexed what it needs. `None`: the collection
+    /// goes or a leader changed, read again.
     pub(super) async fn page(
         &self,
         cluster: &Cluster,
@@ -42,16 +40,33 @@ impl Router {
         attempts: &mut Attempts,
     ) -> Result<Option<Page>, Failure> {
         let begin = self.begin(cluster, collection, scan, attempts).await?;
-        let rows =
-            Rows::Page { range: scan.range.clone(), after: begin.after.clone(), limit: scan.limit };
-        let query = Query { collection, stale: scan.consistency == Consistency::Stale, rows };
-        let Some(parts) = self.parts(cluster, &query, scan.range.is_by_value(), attempts).await?
-        else {
-            return Ok(None);
+        let stale = scan.consistency == Consistency::Stale;
+        let query = |shards: ShardSet| {
+            let (range, after) = (scan.range.clone(), begin.after.clone());
+            let rows =
+                Rows::Page { range, after, limit: scan.limit, shards: shards.iter().collect() };
+            Query { collection, stale, rows }
         };
-        let map = cluster.meta()?;
-        if !covers_every_shard_once(&parts, |shard| map.shard(shard).map(|owner| owner.epoch)) {
-            return Ok(None);
+        let (mut parts, mut missing) = (Vec::new(), ShardSet::ALL);
+        loop {
+            let mut map = cluster.meta()?;
+            if !stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
+                map = self.fresh_meta_view(cluster, attempts).await?;
+            }
+            // A shard without a group has no rows.
+            missing = missing.iter().filter(|shard| map.owner(*shard).is_some()).collect();
+            let owners = map.owners().into_iter().filter(|(_, owned)| owned.overlaps(missing));
+            let asked = Vec::from_iter(owners.map(|(gid, owned)| (gid, query(owned & missing))));
+            let Some(read) =
+                self.parts(cluster, &asked, scan.range.is_by_value(), attempts).await?
+            else {
+                return Ok(None);
+            };
+            missing = missing - read.iter().flat_map(|it| &it.served).map(|it| it.0).collect();
+            parts.extend(read);
+            let Some(shard) = missing.iter().next() else { break };
+            let owner = map.owner(shard).unwrap_or_default();
+            attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
         }
         let page = merge(parts, collection, scan);
         if begin.is_certain(&page) { Ok(Some(page)) } else { Err(Failure::BadCursor) }
@@ -75,24 +90,24 @@ impl Router {
         Ok(Begin::behind(place, now))
     }
 
-    /// Every group's rows. Waits for the value index, if they are wanted `by_value`.
+    /// The rows of these groups. Waits for the value index, if they are wanted `by_value`.
     async fn parts(
         &self,
         cluster: &Cluster,
-        query: &Query,
+        asked: &[(GroupId, Query)],
         by_value: bool,
         attempts: &mut Attempts,
     ) -> Result<Option<Vec<ScanPart>>, Failure> {
         let mut met_unindexed = false;
         loop {
-            let groups = cluster.meta()?.groups.iter().map(|gid| cluster.access(*gid)).collect();
-            let Ok::<Vec<_>, _>(groups) = groups else { return Ok(None) };
-            let is_indexed =
-                || is_indexed(&groups, query.collection).map_err(|it| self.node.fault(&it));
+            let groups =
+                asked.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
+            let Ok::<Vec<_>, Refusal>(groups) = groups else { return Ok(None) };
+            let is_indexed = || is_indexed(&groups).map_err(|it| self.node.fault(&it));
             // Without read rounds for as long as possible: the indexing makes way for those.
             let read = match met_unindexed && !is_indexed()? {
                 true => Ok(vec![Err(ReadRejection::Unindexed)]),
-                false => self.read_all(cluster, &groups, query, attempts).await,
+                false => self.read_all(cluster, &groups, attempts).await,
             };
             match read.map(Result::from_iter) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
@@ -103,7 +118,7 @@ impl Router {
                 // Groups that have a leader are slow because they make the index.
                 Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
                     if by_value
-                        && groups.iter().all(|group| group.leader().is_some())
+                        && groups.iter().all(|(group, _)| group.leader().is_some())
                         && (met_unindexed || !is_indexed()?) => {}
                 Err(Failure::Refused(refusal)) => {
                     return attempts.refused(GroupId::META, refusal).map(|()| None);
@@ -119,16 +134,15 @@ impl Router {
     async fn read_all(
         &self,
         cluster: &Cluster,
-        groups: &[Access],
-        query: &Query,
+        groups: &[(Access, Query)],
         attempts: &Attempts,
     ) -> Result<Vec<Reply>, Failure> {
-        try_join_all(groups.iter().map(|it| self.prepare(it, query.stale, attempts.clone())))
+        try_join_all(groups.iter().map(|it| self.prepare(&it.0, it.1.stale, attempts.clone())))
             .await?;
         let (mut here, mut there) = (Vec::new(), Vec::new());
-        for group in groups {
+        for (group, query) in groups {
             match group {
-                Access::Local(group) => here.push(Arc::clone(group)),
+                Access::Local(group) => here.push((Arc::clone(group), query.clone())),
                 Access::Remote(remote) => {
                     there.push(remote.read(cluster, query, attempts.deadline))
                 }
@@ -138,10 +152,12 @@ impl Router {
         let permit = Arc::clone(&self.node.scans).try_acquire_owned();
         let permit = permit.map_err(|_| Refusal::Busy { group })?;
         let mut replies = try_join_all(there).await?;
-        let (waited, query) = (attempts.left(), query.clone());
+        let waited = attempts.left();
         let reading = disk::blocking::run(move || {
             let _permit = permit;
-            here.iter().filter_map(|it| query.run(it).transpose()).collect::<Result<Vec<_>, _>>()
+            here.iter()
+                .filter_map(|(it, query)| query.run(it).transpose())
+                .collect::<Result<Vec<_>, _>>()
         });
         let read = tokio::time::timeout(waited, reading).await;
         let read = read.map_err(|_| Refusal::Expired { group, waited })?;
@@ -151,12 +167,12 @@ impl Router {
 }
 
 /// Whether no replica here has rows of the collection left to index.
-fn is_indexed(groups: &[Access], collection: CollectionId) -> Result<bool, Fault> {
-    for group in groups {
+fn is_indexed(groups: &[(Access, Query)]) -> Result<bool, Fault> {
+    for (group, query) in groups {
         let Access::Local(group) = group else { continue };
         group.freshen();
         let Some(state) = group.state()? else { continue };
-        if !state.is_indexed(collection)? && state.fence(collection)?.is_none() {
+        if !state.is_indexed(query.collection)? && state.fence(query.collection)?.is_none() {
             return Ok(false);
         }
     }
@@ -194,17 +210,6 @@ impl Begin {
         let Some(beginning) = &self.doubtful else { return true };
         page.rows.first().is_none_or(|row| !row.value.starts_with(beginning))
     }
-}
-
-fn covers_every_shard_once(parts: &[ScanPart], known: impl Fn(ShardId) -> Option<Epoch>) -> bool {
-    let mut seen = BTreeMap::new();
-    for (shard, epoch) in parts.iter().flat_map(|part| &part.served) {
-        if seen.insert(*shard, *epoch).is_some() {
-            return false;
-        }
-    }
-    seen.len() == usize::from(SHARDS)
-        && seen.into_iter().all(|(shard, epoch)| known(shard).is_none_or(|map| epoch >= map))
 }
 
 /// Merges sorted parts into one page. A row may be given out only while every
@@ -318,19 +323,5 @@ mod tests {
             assert!(begin.is_certain(&page(&[])) && begin.is_certain(&page(&["lonh"])));
             assert!(!begin.is_certain(&page(&["long-c", "lonh"])));
         }
-    }
-
-    #[test]
-    fn every_shard_must_be_covered_exactly_once_by_an_owner_no_older_than_known() {
-        let served = |from: u16, to: u16, epoch| ScanPart {
-            served: (from..to).map(|shard| (ShardId(shard), Epoch(epoch))).collect(),
-            ..ScanPart::default()
-        };
-        let known = |_| Some(Epoch(2));
-        let half = SHARDS / 2;
-        assert!(covers_every_shard_once(&[served(0, half, 2), served(half, SHARDS, 3)], known));
-        assert!(!covers_every_shard_once(&[served(0, half, 2)], known));
-        assert!(!covers_every_shard_once(&[served(0, SHARDS, 2), served(3, 4, 2)], known));
-        assert!(!covers_every_shard_once(&[served(0, SHARDS, 1)], known));
     }
 }

@@ -48,6 +48,10 @@ const TIGHT_DIVISOR: u64 = 8;
 /// How much less of what a snapshot has a group keeps when the log is long.
 const LONG_DIVISOR: u64 = 4;
 
+/// The recent entries that all logs together keep in memory, in at least so many shares.
+const TAILS_BYTES: usize = 96 << 20;
+const TAILS_MIN: usize = 3;
+
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
     cluster: Arc<Cluster>,
@@ -90,8 +94,8 @@ impl Housekeeper {
     /// for, keeps the others waiting.
     async fn take_asked(&mut self) {
         for gid in self.cluster.gids() {
+            let Some(goal) = self.asked.goal(gid) else { continue };
             let Ok(group) = &self.cluster.group(gid) else { continue };
-            let Some(goal) = self.asked.goal(group.gid) else { continue };
             if step(goal, &Indexes::of(group)) == Step::Build {
                 self.build(group).await;
             }
@@ -109,13 +113,15 @@ impl Housekeeper {
             self.take_asked().await;
             // Measuring touches the disk, which may stand still.
             let (looked_at, free_bytes) = (Arc::clone(group), self.space.figures().free_bytes);
-            let (trigger, turn) = (self.trigger, Turn::of(&self.cluster, gid));
+            let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
             let look = move || is_due(&looked_at, free_bytes, trigger, turn);
-            let is_due = disk::blocking::run(look).await.unwrap_or(false);
+            let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
+            let is_due = may_be_due && disk::blocking::run(look).await.unwrap_or(false);
             if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_news() {
                 self.build(group).await;
             }
             self.purge(group).await;
+            group.log.keep_in_memory(TAILS_BYTES / self.logs().max(TAILS_MIN));
         }
     }
 
@@ -130,10 +136,21 @@ impl Housekeeper {
         }
     }
 
+    fn logs(&self) -> usize {
+        self.cluster.view().groups.len().max(1)
+    }
+
+    /// The trigger for one of the logs that are here.
+    fn share(&self) -> SnapshotTrigger {
+        let log_bytes_max = (self.trigger.log_bytes_max / self.logs() as u64).max(1);
+        let log_bytes = self.trigger.log_bytes.min(log_bytes_max);
+        SnapshotTrigger { log_bytes, log_bytes_max, ..self.trigger }
+    }
+
     /// What a group may keep of its log although a snapshot has it.
     fn log_bytes_kept(&self) -> u64 {
         let divisor = if self.space.maps.log_is_long() { LONG_DIVISOR } else { 1 };
-        self.trigger.log_bytes_max / divisor
+        self.share().log_bytes_max / divisor
     }
 
     /// Whose snapshot lets go of most, if the log must become shorter.

@@ -73,8 +73,9 @@ pub async fn rebuild(
     let identity = Identity::load_or_create(&options.data, &options.name, Incarnation::default)
         .map_err(StartError::from)?;
     let adopted = identity.adopted.ok_or(RebuildError::NoCluster)?;
-    if group.0 > adopted.groups {
-        return Err(RebuildError::NoGroup { group, last: adopted.groups });
+    let last = adopted.topology().last_group().0;
+    if group.0 > last {
+        return Err(RebuildError::NoGroup { group, last });
     }
     if !adopted.topology().replica(group, adopted.node_id).is_some_and(|it| it.phase.is_member()) {
         return Err(RebuildError::NoReplica { group });

@@ -278,7 +278,12 @@ fn fuzz_reads_of_other_nodes() {
     use peer::read_request::{Get, Rows, Scan, scan};
     let bounds = peer::Bounds { start: "a".into(), end: Some(Bytes::new()), prefix: "b".into() };
     let after = Some(peer::Row { key: "k".into(), value: "v".into(), version: 0 });
-    let page = Scan { range: Some(scan::Range::Values(bounds)), after, limit: 10 };
+    let page = Scan {
+        range: Some(scan::Range::Values(bounds)),
+        after,
+        limit: 10,
+        shards: Some("3,7-9".into()),
+    };
     let seeds = [Rows::One(Get { shard: 7, key: "k".into() }), Rows::Page(page)].map(|rows| {
         peer::ReadRequest { rows: Some(rows), collection: 3, ..Default::default() }.encode_to_vec()
     });

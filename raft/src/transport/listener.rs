@@ -21,6 +21,7 @@ use api::wire::peer::campaign_server::CampaignServer;
 use api::wire::peer::founding_server::FoundingServer;
 use api::wire::peer::replication_server::ReplicationServer;
 use api::wire::peer::request_server::RequestServer;
+use api::wire::peer::sharding_server::ShardingServer;
 use api::wire::peer::snapshot_server::SnapshotServer;
 
 use crate::campaign::Campaigning;
@@ -28,6 +29,7 @@ use crate::membership::hello::Greeting;
 use crate::replication::Replicating;
 use crate::request::Requesting;
 use crate::request::router::Router;
+use crate::sharding::source::Exporting;
 use crate::snapshot::{CHUNK_BYTES, Transferring};
 use crate::transport::peers::{MESSAGE_BYTES_MAX, Peers, READ_BYTES_MAX};
 use crate::transport::switchboard::PeerName;
@@ -59,6 +61,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
     let replicating = ReplicationServer::new(Replicating(Arc::clone(&switchboard)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let exporting = ShardingServer::new(Exporting(Arc::clone(&node)));
     let requesting = RequestServer::new(Requesting(node))
         .max_decoding_message_size(READ_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -75,6 +78,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
         .add_service(CampaignServer::new(Campaigning(switchboard)))
         .add_service(replicating)
         .add_service(requesting)
+        .add_service(exporting)
         .add_service(transferring)
         .add_service(FoundingServer::new(Greeting { router, log: Throttle::default() }))
         .serve_with_incoming_shutdown(

@@ -2,7 +2,7 @@
 //!
 //! Each peer has five connections, so that one conversation never waits behind
 //! another: control (votes, heartbeats, read rounds, hello), bulk (entries),
-//! request (forwarded writes), read (rows of groups that are not here), transfer (snapshots).
+//! request (forwarded writes), read (rows of other groups, and moves), transfer (snapshots).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -58,7 +58,7 @@ pub struct Peer {
     pub bulk: Channel,
     /// Forwarded writes.
     pub request: Channel,
-    /// Reads of groups that are not here.
+    /// Reads of groups that are not here, and parts of moves.
     pub read: Channel,
     /// Snapshots.
     pub transfer: Channel,

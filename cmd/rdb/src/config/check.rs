@@ -229,11 +229,11 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     }
     let log_bytes = check.number(&setting::STORAGE_SNAPSHOT_LOG_BYTES);
     // The map holds a log for each data group and one for the meta group.
-    let log_bytes_max = map / LOGS_PER_MAP / (u64::from(groups) + 1);
+    let log_bytes_max = map / LOGS_PER_MAP;
     if log_bytes < PAGE_BYTES {
         check.refuse(&setting::STORAGE_SNAPSHOT_LOG_BYTES, "must be 4KiB or more");
     }
-    if log_bytes > log_bytes_max {
+    if log_bytes > log_bytes_max / (u64::from(groups) + 1) {
         let reason = format!(
             "{log_bytes} bytes for each of {groups} groups and the meta group are more than a \
              quarter of storage.map_size: the log would be full before snapshots make it shorter"

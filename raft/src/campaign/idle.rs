@@ -1,0 +1,44 @@
+//! Idle: one timer for all groups that write nothing.
+//!
+//! openraft wakes every replica five times per heartbeat, each at a moment of its own. That is
+//! most of what an idle group costs. So its timer is switched off: a leader's heartbeats go out
+//! from here, together with those of the other groups, and a follower's timer is switched on again
+//! long before it could stand for election.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tokio::task::unconstrained;
+
+use crate::Timers;
+use crate::membership::view::Cluster;
+
+/// A group is idle if its log has not grown for so many turns.
+const IDLE_TURNS: u32 = 5;
+
+/// Runs for as long as the node does.
+pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
+    let turn = timers.election_min / 2;
+    let mut logs = BTreeMap::new();
+    loop {
+        tokio::time::sleep(turn).await;
+        let view = cluster.view();
+        logs.retain(|gid, _| view.groups.contains_key(gid));
+        for group in view.groups.values() {
+            let (bytes, turns, was_idle) = logs.entry(group.gid).or_insert((0, 0, false));
+            let has_grown = std::mem::replace(bytes, group.appended_bytes()) != *bytes;
+            *turns = if has_grown { 0 } else { IDLE_TURNS.min(*turns + 1) };
+            let leads = group.leader() == Some(cluster.me);
+            let follows = group.heard.lock().is_some_and(|at| at.elapsed() < timers.election_min);
+            let is_idle = *turns == IDLE_TURNS && (leads || follows);
+            if std::mem::replace(was_idle, is_idle) != is_idle {
+                group.handle.0.runtime_config().tick(!is_idle);
+            }
+            if is_idle && leads {
+                // A group whose queue is full must not hold up the others.
+                let _queued = unconstrained(group.handle.0.trigger().heartbeat()).now_or_never();
+            }
+        }
+    }
+}

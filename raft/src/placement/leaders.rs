@@ -1,0 +1,96 @@
+//! Leaders: which nodes should lead the data groups?
+//!
+//! Leaders are spread until machines differ by at most one. Within a machine they stay where they
+//! are, or join the others: groups that are led from one process share syncs and messages.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use api::cluster::Handover;
+use api::topology::{LEVEL, State, Topology};
+use api::{GroupId, NodeId};
+
+use super::policy::Health;
+use crate::campaign::handover;
+use crate::membership::view::Cluster;
+use crate::node::Node;
+
+/// A handover stops a group for a moment, so leaders must have been uneven for so long.
+const WORTH_AFTER: Duration = Duration::from_secs(30);
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The groups that other nodes should lead, each with that node. Pure.
+pub(super) fn spread(
+    topology: &Topology,
+    health: &Health,
+    now: &BTreeMap<GroupId, NodeId>,
+) -> BTreeMap<GroupId, NodeId> {
+    let mut leaders = now.clone();
+    loop {
+        let count = |(id, _)| {
+            let own = leaders.values().filter(|leader| **leader == id).count();
+            (id, (health.beside(id, leaders.values().copied()), own))
+        };
+        let counts = &BTreeMap::from_iter(topology.members().map(count));
+        let settled = topology.data_groups().filter(|(_, it)| it.settled);
+        let choices = settled.flat_map(|(gid, it)| it.voters.iter().map(move |to| (gid, *to)));
+        let gains = choices.filter_map(|(gid, to)| {
+            let ((here, _), (there, own)) = (counts.get(leaders.get(&gid)?)?, counts.get(&to)?);
+            let is_fit =
+                health.fit_to_lead.contains(&to) && topology.state(to) == Some(State::Active);
+            (is_fit && *here > there + 1).then(|| (here - there, *own, gid, Reverse(to)))
+        });
+        let Some((.., gid, Reverse(to))) = gains.max() else { break };
+        leaders.insert(gid, to);
+    }
+    leaders.retain(|gid, leader| now.get(gid) != Some(leader));
+    leaders
+}
+
+/// The same for the leaders that this node knows: groups, their leaders, and who should be.
+pub(super) fn wanted(
+    cluster: &Cluster,
+    topology: &Topology,
+    health: &Health,
+) -> Vec<(GroupId, NodeId, NodeId)> {
+    let groups = topology.data_groups().filter(|_| topology.level >= LEVEL);
+    let now = groups.filter_map(|(gid, _)| Some((gid, cluster.leader(gid)?))).collect();
+    let changes = spread(topology, health, &now).into_iter();
+    changes.filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()
+}
+
+/// The same with names.
+pub(super) fn named(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) -> Vec<Handover> {
+    let named = |&(gid, from, to): &(GroupId, _, _)| Handover {
+        gid: gid.0,
+        from: cluster.name(from),
+        to: cluster.name(to),
+    };
+    wanted.iter().map(named).collect()
+}
+
+/// Asks the leaders to hand over.
+pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) {
+    join_all(wanted.iter().map(|&(gid, from, to)| handover::ask(cluster, gid, from, to))).await;
+}
+
+/// Does that when it is worth it, while this node leads the meta group.
+pub(crate) async fn run(node: &Node, cluster: &Cluster) {
+    let mut even_at = Instant::now();
+    loop {
+        sleep(LOOK_EVERY).await;
+        let (topology, leads) =
+            (cluster.topology(), cluster.leader(GroupId::META) == Some(cluster.me));
+        let wanted = leads.then(|| wanted(cluster, &topology, &node.health(cluster, &topology)));
+        let wanted = wanted.unwrap_or_default();
+        if wanted.is_empty() || even_at.elapsed() >= WORTH_AFTER {
+            balance(cluster, &wanted).await;
+            even_at = Instant::now();
+        }
+    }
+}

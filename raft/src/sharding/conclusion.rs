@@ -1,0 +1,128 @@
+//! Conclusion: source and target do what the meta group has decided of a move.
+//!
+//! A view of the meta group shows only what is committed there, so an old view only delays.
+//!
+//! # Invariants
+//!
+//! * O1: a shard is served by at most one group, and only as the meta log says. No timeout thaws
+//!   it: a source that has waited too long asks the meta group to abort.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use tokio::time::timeout;
+
+use api::moves::Step;
+use api::reshard::Reshard;
+use api::service::Failure;
+use api::{Content, MoveId, Refusal};
+use state::MetaState;
+use state::data::moves::{Side, Stage};
+use state::meta::sharding::Move;
+
+use super::{Mover, is_taken};
+use crate::placement::OWN_CALL;
+
+/// How long frozen shards wait for their target: an election, and less than a request waits.
+const FROZEN_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long a source that still serves them waits.
+const SENDING_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Rows that one step deletes.
+const CLEARED_ROWS: u32 = 2_000;
+
+impl Mover<'_> {
+    /// Takes the next step that clients may be waiting for. `caught_up` is the term in which
+    /// this node last made sure that it sees what earlier leaders did.
+    pub(super) async fn conclude(&self, caught_up: &AtomicU64) -> Result<bool, Failure> {
+        let (meta, group) = (self.cluster.meta()?, self.group);
+        // The moves of a group that has ended are forgotten, not aborted.
+        if !meta.groups.contains(&group.gid) {
+            return Ok(false);
+        }
+        for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
+            let (Some(epoch), false) = (it.committed, self.has_heard(it)?) else { continue };
+            if it.from == group.gid {
+                return self.take(id, Step::Release(epoch), CrashPoint::MoveReleased).await;
+            }
+            tracing::info!(%id, from = %it.from, to = %it.to, shards = %it.shards, "shards moved");
+            return self.take(id, Step::Activate(epoch), CrashPoint::MoveActivated).await;
+        }
+        let term = group.leadership.borrow().term;
+        if caught_up.load(Ordering::Relaxed) != term {
+            group.catch_up(OWN_CALL.timeout).await?;
+            group.outbound.reset();
+            caught_up.store(term, Ordering::Relaxed);
+        }
+        for (id, side) in group.look(state::View::sides)? {
+            if side.stage != Stage::Clearing && is_aborted(&meta, id) {
+                return self.take(id, Step::Cancel, CrashPoint::MoveCancelled).await;
+            }
+        }
+        self.watch_target(&meta).await
+    }
+
+    /// Gives up a move from this group whose target has fallen silent.
+    async fn watch_target(&self, meta: &MetaState) -> Result<bool, Failure> {
+        let group = self.group;
+        let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.from == group.gid) else {
+            return Ok(false);
+        };
+        let mut patience = SENDING_PATIENCE;
+        if group.look(|state| state.side(id))?.is_some_and(|side| side.stage == Stage::Frozen) {
+            group.outbound.set_frozen(it.shards);
+            patience = FROZEN_PATIENCE;
+        }
+        if group.outbound.progress(id, 0) < patience {
+            return Ok(false);
+        }
+        self.abort(id, format!("group {} did not go on", it.to)).await
+    }
+
+    /// Reports a committed move that this group is done with, or deletes some of what one left.
+    pub(super) async fn clear(&self) -> Result<bool, Failure> {
+        let (meta, group) = (self.cluster.meta()?, self.group);
+        let mut applied = group.applied.clone();
+        applied.mark_unchanged();
+        let sides = group.look(state::View::sides)?;
+        for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
+            if self.has_heard(it)? && group.look(|state| state.side(id))?.is_none() {
+                let finish = Reshard::Finish { id, group: group.gid };
+                return self.tell_meta(finish, CrashPoint::MoveFinished).await;
+            }
+        }
+        if let Some(&(id, _)) = sides.iter().find(|(_, side)| side.stage == Stage::Clearing) {
+            let answers = group.take_step(Content::Move(id, Step::Clear(CLEARED_ROWS))).await?;
+            return Ok(is_taken(&answers, CrashPoint::MoveCleared));
+        }
+        // What is decided is about to be concluded.
+        let is_decided = |(id, _): &(MoveId, Side)| {
+            id.0 <= meta.config.0 && meta.sharding.undecided().all(|(its, _)| its != *id)
+        };
+        if sides.iter().any(is_decided) {
+            return Ok(matches!(timeout(FROZEN_PATIENCE, applied.changed()).await, Ok(Ok(()))));
+        }
+        Ok(false)
+    }
+
+    /// Whether the move is committed, and this group's state shows that.
+    fn has_heard(&self, it: &Move) -> Result<bool, Refusal> {
+        let Some((epoch, shard)) = it.committed.zip(it.shards.iter().next()) else {
+            return Ok(false);
+        };
+        Ok(self.group.look(|state| state.epoch(shard))? >= epoch)
+    }
+
+    async fn take(&self, id: MoveId, step: Step, point: CrashPoint) -> Result<bool, Failure> {
+        let answers = self.group.take_step(Content::Move(id, step)).await?;
+        self.group.outbound.reset();
+        Ok(is_taken(&answers, point))
+    }
+}
+
+/// A committed move stays on record until both groups are done with it.
+fn is_aborted(meta: &MetaState, id: MoveId) -> bool {
+    id.0 <= meta.config.0 && !meta.sharding.moves.contains_key(&id)
+}

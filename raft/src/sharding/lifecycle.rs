@@ -1,0 +1,58 @@
+//! Lifecycle: a new group reports its first leader, and learns what was dropped before it. A
+//! closing one stops serving, and reports how far it got.
+
+use std::collections::BTreeMap;
+
+use failpoints::CrashPoint;
+
+use api::limits::ROWS_PER_STEP;
+use api::payload::Prepare;
+use api::reshard::Reshard;
+use api::service::Failure;
+use api::topology::Life;
+use api::{CollectionId, Content, Refusal};
+use state::MetaState;
+
+use super::Mover;
+use crate::node::group::Group;
+
+impl Mover<'_> {
+    pub(super) async fn open_or_close(&self) -> Result<bool, Failure> {
+        let group = self.group.gid;
+        match self.cluster.meta()?.topology.life(group) {
+            Some(Life::Forming) => {
+                // Its first membership must be committed: from now on nobody writes that again.
+                self.group.catch_up(super::OWN_CALL.timeout).await?;
+                self.tell_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
+            }
+            Some(Life::Closing) => {
+                self.group.take_step(Content::Close).await?;
+                tracing::warn!(%group, "closed one of the last groups: its rows are deleted");
+                CrashPoint::GroupClosed.reached();
+                let watermark = Some(self.group.look(state::View::watermark)?);
+                self.tell_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded).await
+            }
+            Some(Life::Active | Life::Leaving) | None => Ok(false),
+        }
+    }
+}
+
+/// Must come before a group takes shards that `meta` has for it (O6).
+pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Refusal> {
+    let is_added = meta.founding.is_some_and(|founding| group.gid.0 > founding.groups);
+    if !is_added || !group.look(state::View::known_shards)?.is_empty() {
+        return Ok(());
+    }
+    let live = meta.collections.values().filter(|collection| !collection.dropping);
+    let live = BTreeMap::from_iter(live.map(|collection| (collection.id.0, collection.indexed)));
+    let (config, watermark, end) = (meta.config, meta.sharding.watermark, meta.next_collection.0);
+    // At least one entry, for the watermark.
+    for first in (1..=end).step_by(ROWS_PER_STEP as usize) {
+        let ids = (first..end).take(ROWS_PER_STEP as usize);
+        let collections = ids.map(|id| live.get(&id).copied()).collect();
+        let prepare = Prepare { config, watermark, first: CollectionId(first), collections };
+        group.propose(Content::Prepare(prepare)).await?;
+    }
+    CrashPoint::GroupPrepared.reached();
+    Ok(())
+}

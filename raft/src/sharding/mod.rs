@@ -1,0 +1,96 @@
+//! Sharding: which group owns a shard, and how do shards get there?
+//!
+//! A move takes some shards from one group to another; [`api::moves`] has its entries. The meta
+//! group begins it and decides it. Everything else is a duty of the two groups' leaders.
+//!
+//! * `planner`, on the meta group's leader, begins the moves that `policy` asks for.
+//! * `target` pulls the shards from `source` while that serves them, has it freeze them, pulls
+//!   the rest, and asks the meta group to commit. `outbound` is what the source keeps in memory.
+//! * `conclusion`: both groups act on the decision, and delete what they do not need.
+//! * `lifecycle`: the first and the last steps of a group.
+//!
+//! `orders` are what operators ask for, and `progress` is what they see.
+
+mod conclusion;
+pub(crate) mod lifecycle;
+mod orders;
+pub(crate) mod outbound;
+mod planner;
+mod policy;
+pub(crate) mod progress;
+pub(crate) mod source;
+mod target;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use failpoints::CrashPoint;
+
+use api::reshard::Reshard;
+use api::service::Failure;
+use api::{Answer, Answers, GroupId, MetaOperation, MoveId, Verdict};
+
+use crate::membership::view::Cluster;
+use crate::node::duty;
+use crate::node::group::Group;
+use crate::placement::OWN_CALL;
+use crate::request::router::Router;
+
+/// Copying and deleting rest for so many percent of each step's time, which clients get.
+const REST_PERCENT: u32 = 25;
+
+/// One group's share in moves, on one node.
+#[derive(Clone, Copy)]
+pub(crate) struct Mover<'a> {
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) group: &'a Arc<Group>,
+}
+
+impl Mover<'_> {
+    /// Acts whenever this node leads the group.
+    pub(crate) async fn run(self) {
+        let Self { cluster, group, .. } = self;
+        if group.gid == GroupId::META {
+            let backoff = planner::Backoff::default();
+            return duty::perform(cluster, group, 0, || self.plan(&backoff)).await;
+        }
+        let term = AtomicU64::new(0);
+        let decide = || async { Ok(self.open_or_close().await? || self.conclude(&term).await?) };
+        tokio::join!(
+            biased;
+            duty::perform(cluster, group, 0, decide),
+            duty::perform(cluster, group, 0, || self.receive()),
+            duty::perform(cluster, group, REST_PERCENT, || self.clear()),
+        );
+    }
+
+    /// Proposes a change to the meta group, and waits until the view shows what came of it.
+    /// Returns whether it was made, in which case `point` is reached.
+    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> Result<bool, Failure> {
+        let Self { router, cluster, .. } = *self;
+        let (outcome, _) =
+            router.meta_write(cluster, OWN_CALL, MetaOperation::Reshard(change)).await?;
+        let is_made = outcome.verdict == Verdict::Done;
+        if is_made {
+            point.reached();
+        }
+        cluster.meta_from(outcome.version, OWN_CALL.timeout).await?;
+        Ok(is_made)
+    }
+
+    async fn abort(&self, id: MoveId, why: String) -> Result<bool, Failure> {
+        tracing::warn!(group = %self.group.gid, %id, why, "aborting a move");
+        self.tell_meta(Reshard::Abort { id, why }, CrashPoint::MoveAborted).await
+    }
+}
+
+/// Whether a step of a move was taken, in which case `point` is reached.
+fn is_taken(answers: &Answers, point: CrashPoint) -> bool {
+    let is_done = |answer: &_| matches!(answer, Answer::Executed { outcome, .. } if outcome.verdict == Verdict::Done);
+    let is_taken = answers.0.iter().any(is_done);
+    if is_taken {
+        point.reached();
+    }
+    is_taken
+}

@@ -1,0 +1,145 @@
+//! Orders: an operator adds and removes groups, and pins shards.
+//!
+//! The meta group judges an order when it applies it. A dry run applies it to a copy.
+
+use std::sync::Arc;
+
+use failpoints::CrashPoint;
+use tokio::time::Instant;
+
+use api::cluster::{Order, Plan};
+use api::limits::{GROUPS_MAX, NODES_MAX};
+use api::outcome::Value;
+use api::reshard::{LEVEL, Reshard};
+use api::service::{Call, Failure};
+use api::topology::{Change, Topology};
+use api::{GroupId, MetaOperation, Outcome, Verdict};
+use state::MetaState;
+
+use super::progress;
+use crate::membership::view::Cluster;
+use crate::node::maps;
+use crate::placement::policy::{self, Health};
+use crate::request::router::Router;
+
+impl Router {
+    /// Takes an order about groups or shards. The view is no older than the call.
+    pub(crate) async fn reshard(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+        order: &Order,
+        dry_run: bool,
+    ) -> Result<Plan, Failure> {
+        let (nodes, begun) = (cluster.outdated(LEVEL), Instant::now());
+        if !nodes.is_empty() {
+            return Err(Failure::UpgradePending { nodes });
+        }
+        let left = || call.timeout.saturating_sub(begun.elapsed());
+        let mut meta = MetaState::clone(&*cluster.meta()?);
+        let health = self.node.health(cluster, &meta.topology);
+        let (change, named) = self.change_of(cluster, &meta.topology, &health, order)?;
+        let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseToReshard);
+        let mut outcome = meta.reshard(&change, 0);
+        if !dry_run {
+            if raise == Verdict::Done {
+                let call = Call { request_id: None, timeout: left() };
+                self.meta_write(cluster, call, MetaOperation::Change(Change::RaiseToReshard))
+                    .await?;
+            }
+            let call = Call { timeout: left(), ..call };
+            (outcome, _) = self.meta_write(cluster, call, MetaOperation::Reshard(change)).await?;
+            // If this node lags, the copy is a fair guess of what is left to do.
+            let applied = cluster.meta_from(outcome.version, left() / 2).await;
+            meta = applied.map_or(meta, Arc::unwrap_or_clone);
+        }
+        let group = judge(&meta.topology, order, named, &outcome)?;
+        if !dry_run {
+            tracing::info!(?order, group, "took an operator's order");
+            CrashPoint::OrderTaken.reached();
+        }
+        let (version, transfers) =
+            (cluster.topology().version, progress::transfers(&meta, &health));
+        Ok(Plan { version, dry_run, config: outcome.version, group, transfers, ..Plan::default() })
+    }
+
+    /// The change that an order asks for, and the group that it names.
+    fn change_of(
+        &self,
+        cluster: &Cluster,
+        topology: &Topology,
+        health: &Health,
+        order: &Order,
+    ) -> Result<(Reshard, Option<u32>), Failure> {
+        let refuse = |why| Err(Failure::ChangeRefused(why));
+        match *order {
+            Order::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
+                refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
+            }
+            Order::AddGroup { replicas: size } => {
+                // With the log's, and the new one.
+                let (bound, count) =
+                    (self.node.options.storage.map_bytes, topology.groups.len() + 2);
+                if !maps::fit(bound, count, disk::machine::addresses()) {
+                    return refuse(
+                        "a node has no addresses for another map; lower storage.map_size".into(),
+                    );
+                }
+                match policy::founders(topology, health, size) {
+                    Some(voters) => Ok((Reshard::AddGroup { voters, size, replaces: None }, None)),
+                    None => {
+                        refuse("too few nodes answer and have room; see `rdbctl status`".into())
+                    }
+                }
+            }
+            Order::RemoveGroup { last: Some(ref id), .. }
+                if id.trim().parse() != Ok(cluster.id) =>
+            {
+                refuse(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
+            }
+            Order::RemoveGroup { gid, ref last } => {
+                Ok((Reshard::RemoveGroup { group: GroupId(gid), last: last.is_some() }, Some(gid)))
+            }
+            Order::KeepGroup(gid) => Ok((Reshard::KeepGroup(GroupId(gid)), Some(gid))),
+            Order::Pin { shards, to } => {
+                Ok((Reshard::Pin { shards, to: Some(GroupId(to)) }, Some(to)))
+            }
+            Order::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
+            _ => unreachable!("`take_order` keeps orders about nodes"),
+        }
+    }
+}
+
+/// The group that the order has made or names, or why it is refused.
+fn judge(
+    topology: &Topology,
+    order: &Order,
+    named: Option<u32>,
+    outcome: &Outcome,
+) -> Result<Option<u32>, Failure> {
+    if let Value::Bytes(made) = &outcome.value {
+        return Ok(made.first_chunk().copied().map(u32::from_be_bytes));
+    }
+    let gid = named.unwrap_or_default();
+    Err(Failure::ChangeRefused(match (outcome.verdict, order) {
+        (Verdict::Done | Verdict::Already, _) => return Ok(named),
+        (Verdict::NotFound, _) => {
+            let groups = topology.data_groups().map(|(gid, _)| gid.0).collect();
+            return Err(Failure::NoSuchGroup { gid, groups });
+        }
+        (Verdict::TooLarge, _) => {
+            format!("a cluster has at most {GROUPS_MAX} data groups; remove one first")
+        }
+        (Verdict::Conflict, _) => format!(
+            "group {gid} is the last that is not leaving: add another first, or delete every row \
+             with `rdbctl group remove {gid} --last --confirm CLUSTER_ID`"
+        ),
+        (Verdict::Mismatch, Order::Pin { .. }) => format!(
+            "group {gid} is leaving; choose another, or keep it with `rdbctl group keep {gid}`"
+        ),
+        (Verdict::Mismatch, Order::KeepGroup(_)) => {
+            format!("group {gid} was among the last, and its rows are being deleted; add a group")
+        }
+        (Verdict::Mismatch, _) => "the nodes changed meanwhile; try again".to_owned(),
+    }))
+}

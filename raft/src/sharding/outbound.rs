@@ -1,0 +1,85 @@
+//! Outbound: what the leader of a move's source keeps in memory. Safety depends on none of it.
+//!
+//! It refuses commands for frozen shards before they are proposed, because each retry would be
+//! a log entry. The check when they are applied stays the one that counts.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use api::codec::Reader;
+use api::{Answer, Epoch, Header, MoveId, Rejection, ShardSet};
+
+/// A refusal ends by itself, so that a node that leads again does not go by an old one.
+const FROZEN_FOR: Duration = Duration::from_secs(1);
+
+/// Writers that outrun a copy are refused for so long, and then served for so long.
+const THROTTLE: (Duration, Duration) = (Duration::from_millis(40), Duration::from_millis(10));
+
+/// The policy has a group send one move at a time.
+#[derive(Default)]
+pub(crate) struct Outbound {
+    refused: Mutex<Option<(ShardSet, Instant)>>,
+    /// The move, the parts that its target has, and since when.
+    progress: Mutex<Option<(MoveId, u64, Instant)>>,
+}
+
+/// The places in a batch of the commands that were taken out.
+pub(crate) struct Refused(Vec<usize>);
+
+impl Outbound {
+    /// These shards are frozen, and no others.
+    pub(super) fn set_frozen(&self, shards: ShardSet) {
+        *self.refused.lock() = Some((shards, Instant::now() + FROZEN_FOR));
+    }
+
+    /// Slows the writers of these shards down, for as long as it is called.
+    pub(super) fn throttle(&self, shards: ShardSet) {
+        let (mut refused, now) = (self.refused.lock(), Instant::now());
+        if refused.is_none_or(|(_, until)| now >= until + THROTTLE.1) {
+            *refused = Some((shards, now + THROTTLE.0));
+        }
+    }
+
+    /// Notes that the target has at least so many parts. Returns for how long it has had no more.
+    pub(super) fn progress(&self, id: MoveId, parts: u64) -> Duration {
+        let mut progress = self.progress.lock();
+        progress.take_if(|(known, had, _)| (id, parts) > (*known, *had));
+        progress.get_or_insert((id, parts, Instant::now())).2.elapsed()
+    }
+
+    /// Forgets everything.
+    pub(super) fn reset(&self) {
+        self.refused.lock().take();
+        self.progress.lock().take();
+    }
+
+    /// Takes the refused commands out of a batch.
+    pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Refused {
+        let (refused, mut places) = (*self.refused.lock(), Vec::new());
+        if let Some((shards, _)) = refused.filter(|(_, until)| Instant::now() < *until) {
+            for (place, form) in std::mem::take(commands).into_iter().enumerate() {
+                match Header::decode(&mut Reader::new(form.clone())) {
+                    Ok(header) if shards.contains(header.shard) => places.push(place),
+                    _ => commands.push(form),
+                }
+            }
+        }
+        Refused(places)
+    }
+}
+
+impl Refused {
+    /// The answers to the whole batch, from those to what was proposed.
+    pub(crate) fn among(self, mut answers: Vec<Answer>) -> Vec<Answer> {
+        for place in self.0 {
+            // With too few answers, the writer calls the rest unknown.
+            if place <= answers.len() {
+                answers.insert(place, Answer::Rejected(Rejection::NotOwner { epoch: Epoch(0) }));
+            }
+        }
+        answers
+    }
+}

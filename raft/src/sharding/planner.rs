@@ -1,0 +1,75 @@
+//! Planner: the meta group's leader begins moves, ends empty groups, and replaces those that
+//! cannot form.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use api::reshard::{LEVEL, Reshard};
+use api::service::Failure;
+use api::topology::Life;
+use api::{GroupId, MoveId};
+use state::meta::sharding::Sharding;
+
+use super::{Mover, policy};
+use crate::placement::policy as placement;
+
+/// The pause after an aborted move. It doubles with each one in a row.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The longest.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// When this node first saw that each move was aborted.
+#[derive(Default)]
+pub(super) struct Backoff(Mutex<BTreeMap<MoveId, Instant>>);
+
+impl Backoff {
+    /// The sources and targets that pause.
+    fn paused(&self, sharding: &Sharding) -> Vec<(GroupId, GroupId)> {
+        let mut seen = self.0.lock();
+        seen.retain(|id, _| sharding.aborts.iter().any(|abort| abort.id == *id));
+        let paused = sharding.aborts.iter().filter(|abort| {
+            let pause = PAUSE.saturating_mul(2_u32.saturating_pow(abort.times)) / 2;
+            seen.entry(abort.id).or_insert_with(Instant::now).elapsed() < pause.min(PAUSE_MAX)
+        });
+        paused.map(|abort| (abort.from, abort.to)).collect()
+    }
+}
+
+impl Mover<'_> {
+    pub(super) async fn plan(&self, backoff: &Backoff) -> Result<bool, Failure> {
+        let meta = self.cluster.meta()?;
+        let topology = &*meta.topology;
+        if topology.level < LEVEL {
+            return Ok(false);
+        }
+        let health = self.router.node.health(self.cluster, topology);
+        for (group, it) in topology.data_groups() {
+            let change = match it.life {
+                Life::Leaving if meta.owned_by(group).is_empty() => {
+                    Reshard::EndGroup { group, watermark: None }
+                }
+                Life::Forming if health.has_lost(topology, &it.voters) => {
+                    let Some(voters) = placement::founders(topology, &health, it.size) else {
+                        continue;
+                    };
+                    Reshard::AddGroup { voters, size: it.size, replaces: Some(group) }
+                }
+                _ => continue,
+            };
+            tracing::info!(%group, life = ?it.life, "ending a group");
+            return self.tell_meta(change, CrashPoint::GroupEnded).await;
+        }
+        let paused = backoff.paused(&meta.sharding);
+        let can = |from, to| {
+            !paused.contains(&(from, to))
+                && [from, to].iter().all(|gid| health.serves(topology, *gid))
+        };
+        let Some(begin) = policy::next(&meta, &health.bytes, can) else { return Ok(false) };
+        self.tell_meta(begin, CrashPoint::MoveBegun).await
+    }
+}

@@ -1,0 +1,90 @@
+//! Policy: which shards should move, and which next? Pure.
+//!
+//! A pinned shard goes to its group. The others are spread over the groups that stay until their
+//! numbers differ by at most one, and no more of them move than that takes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api::reshard::Reshard;
+use api::topology::Life;
+use api::{GroupId, ShardSet};
+use state::MetaState;
+
+/// Moves that copy at once in a cluster. A group sends one and receives one at most.
+const MOVES_MAX: usize = 4;
+
+/// Shards in one move. They share its entries, and one pass over the remembered requests.
+const SHARDS_MAX: usize = 32;
+
+/// Large shards go in smaller moves of about this size, so that an abort loses little.
+const MOVE_BYTES: u64 = 64 << 20;
+
+/// Shards by their source and their target.
+pub(super) type Wanted = BTreeMap<(GroupId, GroupId), ShardSet>;
+
+/// What is left to move once the undecided moves are committed.
+pub(super) fn wanted(meta: &MetaState) -> Wanted {
+    let mut held = meta.owners();
+    held.retain(|gid, _| meta.topology.life(*gid) != Some(Life::Closing));
+    for (_, it) in meta.sharding.undecided() {
+        held.entry(it.from).and_modify(|shards| *shards = *shards - it.shards);
+        let shards = held.entry(it.to).or_default();
+        *shards = *shards | it.shards;
+    }
+    let mut wanted = Wanted::new();
+    for (&from, shards) in &mut held {
+        for (&to, &pinned) in &meta.sharding.pins {
+            wanted.extend(
+                (from != to && shards.overlaps(pinned)).then(|| ((from, to), *shards & pinned)),
+            );
+            *shards = *shards - pinned;
+        }
+    }
+    let count = |gid: &GroupId| held.get(gid).map_or(0, ShardSet::len);
+    let staying = meta.topology.data_groups().filter(|(_, it)| it.life <= Life::Active);
+    let mut staying = Vec::from_iter(staying.map(|(gid, _)| gid));
+    // Those that have most keep the remainder.
+    staying.sort_by_key(|gid| Reverse(count(gid)));
+    let (free, groups) = (held.keys().map(count).sum::<usize>(), staying.len());
+    let share = |(rank, gid)| (gid, free / groups + usize::from(rank < free % groups));
+    let shares = BTreeMap::from_iter(staying.into_iter().enumerate().map(share));
+    let surplus = held.iter().flat_map(|(&from, shards)| {
+        shards.iter().skip(shares.get(&from).copied().unwrap_or(0)).map(move |shard| (from, shard))
+    });
+    let vacant = shares.iter().flat_map(|(to, share)| (count(to)..*share).map(|_| *to));
+    for ((from, shard), to) in surplus.zip(vacant) {
+        wanted.entry((from, to)).or_default().insert(shard);
+    }
+    wanted
+}
+
+/// The next move between groups that `can` take part in one. `bytes` are their states' sizes.
+pub(super) fn next(
+    meta: &MetaState,
+    bytes: &BTreeMap<GroupId, u64>,
+    can: impl Fn(GroupId, GroupId) -> bool,
+) -> Option<Reshard> {
+    let sharding = &meta.sharding;
+    if sharding.undecided().filter(|(_, it)| can(it.from, it.to)).count() >= MOVES_MAX {
+        return None;
+    }
+    let sends = |gid| sharding.moves.values().any(|it| it.from == gid && it.occupies(gid));
+    let receives = |gid| sharding.undecided().any(|(_, it)| it.to == gid);
+    let mut wanted = Vec::from_iter(wanted(meta));
+    // What an operator named comes first; then sources take turns.
+    wanted.sort_by_key(|(_, shards)| (!shards.overlaps(sharding.pinned()), Reverse(shards.len())));
+    wanted.into_iter().find_map(|((from, to), shards)| {
+        let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
+        let owned = is_free.then(|| meta.owned_by(from))?;
+        // Shards that are still being activated in the source, or deleted in the target, wait.
+        let busy = sharding.moves.values().filter(|it| it.occupies(from) || it.occupies(to));
+        let shards = busy.fold(shards & owned, |shards, it| shards - it.shards);
+        let each = bytes.get(&from).copied().unwrap_or(0) / owned.len().max(1) as u64;
+        let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(SHARDS_MAX);
+        // Fewer shards may fit, or be caught up with.
+        let most = fit.unbounded_shr(sharding.abort(from, to).map_or(0, |it| it.times)).max(1);
+        let shards = ShardSet::from_iter(shards.iter().rev().take(most));
+        (!shards.is_empty()).then_some(Reshard::Begin { from, to, shards })
+    })
+}

@@ -1,0 +1,150 @@
+//! Progress: what moves, how far it is, and what it waits for; and the map that has come of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use api::cluster::{Map, Moves, Progress, Stage, Transfer};
+use api::reshard::Size;
+use api::service::{Call, Failure};
+use api::topology::Life;
+use api::wire::peer::sharding_client::ShardingClient;
+use api::{GroupId, Refusal, ShardSet};
+use state::MetaState;
+
+use super::policy;
+use crate::membership::view::Cluster;
+use crate::node::group::Group;
+use crate::placement::policy::Health;
+use crate::request::access::Access;
+use crate::request::router::Router;
+
+/// How long a group may take to tell its sizes.
+const SIZES_PATIENCE: Duration = Duration::from_secs(2);
+
+/// After so many aborts in a row, their cause is taken to last.
+const ABORTS_TOLERATED: u32 = 2;
+
+/// The moves under way, then those that wait.
+pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
+    let begun = meta.sharding.moves.values().map(|it| {
+        (it.from, it.to, it.shards, it.committed.map_or(Stage::Copying, |_| Stage::Clearing))
+    });
+    let waiting = policy::wanted(meta).into_iter();
+    let all = begun.chain(waiting.map(|((from, to), shards)| (from, to, shards, Stage::Waiting)));
+    let is_down =
+        |gid: &GroupId| !meta.topology.has_ended(*gid) && !health.serves(&meta.topology, *gid);
+    let transfer = |(from, to, shards, stage): (GroupId, GroupId, _, _)| {
+        let obstacle = match [GroupId::META, from, to].into_iter().find(is_down) {
+            Some(gid) => Some(format!("a majority of group {gid}")),
+            None => lasting_abort(meta, from, to).map(|why| format!("another try, since {why}")),
+        };
+        Transfer { from: from.0, to: to.0, shards, stage, obstacle }
+    };
+    all.map(transfer).collect()
+}
+
+/// Why moves between two groups keep being aborted, if they do.
+pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Option<&str> {
+    meta.sharding.abort(from, to).filter(|it| it.times >= ABORTS_TOLERATED).map(|it| &*it.why)
+}
+
+impl Router {
+    /// See [`Service::map`](api::service::Service::map).
+    pub(crate) async fn read_map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+        let (cluster, group) = (self.node.cluster()?, GroupId::META);
+        let known = cluster.meta()?.config.0;
+        if number.is_none_or(|number| number > known) {
+            self.catch_up_with_meta(&cluster, call).await?;
+        }
+        let permit = Arc::clone(&self.node.scans).try_acquire_owned();
+        let (permit, meta) = (permit.map_err(|_| Refusal::Busy { group })?, cluster.group(group)?);
+        let read = disk::blocking::run(move || (meta.store.view()?.map(number), permit).0);
+        read.await.map_err(|_| Refusal::Stopping)?.map_err(|fault| self.node.fault(&fault))?
+    }
+
+    /// See [`Service::moves`](api::service::Service::moves).
+    pub(crate) async fn read_moves(&self, call: Call) -> Result<Moves, Failure> {
+        let cluster = &*self.node.cluster()?;
+        let meta = cluster.meta()?;
+        let transfers = transfers(&meta, &self.node.health(cluster, &meta.topology));
+        if transfers.is_empty() {
+            return Ok(Moves::default());
+        }
+        let permit = self.node.scans.try_acquire();
+        let _permit = permit.map_err(|_| Refusal::Busy { group: GroupId::META })?;
+        let patience = SIZES_PATIENCE.min(call.timeout / 2);
+        let ask = |gid| async move {
+            Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
+        };
+        let groups = BTreeSet::from_iter(transfers.iter().flat_map(|it| [it.from, it.to]));
+        let sizes = join_all(groups.into_iter().map(ask)).await.into_iter().flatten().collect();
+        let moves = transfers.into_iter().map(|it| progress(cluster, &meta, &sizes, it)).collect();
+        Ok(totals(moves, &meta, self.node.wall_ms()))
+    }
+}
+
+fn progress(
+    cluster: &Cluster,
+    meta: &MetaState,
+    sizes: &BTreeMap<u32, Vec<Size>>,
+    transfer: Transfer,
+) -> Progress {
+    let Transfer { from, to, shards, stage, .. } = transfer;
+    let at = |gid| shards.iter().map(|it| sizes.get(&gid)?.get(usize::from(it.0)).copied()).sum();
+    let (size, copied, work) = match stage {
+        Stage::Copying => (at(from), at(to), "the copy".to_owned()),
+        Stage::Clearing => (at(to), at(to), format!("group {from} to delete its rows")),
+        Stage::Waiting | Stage::Unknown => (at(from), Some(Size::default()), "its turn".to_owned()),
+    };
+    let leaderless = [0, from, to].into_iter().map(GroupId).find(|gid| {
+        meta.topology.life(*gid) == Some(Life::Forming)
+            || cluster.access(*gid).is_ok_and(|it| it.leader().is_none())
+    });
+    let leader = leaderless.map(|gid| format!("a leader of group {gid}"));
+    Progress {
+        waits_for: transfer.obstacle.clone().or(leader).unwrap_or(work),
+        transfer,
+        size,
+        copied,
+    }
+}
+
+fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
+    let tally = meta.sharding.tally_at(now_ms);
+    let open = || moves.iter().filter(|it| it.transfer.stage != Stage::Clearing);
+    let copied: Size = open().filter_map(|it| it.copied).sum();
+    let left = open().map(|it| it.size).sum::<Option<Size>>().map(|all| Size {
+        rows: all.rows.saturating_sub(copied.rows),
+        bytes: all.bytes.saturating_sub(copied.bytes),
+    });
+    let moved: Size = [tally.size, copied].into_iter().sum();
+    let passed_ms = now_ms.saturating_sub(tally.since_ms);
+    let rate = |count: u64| count.saturating_mul(1000).checked_div(passed_ms).unwrap_or(0);
+    let per_second = Size { rows: rate(moved.rows), bytes: rate(moved.bytes) };
+    let goes_on = per_second.bytes > 0 && open().all(|it| it.transfer.obstacle.is_none());
+    let seconds_left = left.filter(|_| goes_on).map(|left| left.bytes.div_ceil(per_second.bytes));
+    Moves { moves, moved, left, per_second, seconds_left }
+}
+
+/// What some replica of the group holds of each shard.
+async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
+    if let Access::Local(group) = cluster.access(gid).ok()? {
+        return measure(group).await.ok();
+    }
+    let holder = cluster.view().holders(gid).into_iter().find(|id| cluster.is_reachable(*id))?;
+    let mut client = ShardingClient::new(cluster.peer(holder)?.read.clone());
+    let told = client.sizes(cluster.route(gid, holder)).await.ok()?.into_inner();
+    Some(told.rows.into_iter().zip(told.bytes).map(|(rows, bytes)| Size { rows, bytes }).collect())
+}
+
+/// What this replica does.
+pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Refusal> {
+    group.fresh().await;
+    let each = ShardSet::ALL.iter().map(|shard| ShardSet::from_iter([shard]));
+    let read = move || group.look(|state| each.map(|shard| state.size(shard)).collect());
+    disk::blocking::run(read).await.map_err(|_| Refusal::Stopping)?
+}

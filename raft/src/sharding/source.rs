@@ -1,0 +1,141 @@
+//! Source: the leader of the group that owns the shards answers the target's pulls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use failpoints::CrashPoint;
+use tonic::{Request, Response, Status};
+
+use api::codec::Reader;
+use api::moves::{Cursor, Part, Step};
+use api::wire::peer;
+use api::wire::peer::pull_request::Mode;
+use api::wire::peer::sharding_client::ShardingClient;
+use api::wire::peer::sharding_server::Sharding;
+use api::{Content, GroupId, MoveId, NodeId, Refusal};
+use state::data::export::Export;
+use state::data::moves::Stage;
+
+use super::{is_taken, progress};
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::transport::peers::MESSAGE_BYTES_MAX;
+
+/// The size of a part. Clients of the target wait while one is applied.
+const PART_BYTES: usize = 256 << 10;
+
+/// How long the source may take to hear of a move that its target knows.
+const NEWS_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What the target asks for.
+pub(super) struct Pull {
+    pub(super) id: MoveId,
+    pub(super) cursor: Cursor,
+    pub(super) mode: Mode,
+}
+
+impl Pull {
+    /// Asks the source's leader once, and no longer than it leads.
+    pub(super) async fn ask(&self, node: &Node, source: GroupId) -> Option<Export> {
+        let cluster = node.switchboard.cluster()?;
+        let mut leadership = cluster.access(source).ok()?.leadership().clone();
+        let leader = leadership.wait_for(|now| now.leader.is_some()).await.ok()?.leader?;
+        let answer = async {
+            match leader == cluster.me {
+                true => self.serve(node, cluster.group(source).ok()?).await.ok()?,
+                false => self.send(&cluster, source, leader).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            _ = leadership.wait_for(|now| now.leader != Some(leader)) => None,
+        }
+    }
+
+    async fn send(&self, cluster: &Cluster, source: GroupId, leader: NodeId) -> Option<Export> {
+        let mut client = ShardingClient::new(cluster.peer(leader)?.read.clone())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let (route, mut cursor) = (Some(cluster.route(source, leader)), BytesMut::new());
+        self.cursor.encode(&mut cursor);
+        let request = peer::PullRequest {
+            route,
+            id: self.id.0,
+            cursor: cursor.freeze(),
+            mode: self.mode.into(),
+        };
+        let peer::PullResponse { part, behind } = client.pull(request).await.ok()?.into_inner();
+        Some(Export { part: Part::decode(&mut Reader::new(part)).ok()?, behind })
+    }
+
+    /// `None`: the move is decided, or the group does not serve its shards yet.
+    async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Refusal> {
+        let (id, cluster) = (self.id, node.switchboard.cluster().ok_or(Refusal::Stopping)?);
+        let meta = cluster.meta_from(id.0, NEWS_PATIENCE).await?;
+        let found = meta.sharding.undecided().find(|(its, it)| *its == id && it.from == group.gid);
+        let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
+        group.outbound.progress(id, self.cursor.parts);
+        let stage = group.look(|state| state.side(id))?.map(|side| side.stage);
+        if stage.is_none() {
+            let answers = group.take_step(Content::Move(id, Step::Send(shards))).await?;
+            is_taken(&answers, CrashPoint::MoveSending);
+        }
+        match self.mode {
+            Mode::Freeze if stage != Some(Stage::Frozen) => {
+                let answers = group.take_step(Content::Move(id, Step::Freeze)).await?;
+                if is_taken(&answers, CrashPoint::MoveFrozen) {
+                    group.outbound.set_frozen(shards);
+                }
+            }
+            Mode::Throttle => group.outbound.throttle(shards),
+            Mode::Freeze | Mode::Serve => {}
+        }
+        // What is applied and not visible would have to be copied while the shards are frozen.
+        if self.mode != Mode::Freeze {
+            group.fresh().await;
+        }
+        let cursor = self.cursor.clone();
+        let read = move || group.state()?.map_or(Ok(None), |it| it.export(id, &cursor, PART_BYTES));
+        let read = disk::blocking::run(read).await.map_err(|_| Refusal::Stopping)?;
+        read.map_err(|fault| node.fault(&fault))
+    }
+}
+
+/// Answers other nodes about shards.
+pub(crate) struct Exporting(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl Sharding for Exporting {
+    async fn pull(
+        &self,
+        request: Request<peer::PullRequest>,
+    ) -> Result<Response<peer::PullResponse>, Status> {
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let message = request.into_inner();
+        let cursor = Cursor::decode(&mut Reader::new(message.cursor.clone()));
+        let cursor = cursor.map_err(|why| Status::invalid_argument(why.to_string()))?;
+        let pull = Pull { id: MoveId(message.id), cursor, mode: message.mode() };
+        let export = pull.serve(&self.0, group).await.map_err(unavailable)?;
+        let Export { part, behind } =
+            export.ok_or(Status::failed_precondition("it does not send this move"))?;
+        let mut form = BytesMut::with_capacity(part.bytes());
+        part.encode(&mut form);
+        Ok(Response::new(peer::PullResponse { part: form.freeze(), behind }))
+    }
+
+    async fn sizes(
+        &self,
+        request: Request<peer::Route>,
+    ) -> Result<Response<peer::ShardSizes>, Status> {
+        let group = self.0.switchboard.group(&request, |route| Some(route))?;
+        let sizes = progress::measure(group).await.map_err(unavailable)?;
+        let (rows, bytes) = sizes.iter().map(|size| (size.rows, size.bytes)).unzip();
+        Ok(Response::new(peer::ShardSizes { rows, bytes }))
+    }
+}
+
+fn unavailable(why: Refusal) -> Status {
+    Status::unavailable(why.to_string())
+}

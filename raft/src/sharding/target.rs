@@ -1,0 +1,147 @@
+//! Target: the leader of the group that shall own the shards copies them, one part at a time.
+//!
+//! The source serves them until the copy has caught up. Their clients then wait for four entries:
+//! the freeze, the last part, the meta group's commit, and the activation.
+
+use std::time::Duration;
+
+use failpoints::CrashPoint;
+use tokio::time::{Instant, sleep, timeout};
+
+use api::moves::{Part, Step};
+use api::reshard::{Reshard, Size};
+use api::service::Failure;
+use api::wire::peer::pull_request::Mode;
+use api::{Content, GroupId, MoveId};
+use state::MetaState;
+use state::data::export::Export;
+use state::data::moves::{Side, Stage};
+
+use super::source::Pull;
+use super::{Mover, REST_PERCENT, is_taken, lifecycle};
+use crate::node::duty;
+use crate::placement::OWN_CALL;
+
+/// How long the source may give no part: several elections.
+const SOURCE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Between two pulls that fail.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// A copy that comes no closer to the source for so long has the writers slowed down.
+const THROTTLE_AFTER: Duration = Duration::from_millis(500);
+
+/// And after so long it is given up.
+const OUTRUN_AFTER: Duration = Duration::from_secs(60);
+
+/// How a copy ends.
+enum Copied {
+    Whole(Size),
+    /// For this cause.
+    Failed(String),
+    /// Another leader took a step, or the move is decided: look again.
+    Overtaken,
+}
+
+impl Mover<'_> {
+    /// Brings the oldest undecided move to this group to a decision.
+    pub(super) async fn receive(&self) -> Result<bool, Failure> {
+        let (meta, group) = (self.cluster.meta()?, self.group);
+        let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
+            return Ok(false);
+        };
+        group.catch_up(OWN_CALL.timeout).await?;
+        let Some(Side { stage, shards, cursor }) = group.look(|state| state.side(id))? else {
+            lifecycle::prepare(group, &meta).await?;
+            // It is not taken while an aborted move of these shards is being cleared.
+            let answers = group.take_step(Content::Move(id, Step::Receive(it.shards))).await?;
+            return Ok(is_taken(&answers, CrashPoint::MoveReceiving));
+        };
+        let mut views = self.cluster.watch_meta()?;
+        let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(its, _)| its != id);
+        let copied = match stage {
+            Stage::Receiving => tokio::select! {
+                biased;
+                _ = views.wait_for(|meta| is_decided(meta)) => Copied::Overtaken,
+                copied = self.copy(it.from, Pull { id, cursor, mode: Mode::Serve }) => copied?,
+            },
+            Stage::Complete => Copied::Whole(group.look(|state| state.size(shards))?),
+            Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
+            Stage::Sending | Stage::Frozen | Stage::Clearing => return Ok(false),
+        };
+        match copied {
+            Copied::Whole(size) => {
+                self.tell_meta(Reshard::Commit { id, size }, CrashPoint::MoveCommitted).await
+            }
+            Copied::Failed(why) => self.abort(id, why).await,
+            Copied::Overtaken => Ok(true),
+        }
+    }
+
+    async fn copy(&self, source: GroupId, mut pull: Pull) -> Result<Copied, Failure> {
+        let (mut closest, mut closest_at, mut meta_at) =
+            (u64::MAX, Instant::now(), None::<Instant>);
+        loop {
+            let begun = Instant::now();
+            let Ok(Export { part, behind }) =
+                timeout(SOURCE_PATIENCE, self.pull(source, &pull)).await
+            else {
+                return Ok(Copied::Failed(format!("group {source} did not answer")));
+            };
+            pull.cursor = part.next.clone();
+            if let Some(end) = self.import(pull.id, part).await? {
+                return Ok(end);
+            }
+            if behind.is_none_or(|behind| behind < closest) {
+                (closest, closest_at) = (behind.unwrap_or(closest), Instant::now());
+            }
+            match behind {
+                _ if pull.mode == Mode::Freeze => {}
+                None => duty::rest(begun, REST_PERCENT).await,
+                Some(0) if meta_at.is_some_and(|at| at.elapsed() < SOURCE_PATIENCE) => {
+                    pull.mode = Mode::Freeze
+                }
+                // Nothing is frozen that the meta group could not decide. One more part follows,
+                // with what changes meanwhile.
+                Some(0) => {
+                    self.router.catch_up_with_meta(self.cluster, OWN_CALL).await?;
+                    meta_at = Some(Instant::now());
+                }
+                Some(_) if closest_at.elapsed() > OUTRUN_AFTER => {
+                    return Ok(Copied::Failed("writers outran the copy".to_owned()));
+                }
+                Some(_) if closest_at.elapsed() > THROTTLE_AFTER => pull.mode = Mode::Throttle,
+                Some(_) => {}
+            }
+        }
+    }
+
+    async fn pull(&self, source: GroupId, pull: &Pull) -> Export {
+        loop {
+            match pull.ask(&self.router.node, source).await {
+                Some(export) => return export,
+                None => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// `None`: more parts follow.
+    async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, Failure> {
+        let Self { router, cluster, group } = *self;
+        let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
+        let room =
+            router.node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
+        if let Err(why) = room {
+            return Ok(Some(Copied::Failed(format!("group {} has no room: {why}", group.gid))));
+        }
+        let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());
+        let point =
+            if size.is_some() { CrashPoint::MoveComplete } else { CrashPoint::MoveImported };
+        let answers = group.propose(Content::Move(id, Step::Import(Box::new(part)))).await?;
+        Ok(if is_taken(&answers, point) {
+            size.map(Copied::Whole)
+        } else {
+            Some(Copied::Overtaken)
+        })
+    }
+}
