@@ -59,7 +59,7 @@ pub struct DevArgs {
     /// Node N serves the other nodes on this port + N [default: 7420].
     #[arg(long, value_name = "PORT")]
     pub peer_port: Option<u16>,
-    /// Data groups of the new cluster [default: 2].
+    /// Data groups that a new cluster begins with; `rdbctl group` changes them [default: 2].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub groups: Option<u32>,
     /// Set something else on every node; may be repeated.

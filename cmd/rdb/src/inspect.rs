@@ -5,6 +5,7 @@
 //! * [`directory`] finds identity, log and the groups' folders.
 //! * [`log`] and [`state`] read them through `wal` and `state`.
 //! * [`topology`] shows nodes and replicas, from the identity or the meta group.
+//! * [`sharding`] shows shards and their moves.
 //! * [`sheet`] is what all of them fill, printed as tables or as JSON.
 //!
 //! Damaged data is listed as a problem, and any problem gives the exit code of a storage fault.
@@ -12,6 +13,7 @@
 pub mod directory;
 pub mod entry;
 pub mod log;
+pub mod sharding;
 pub mod sheet;
 pub mod state;
 pub mod topology;
@@ -58,7 +60,7 @@ pub enum What {
     Log,
     /// The votes, also in groups that this node has left.
     Votes,
-    /// Applied index, members, tables, collections, and the meta group's topology.
+    /// Applied index, members, tables, collections, and the meta group's topology and moves.
     State,
     /// The snapshot files.
     Snapshots,

@@ -95,7 +95,7 @@ settings! {
          for comments. Read again when it changes.";
 
     CLUSTER_GROUPS: "cluster" "groups", Kind::Count, Some("2"), "",
-        "Data groups of a new cluster. Read at founding only, the same on all nodes.";
+        "Data groups at founding, the same on all founders. Later: `rdbctl group`.";
     CLUSTER_REPLICAS: "cluster" "replicas", Kind::Count, Some("5"), "",
         "Replicas of each group, if there are so many nodes; 1 to 9. Read at founding only; \
          `rdbctl cluster set` changes it.";

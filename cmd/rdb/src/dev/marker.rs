@@ -34,7 +34,7 @@ pub struct Marker {
     pub https_port: u16,
     /// Port of node 0 for the other nodes.
     pub peer_port: u16,
-    /// Data groups.
+    /// Data groups at the founding.
     pub groups: u32,
     /// Settings for every node.
     pub set: Vec<String>,

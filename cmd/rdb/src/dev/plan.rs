@@ -60,7 +60,10 @@ impl Plan {
     ) -> Result<Self, Failure> {
         if let Some(earlier) = earlier {
             refuse_other(&root, "peer-port", args.peer_port, earlier.peer_port)?;
-            refuse_other(&root, "groups", args.groups, earlier.groups)?;
+            refuse_other(&root, "groups", args.groups, earlier.groups).map_err(|refused| {
+                let hint = "`rdbctl group` adds and removes groups of a running cluster";
+                Failure::usage(format!("{refused}\nhint: {hint}"))
+            })?;
         }
         let first = Marker { nodes: args.nodes.unwrap_or(DEFAULT.nodes), ..DEFAULT };
         let earlier = earlier.cloned().unwrap_or(first);

@@ -1,10 +1,11 @@
 //! Status: is the dev cluster up? Asks the nodes over HTTPS, as a client would.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cluster::{Action, Node, NodeState, Overview, WarningCode};
+use api::cluster::{Action, GroupState, Node, NodeState, Overview, WarningCode};
 use api::status::{GroupStatus, Status};
 use futures::future::join_all;
 use rustls::pki_types::CertificateDer;
@@ -73,10 +74,9 @@ impl StatusClient {
     }
 }
 
-/// Decides from the nodes' answers, and from which of them run, how far the
-/// cluster of `groups` data groups is.
+/// Decides from the nodes' answers, and from which of them run, how far the cluster is.
 #[must_use]
-pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readiness {
+pub fn judge(running: &[bool], answers: &[Option<Status>]) -> Readiness {
     let statuses: Vec<_> = answers.iter().flatten().collect();
     let led = |gid| {
         let leads = |group: &GroupStatus| group.gid == gid && group.leader.is_some();
@@ -86,8 +86,11 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
         statuses.iter().any(|status| status.groups.iter().any(leads))
             || heard.any(|group| group.gid == gid && group.leader.is_some())
     };
-    let leaderless: Vec<_> = (0..=groups).filter(|gid| !led(*gid)).collect();
-    let knows_leaders = |status: &Status| status.groups.iter().all(|group| group.leader.is_some());
+    let groups = groups(&statuses);
+    let leaderless: Vec<_> = groups.iter().copied().filter(|gid| !led(*gid)).collect();
+    let knows_leaders = |status: &Status| {
+        status.groups.iter().all(|group| group.leader.is_some() || !groups.contains(&group.gid))
+    };
     let ready = statuses.iter().filter(|status| status.ready).count();
     let serving = leaderless.is_empty() && ready >= api::majority::of(answers.len());
     let good =
@@ -97,6 +100,16 @@ pub fn judge(groups: u32, running: &[bool], answers: &[Option<Status>]) -> Readi
     let unfounded = all_answer && statuses.iter().all(|status| status.cluster_id.is_empty());
     let text = describe(answers.len(), &statuses, ready, &leaderless);
     Readiness { whole, serving, unfounded, text }
+}
+
+/// The groups that need a leader, by the newest record. One that forms has no shards yet.
+fn groups(statuses: &[&Status]) -> BTreeSet<u32> {
+    let newest = statuses.iter().flat_map(|status| &status.cluster).max_by_key(|it| it.version);
+    let Some(newest) = newest else {
+        // Nodes of release 0.1.0 have no record, and a replica of every group.
+        return statuses.iter().flat_map(|status| &status.groups).map(|it| it.gid).collect();
+    };
+    newest.groups.iter().filter(|it| it.state != GroupState::Forming).map(|it| it.gid).collect()
 }
 
 /// The node, if it answers that it has joined and the cluster is at rest; else what is missing.
@@ -163,16 +176,16 @@ mod tests {
     #[test]
     fn the_cluster_is_whole_when_all_running_nodes_are_ready_and_see_leaders() {
         let good = status(true, &[Some("a"), Some("b")]);
-        let readiness = judge(1, &[true; 3], &[good.clone(), good.clone(), good.clone()]);
+        let readiness = judge(&[true; 3], &[good.clone(), good.clone(), good.clone()]);
         assert!(readiness.whole && readiness.serving);
 
         let blind = status(true, &[Some("a"), None]);
-        let readiness = judge(1, &[true; 3], &[good.clone(), good.clone(), blind]);
+        let readiness = judge(&[true; 3], &[good.clone(), good.clone(), blind]);
         assert!(!readiness.whole && readiness.serving);
 
-        let readiness = judge(1, &[true, true, false], &[good.clone(), good.clone(), None]);
+        let readiness = judge(&[true, true, false], &[good.clone(), good.clone(), None]);
         assert!(readiness.whole);
-        let readiness = judge(1, &[true; 3], &[good.clone(), good, None]);
+        let readiness = judge(&[true; 3], &[good.clone(), good, None]);
         assert!(!readiness.whole && readiness.serving);
     }
 
@@ -180,19 +193,32 @@ mod tests {
     fn a_group_without_leader_or_a_minority_serves_nobody() {
         let led = status(true, &[Some("a"), Some("b")]);
         let leaderless = status(true, &[Some("a"), None]);
-        let readiness = judge(1, &[true; 2], &[leaderless.clone(), leaderless]);
+        let readiness = judge(&[true; 2], &[leaderless.clone(), leaderless]);
         assert!(!readiness.serving);
         assert_eq!(readiness.text, "2 of 2 nodes answer, 2 ready, no leader yet in group 1");
-        assert!(!judge(1, &[true, false, false], &[led, None, None]).serving);
+        assert!(!judge(&[true, false, false], &[led, None, None]).serving);
+    }
+
+    #[test]
+    fn the_newest_record_says_which_groups_need_a_leader() {
+        let knows = |version, gid, state| {
+            let group = api::cluster::Group { gid, state, ..Default::default() };
+            let cluster = Some(Overview { version, groups: vec![group], ..Overview::default() });
+            status(true, &[Some("a"), None]).map(|status| Status { cluster, ..status })
+        };
+        let with = |newer| judge(&[true; 2], &[newer, knows(1, 1, GroupState::Active)]);
+        assert!(with(knows(2, 0, GroupState::Active)).whole);
+        assert!(with(knows(2, 7, GroupState::Forming)).whole);
+        assert!(with(knows(2, 7, GroupState::Leaving)).text.ends_with("no leader yet in group 7"));
     }
 
     #[test]
     fn a_cluster_nobody_knows_of_is_unfounded() {
         let reason = Some("waiting for rdb_replica_1".to_owned());
         let waiting = Some(Status { reason, ..Status::default() });
-        let readiness = judge(1, &[true, false], &[waiting, None]);
+        let readiness = judge(&[true, false], &[waiting, None]);
         assert!(readiness.unfounded);
         assert!(readiness.text.contains("(waiting for rdb_replica_1)"), "{}", readiness.text);
-        assert!(!judge(1, &[true; 2], &[status(false, &[]), None]).unfounded);
+        assert!(!judge(&[true; 2], &[status(false, &[]), None]).unfounded);
     }
 }

@@ -130,7 +130,7 @@ impl Supervisor {
                 self.cluster_id.clone_from(&status.cluster_id);
             }
             let running: Vec<_> = self.present().map(Node::runs).collect();
-            let readiness = status::judge(self.plan.marker.groups, &running, &answers);
+            let readiness = status::judge(&running, &answers);
             if readiness.whole {
                 output::progress(format_args!("up after {:.1?}", start.elapsed()));
                 return Ok(());

@@ -9,7 +9,7 @@ use api::{Command, Content, GroupId, MetaCommand, MetaOperation, NodeId, Payload
 use bytes::Bytes;
 use prost::Message;
 
-use crate::inspect::topology;
+use crate::inspect::{sharding, topology};
 
 // So many commands of an entry are shown; the count says how many there are.
 const COMMANDS_SHOWN: usize = 4;
@@ -90,6 +90,9 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
         Content::Index { collection, rows_max } => {
             ("index", 0, format!("collection {collection}, {rows_max} rows at most"))
         }
+        Content::Move(id, step) => (step.name(), 0, sharding::step(id, &step)),
+        Content::Prepare(prepare) => ("prepare", 0, sharding::preparation(&prepare)),
+        Content::Close => ("close", 0, String::new()),
     };
     Ok(Described { time_ms: Some(time_ms), kind, commands, detail, ..Described::default() })
 }
@@ -99,6 +102,7 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
         let command = MetaCommand::decode(form.clone())?;
         return Ok(match command.operation {
             MetaOperation::Change(change) => topology::describe(&change),
+            MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
             MetaOperation::Found { cluster, groups, members, .. } => {
                 format!("found {cluster}, {groups} groups, {} members", members.len())
             }

@@ -6,7 +6,7 @@ use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
 
 use crate::inspect::directory::Directory;
 use crate::inspect::sheet::{Findings, Sheet};
-use crate::inspect::{entry, topology};
+use crate::inspect::{entry, sharding, topology};
 
 const PART: &str = "state";
 const SNAPSHOT: &str = "snapshot";
@@ -50,6 +50,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
         let Some(environment) = &report.environment else { return };
         if let Some(meta) = &environment.meta {
             topology::show(&meta.topology, directory, findings);
+            sharding::show(meta, findings);
         }
         sizes.add([
             gid.0.into(),

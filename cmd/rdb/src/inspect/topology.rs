@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::inspect::directory::Directory;
 use crate::inspect::sheet::{Findings, Sheet};
 
-/// Level and settings, a line per node, and a line per replica.
+/// Level and settings, and a line per node, group and replica.
 pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {
     let mut cluster = Sheet::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
     cluster.add([
@@ -30,9 +30,11 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             node.member.incarnation.to_string().into(),
         ]);
     }
+    let mut groups = Sheet::new("groups", &["group", "life", "size"]);
     let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
     let mut replicas = Sheet::new("replicas", columns);
     for (gid, placement) in topology.groups.iter().filter(|(gid, _)| directory.selects(**gid)) {
+        groups.add([gid.0.into(), json!(placement.life), placement.size.into()]);
         for (id, replica) in &placement.replicas {
             replicas.add([
                 gid.0.into(),
@@ -44,7 +46,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             ]);
         }
     }
-    [cluster, nodes, replicas].into_iter().for_each(|sheet| findings.add(sheet));
+    [cluster, nodes, groups, replicas].into_iter().for_each(|sheet| findings.add(sheet));
 }
 
 /// What an entry of the meta group proposes.
@@ -52,6 +54,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
 pub fn describe(change: &Change) -> String {
     match change {
         Change::Raise => "raise the level to 1".to_owned(),
+        Change::RaiseToReshard => "raise the level to 2".to_owned(),
         Change::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }

@@ -12,6 +12,10 @@ use crate::exit::Failure;
 /// connections of the other nodes, its listeners.
 const OWN: u64 = 256;
 
+/// For the states of groups that are added while the node runs. Under a low limit they get half
+/// of what is to spare.
+const GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
+
 /// A node that could accept fewer clients refuses to start.
 const CONNECTIONS_MIN: u64 = 16;
 
@@ -44,7 +48,10 @@ fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {
              itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, \
              LimitNOFILE= in systemd)"
         ))),
-        available => Ok(usize::try_from(available).unwrap_or(usize::MAX).min(wanted)),
+        available => {
+            let groups = GROUPS.min((available - CONNECTIONS_MIN) / 2);
+            Ok(usize::try_from(available - groups).unwrap_or(usize::MAX).min(wanted))
+        }
     }
 }
 
@@ -55,7 +62,9 @@ mod tests {
     #[test]
     fn clients_get_what_the_node_does_not_need() {
         assert_eq!(clients(OWN + 5000, 4096).unwrap(), 4096);
-        assert_eq!(clients(1024, 4096).unwrap(), 768);
+        assert_eq!(clients(1024, 4096).unwrap(), 576);
+        assert_eq!(clients(OWN + 36, 4096).unwrap(), 26);
+        assert_eq!(clients(OWN + CONNECTIONS_MIN, 4096).unwrap(), 16);
         assert_eq!(clients(u64::MAX, 7).unwrap(), 7);
         let why = clients(64, 4096).unwrap_err().to_string();
         assert!(why.contains("64") && why.contains("ulimit"), "{why}");

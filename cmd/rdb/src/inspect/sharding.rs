@@ -1,0 +1,81 @@
+//! Sharding: owners, pins and moves as the meta group has them, and the entries that change them.
+
+use api::MoveId;
+use api::moves::Step;
+use api::payload::Prepare;
+use api::reshard::Reshard;
+use state::MetaState;
+
+use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::topology::ids;
+
+/// A line per data group, and a line per move that is not over.
+pub fn show(meta: &MetaState, findings: &mut Findings) {
+    let mut shards = Sheet::new("shards", &["group", "count", "pinned", "owned"]);
+    for (gid, _) in meta.topology.data_groups() {
+        let owned = meta.owned_by(gid);
+        shards.add([
+            gid.0.into(),
+            owned.len().into(),
+            meta.sharding.pinned_to(gid).to_string().into(),
+            owned.to_string().into(),
+        ]);
+    }
+    let mut moves = Sheet::new("moves", &["id", "from", "to", "committed", "finished", "shards"]);
+    for (id, it) in &meta.sharding.moves {
+        moves.add([
+            id.0.into(),
+            it.from.0.into(),
+            it.to.0.into(),
+            it.committed.is_some().into(),
+            it.finished.map(|group| group.0).into(),
+            it.shards.to_string().into(),
+        ]);
+    }
+    [shards, moves].into_iter().for_each(|sheet| findings.add(sheet));
+}
+
+/// What an entry of the meta group proposes.
+pub(super) fn decision(reshard: &Reshard) -> String {
+    match reshard {
+        Reshard::AddGroup { voters, size, replaces } => {
+            let size = size.map(|size| format!(" of {size} replicas")).unwrap_or_default();
+            let old = replaces.map(|old| format!(" in place of group {old}")).unwrap_or_default();
+            format!("add a group{size}{old}{}", ids("voters", voters))
+        }
+        Reshard::OpenGroup(group) => format!("open group {group}"),
+        Reshard::RemoveGroup { group, last: false } => format!("remove group {group}"),
+        Reshard::RemoveGroup { group, last: true } => format!("remove group {group}, even if last"),
+        Reshard::KeepGroup(group) => format!("keep group {group}"),
+        Reshard::EndGroup { group, .. } => format!("end group {group}"),
+        Reshard::Pin { shards, to: Some(group) } => format!("pin shards {shards} to group {group}"),
+        Reshard::Pin { shards, to: None } => format!("unpin shards {shards}"),
+        Reshard::Begin { from, to, shards } => {
+            format!("begin to move shards {shards} from group {from} to {to}")
+        }
+        Reshard::Commit { id, size } => format!("commit move {id}, {} rows", size.rows),
+        Reshard::Abort { id, why } => format!("abort move {id}: {why:?}"),
+        Reshard::Finish { id, group } => format!("move {id} finished in group {group}"),
+    }
+}
+
+/// What a step of a move does in a data group.
+pub(super) fn step(id: MoveId, step: &Step) -> String {
+    match step {
+        Step::Send(shards) | Step::Receive(shards) => format!("move {id}, shards {shards}"),
+        Step::Import(part) => {
+            let (number, rows, requests) = (part.next.parts, part.rows.len(), part.requests.len());
+            let last = if part.end.is_some() { " (the last)" } else { "" };
+            format!("move {id}, part {number}{last}, {rows} rows, {requests} requests")
+        }
+        Step::Activate(epoch) | Step::Release(epoch) => format!("move {id}, epoch {epoch}"),
+        Step::Clear(rows_max) => format!("move {id}, {rows_max} rows at most"),
+        Step::Freeze | Step::Cancel => format!("move {id}"),
+    }
+}
+
+/// What a new group is told.
+pub(super) fn preparation(Prepare { config, watermark, first, collections }: &Prepare) -> String {
+    let (count, version) = (collections.len(), watermark.sequence);
+    format!("{count} collections from {first}, config {config}, versions after {version}")
+}
