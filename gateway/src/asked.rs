@@ -89,9 +89,13 @@ impl PendingRequest {
         is_grpc(&self.uri)
     }
 
-    /// Whether its route is one that nodes of release 0.1.0 lack.
+    /// Whether its route is one that nodes of earlier releases lack.
     pub(crate) fn is_about_members(&self) -> bool {
-        ["/v1/cluster", "/v1/nodes"].iter().any(|route| self.uri.path().starts_with(route))
+        let route = self.uri.path().strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
+        matches!(
+            route,
+            Some("cluster" | "nodes" | "groups" | "shards" | "leaders" | "map" | "moves")
+        )
     }
 
     /// Notes that some node may carry it out, or has.

@@ -1,23 +1,27 @@
-//! Cluster: the routes that show and change nodes and the cluster's settings.
+//! Cluster: the routes that show and change nodes, groups, shards and the cluster's settings.
 //!
 //! Unlike `/command`, they refuse unknown parameters and fields, so that a mistyped `dry_run`
 //! changes nothing.
+
+mod forms;
+mod query;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::Refusal;
-use api::cluster::{Order, Overview, Plan, Setting};
+use api::budget::Reservation;
+use api::cluster::{Order, Overview, Plan};
 use api::service::{Call, Service};
 use axum::Json;
 use axum::http::header::ALLOW;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Deserializer};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use self::query::Query;
 use crate::body::{self, RequestBody};
 use crate::door::Door;
 use crate::header;
@@ -33,8 +37,16 @@ pub(crate) enum Resource {
     Cluster,
     Nodes,
     Settings,
+    Groups,
+    Map,
+    Moves,
     /// The one order that the path takes, and its method.
-    Node(Order, &'static str),
+    Order(Order, &'static str),
+    /// A group to remove or keep. `None`: the path has no number in its place.
+    Group(Option<u32>),
+    Keep(Option<u32>),
+    Pin,
+    Unpin,
 }
 
 impl Resource {
@@ -45,29 +57,57 @@ impl Resource {
             ["cluster"] => Self::Cluster,
             ["cluster", "settings"] => Self::Settings,
             ["nodes"] => Self::Nodes,
-            ["nodes", name] => Self::Node(Order::Remove(name.to_owned()), "DELETE"),
-            ["nodes", name, "drain"] => Self::Node(Order::Drain(name.to_owned()), "POST"),
-            ["nodes", name, "undrain"] => Self::Node(Order::Undrain(name.to_owned()), "POST"),
+            ["nodes", name] => Self::Order(Order::Remove(name.to_owned()), "DELETE"),
+            ["nodes", name, "drain"] => Self::Order(Order::Drain(name.to_owned()), "POST"),
+            ["nodes", name, "undrain"] => Self::Order(Order::Undrain(name.to_owned()), "POST"),
+            ["groups"] => Self::Groups,
+            ["groups", gid] => Self::Group(gid.parse().ok()),
+            ["groups", gid, "keep"] => Self::Keep(gid.parse().ok()),
+            ["shards", "move"] => Self::Pin,
+            ["shards", "unpin"] => Self::Unpin,
+            ["leaders", "balance"] => Self::Order(Order::BalanceLeaders, "POST"),
+            ["map"] => Self::Map,
+            ["moves"] => Self::Moves,
             _ => return None,
         })
     }
 
     fn methods(&self) -> &'static str {
         match self {
-            Self::Cluster | Self::Nodes => "GET, HEAD",
+            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => "GET, HEAD",
             Self::Settings => "GET, HEAD, PATCH",
-            Self::Node(_, method) => method,
+            Self::Groups => "GET, HEAD, POST",
+            Self::Group(_) => "DELETE",
+            Self::Keep(_) | Self::Pin | Self::Unpin => "POST",
+            Self::Order(_, method) => method,
         }
     }
 
-    /// What a writing request with this body asks for.
-    fn order(self, body: &[u8]) -> Result<Order, Refused> {
+    fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, Refused> {
+        let known: &[_] = match self {
+            Self::Map => &["number"],
+            Self::Group(_) => &["dry_run", "wait", "last", "confirm"],
+            _ if head.method.is_safe() => &[],
+            _ => &["dry_run", "wait"],
+        };
+        Query::parse(head.uri.query(), known)
+    }
+
+    /// What a writing request asks for.
+    fn order(self, query: &Query<'_>, body: &[u8]) -> Result<Order, Refused> {
+        let bare = |order| forms::nothing(body).map(|()| order);
         match self {
-            Self::Node(order, _) if matches!(body.trim_ascii(), b"" | b"{}") => Ok(order),
-            Self::Settings => settings(body).map(Order::Set),
-            _ => Err(Refused::bad_request(
-                "this route takes no body; dry_run and wait are query parameters",
-            )),
+            Self::Settings => forms::settings(body),
+            Self::Groups => forms::new_group(body),
+            Self::Pin => forms::pin(body),
+            Self::Unpin => forms::unpin(body),
+            Self::Order(order, _) => bare(order),
+            Self::Group(Some(gid)) => bare(Order::RemoveGroup { gid, last: query.consent()? }),
+            Self::Keep(Some(gid)) => bare(Order::KeepGroup(gid)),
+            Self::Group(None) | Self::Keep(None) => {
+                Err(Refused::bad_request("name the group by its number; GET /v1/groups lists them"))
+            }
+            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => Err(Refused::wrong_method()),
         }
     }
 }
@@ -86,8 +126,10 @@ pub(crate) async fn answer<S: Service>(
         response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
         return response;
     }
-    let answered = if head.method.is_safe() {
-        show(&*door.service, &resource, head.uri.query())
+    let answered = if matches!(resource, Resource::Map | Resource::Moves) {
+        look_up(door, resource, &head).await
+    } else if head.method.is_safe() {
+        resource.query(&head).and_then(|_| show(&*door.service, &resource))
     } else {
         // If the proxy repeats a request, another node may have applied it already (H4).
         let repeated = caller.repeats(&head.headers);
@@ -97,14 +139,27 @@ pub(crate) async fn answer<S: Service>(
     answered.unwrap_or_else(|refused| refused.answer(&head.headers))
 }
 
-fn show(
-    service: &impl Service,
-    resource: &Resource,
-    query: Option<&str>,
+/// Reads the map or the moves. Either may ask other nodes, and so takes a permit.
+async fn look_up<S: Service>(
+    door: &Door<S>,
+    resource: Resource,
+    head: &Parts,
 ) -> Result<Response, Refused> {
-    if query.is_some_and(|query| !query.is_empty()) {
-        return Err(Refused::bad_request("a GET of this route takes no query parameters"));
-    }
+    let number = resource.query(head)?.number("number")?;
+    let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
+    let (service, call) = (Arc::clone(&door.service), Call { request_id: None, timeout });
+    let read = async move {
+        let read = match resource {
+            Resource::Map => service.map(call, number).await.map(|it| Json(it).into_response()),
+            _ => service.moves(call).await.map(|it| Json(it).into_response()),
+        };
+        read.map_err(|failure| Refused::by_service(&failure, false))
+    };
+    door.carry_out(timeout, false, Reservation::default(), read).await
+}
+
+/// Answers from this node's overview.
+fn show(service: &impl Service, resource: &Resource) -> Result<Response, Refused> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
@@ -112,6 +167,7 @@ fn show(
     };
     Ok(match resource {
         Resource::Nodes => Json(json!({"nodes": overview.nodes})).into_response(),
+        Resource::Groups => Json(json!({"groups": overview.groups})).into_response(),
         Resource::Settings => Json(overview.settings).into_response(),
         _ => Json(overview).into_response(),
     })
@@ -124,9 +180,10 @@ async fn change<S: Service>(
     head: &Parts,
     body: RequestBody,
 ) -> Result<Response, Refused> {
-    let (dry_run, wait) = parameters(head.uri.query().unwrap_or_default())?;
+    let query = resource.query(head)?;
+    let (dry_run, wait) = (query.flag("dry_run")?, query.flag("wait")?);
     let (bytes, hold) = body::receive(body, &door.body_bytes, &door.options).await?;
-    let order = resource.order(&bytes)?;
+    let order = resource.order(&query, &bytes)?;
     let request_id = caller.outside_id(&head.headers)?;
     let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
@@ -149,67 +206,17 @@ async fn change<S: Service>(
     Ok(door.carry_out(timeout, !dry_run, hold, performed).await?.into_response())
 }
 
-/// 200 if the order is carried out, else 202; and the plan with the steps that are left.
+/// 200 if the order is carried out, else 202; and the plan with the steps and transfers left.
 fn progress(overview: Option<Overview>, order: &Order, plan: &Plan) -> (StatusCode, Plan) {
-    let (is_done, steps) = match overview.filter(|overview| overview.version >= plan.version) {
-        Some(overview) => (overview.has_done(order, plan), overview.steps),
-        None => (plan.steps.is_empty(), plan.steps.clone()),
+    let status = |is_done| if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let Some(overview) = overview.filter(|overview| overview.knows(plan)) else {
+        // A group may have to form or end even if nothing moves.
+        let is_done = plan.group.is_none()
+            && plan.steps.is_empty()
+            && plan.transfers.is_empty()
+            && plan.handovers.is_empty();
+        return (status(is_done), plan.clone());
     };
-    (if is_done { StatusCode::OK } else { StatusCode::ACCEPTED }, Plan { steps, ..plan.clone() })
-}
-
-/// The query's `dry_run` and `wait`.
-fn parameters(query: &str) -> Result<(bool, bool), Refused> {
-    let (mut dry_run, mut wait) = (None, None);
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let wrong = |why| Err(Refused::bad_request(format!("query parameter {pair:.80} {why}")));
-        let (name, value) = pair.split_once('=').unwrap_or((pair, "true"));
-        let parameter = match name {
-            "dry_run" => &mut dry_run,
-            "wait" => &mut wait,
-            _ => return wrong("is unknown; there are dry_run and wait"),
-        };
-        let value = match value {
-            "true" | "1" => true,
-            "false" | "0" => false,
-            _ => return wrong("must be true or false"),
-        };
-        if parameter.replace(value).is_some() {
-            return wrong("is given twice");
-        }
-    }
-    Ok((dry_run == Some(true), wait == Some(true)))
-}
-
-/// The body of a change of settings. What is absent stays as it is.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Patch {
-    #[serde(default, deserialize_with = "present")]
-    replicas: Option<usize>,
-    #[serde(default, deserialize_with = "present")]
-    replace_after_ms: Option<Option<u64>>,
-}
-
-/// Keeps `null` apart from an absent field.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(json).map(Some)
-}
-
-fn settings(body: &[u8]) -> Result<Vec<Setting>, Refused> {
-    let wrong = |why: &str| {
-        let example = r#"{"replicas":3,"replace_after_ms":null}"#;
-        Refused::bad_request(format!("{why:.200}; send settings such as {example}"))
-    };
-    // Serde would also read the fields from an array.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(wrong("the body is not a JSON object"));
-    }
-    let patch: Patch = serde_json::from_slice(body).map_err(|error| wrong(&error.to_string()))?;
-    let mut settings = Vec::from_iter(patch.replicas.map(Setting::Replicas));
-    settings.extend(patch.replace_after_ms.map(Setting::ReplaceAfterMs));
-    if settings.is_empty() {
-        return Err(wrong("the body names no setting"));
-    }
-    Ok(settings)
+    let status = status(overview.has_done(order, plan));
+    (status, Plan { steps: overview.steps, transfers: overview.transfers, ..plan.clone() })
 }

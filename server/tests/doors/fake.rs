@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use api::cluster::{self, Order, Overview, Plan, Step};
+use api::cluster::{self, Map, Moves, Order, Overview, Plan, Step};
 use api::figures::Figures;
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::outcome::Value;
@@ -39,6 +39,9 @@ pub struct Fake {
     pub snapshots_refused: Mutex<Option<Failure>>,
     /// The orders that it took, and whether each was a dry run.
     pub orders: Mutex<Vec<(Order, bool)>>,
+    /// Its only map, and what it says of moves.
+    pub map: Mutex<Map>,
+    pub moves: Mutex<Moves>,
     /// What the last call carried.
     pub last_call: Mutex<Option<Call>>,
     pub last_consistency: Mutex<Option<Consistency>>,
@@ -236,19 +239,44 @@ impl Service for Fake {
         Ok(self.world.lock().collections.keys().cloned().collect())
     }
 
-    /// Answers with what [`Self::known`] says, and changes nothing of it.
+    /// Answers with what [`Self::known`] says, and changes nothing of it. A new group is its last.
     async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
-        self.mishap(call).await?;
+        let after = self.mishap(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &order {
             Order::Drain(name) | Order::Undrain(name) | Order::Remove(name) => {
                 let absent = Failure::NoSuchNode { name: name.clone(), nodes: vec![] };
                 Some(overview.node(name).ok_or(absent)?.node_id)
             }
-            Order::Set(_) => None,
+            _ => None,
+        };
+        let group = match order {
+            Order::AddGroup { .. } => overview.groups.last().map(|group| group.gid),
+            Order::RemoveGroup { gid, .. } | Order::KeepGroup(gid) | Order::Pin { to: gid, .. } => {
+                Some(gid)
+            }
+            _ => None,
         };
         self.orders.lock().push((order, dry_run));
-        Ok(Plan { version: overview.version, dry_run, node_id, steps: overview.steps })
+        let Overview { version, steps, config, transfers, handovers, .. } = overview;
+        let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
+        after.map_or(Ok(plan), Err)
+    }
+
+    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+        self.mishap(call).await?;
+        let map = self.map.lock().clone();
+        match number.filter(|number| *number != map.number) {
+            Some(number) => {
+                Err(Failure::NoSuchMap { number, oldest: map.number, latest: map.number })
+            }
+            None => Ok(map),
+        }
+    }
+
+    async fn moves(&self, call: Call) -> Result<Moves, Failure> {
+        self.mishap(call).await?;
+        Ok(self.moves.lock().clone())
     }
 
     fn ask_snapshots(&self) -> Result<Noted, Failure> {

@@ -1,0 +1,114 @@
+//! Forms: the JSON bodies of orders. Pure.
+
+use api::ShardSet;
+use api::cluster::{Order, Setting};
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
+
+use crate::refused::Refused;
+
+/// Several times a list of all shards. Reading one takes many times its length in memory.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+/// The body of a change of settings. What is absent stays as it is.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Patch {
+    #[serde(default, deserialize_with = "present")]
+    replicas: Option<usize>,
+    #[serde(default, deserialize_with = "present")]
+    replace_after_ms: Option<Option<u64>>,
+}
+
+/// Keeps `null` apart from an absent field.
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(json).map(Some)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewGroup {
+    replicas: Option<usize>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Pin {
+    #[serde(deserialize_with = "shards")]
+    shards: ShardSet,
+    to: u32,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Unpin {
+    #[serde(deserialize_with = "shards")]
+    shards: ShardSet,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "shards must be a string, a shard's number or an array of numbers")]
+enum Shards {
+    List(String),
+    One(u64),
+    Several(Vec<u64>),
+}
+
+/// At least one shard.
+fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
+    let list = match Shards::deserialize(json)? {
+        Shards::List(list) => list,
+        Shards::One(shard) => shard.to_string(),
+        Shards::Several(shards) => Vec::from_iter(shards.iter().map(u64::to_string)).join(","),
+    };
+    let shards: ShardSet = list.parse().map_err(Error::custom)?;
+    if shards.is_empty() { Err(Error::custom("the body names no shard")) } else { Ok(shards) }
+}
+
+pub(super) fn settings(body: &[u8]) -> Result<Order, Refused> {
+    let example = r#"{"replicas":3,"replace_after_ms":null}"#;
+    let patch: Patch = object(body, example)?;
+    let mut settings = Vec::from_iter(patch.replicas.map(Setting::Replicas));
+    settings.extend(patch.replace_after_ms.map(Setting::ReplaceAfterMs));
+    if settings.is_empty() {
+        return Err(wrong("the body names no setting", example));
+    }
+    Ok(Order::Set(settings))
+}
+
+pub(super) fn new_group(body: &[u8]) -> Result<Order, Refused> {
+    let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
+    object(body, r#"{"replicas":3}"#).map(|NewGroup { replicas }| Order::AddGroup { replicas })
+}
+
+pub(super) fn pin(body: &[u8]) -> Result<Order, Refused> {
+    let Pin { shards, to } = object(body, r#"{"shards":"17,40-63","to":3}"#)?;
+    Ok(Order::Pin { shards, to })
+}
+
+pub(super) fn unpin(body: &[u8]) -> Result<Order, Refused> {
+    object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| Order::Unpin(shards))
+}
+
+/// Checks the body of an order that path and query say in full.
+pub(super) fn nothing(body: &[u8]) -> Result<(), Refused> {
+    if matches!(body.trim_ascii(), b"" | b"{}") {
+        return Ok(());
+    }
+    Err(Refused::bad_request("this route takes no body; dry_run and wait are query parameters"))
+}
+
+fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+    if body.len() > BODY_BYTES_MAX {
+        return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
+    }
+    // Serde would also read the fields from an array.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(wrong("the body is not a JSON object", example));
+    }
+    serde_json::from_slice(body).map_err(|error| wrong(&error.to_string(), example))
+}
+
+fn wrong(why: &str, example: &str) -> Refused {
+    Refused::bad_request(format!("{why:.200}; send a body such as {example}"))
+}
