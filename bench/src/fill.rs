@@ -1,14 +1,12 @@
 //! Fill: the rows that are there before anything is measured.
 
-use std::ops::Range;
-
 use load::{Action, Connection, Operation, Target};
 use tokio::task::JoinSet;
 
 /// Writes these rows, so many at a time.
 pub(crate) async fn fill<T>(
     target: &T,
-    rows: Range<u32>,
+    rows: impl Iterator<Item = u32> + Clone + Send + 'static,
     value_bytes: usize,
     fillers: u32,
 ) -> Result<(), String>

@@ -26,6 +26,9 @@ const CONNECTIONS_PER_NODE: usize = 8;
 /// Streams of the client library, all together.
 const STREAMS: usize = 8;
 
+/// The failure of a read that found no value, or that of another row.
+pub(crate) const WRONG_ANSWER: &str = "wrong answer";
+
 /// Connections that clients take in turn.
 #[derive(Debug)]
 struct Turns<L> {
@@ -156,14 +159,17 @@ impl ToNode {
             self.leaders.told(node, name, ShardId(shard), leader);
         }
     }
-}
 
-impl Connection for ToNode {
-    type Failure = String;
-
-    async fn call(&mut self, operation: &Operation) -> Result<(), String> {
+    /// Asks the row's leader, or the node that comes `further` places after it. Returns the
+    /// answer's headers.
+    pub(crate) async fn ask(
+        &self,
+        operation: &Operation,
+        further: usize,
+    ) -> Result<HeaderMap, String> {
         let (collection, key) = (COLLECTION.to_owned(), Bytes::from(operation.key()));
-        let node = self.leaders.endpoint(&collection, &key).unwrap_or(0);
+        let leader = self.leaders.endpoint(&collection, &key).unwrap_or(0);
+        let node = (leader + further) % self.nodes.len().max(1);
         let connection = self.nodes.get(node).ok_or("there is no such node")?;
         match operation.action {
             Action::Put => {
@@ -171,16 +177,24 @@ impl Connection for ToNode {
                 let put = kv::PutRequest { collection, key, value, condition: None };
                 let answer = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
                 self.told(node, &answer.headers);
-                Ok(())
+                Ok(answer.headers)
             }
             Action::Get => {
                 let get = kv::GetRequest { collection, key, stale: false };
                 let answer = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
                 self.told(node, &answer.headers);
-                checked(operation, answer.message.row.map(|row| row.value))
+                checked(operation, answer.message.row.map(|row| row.value)).map(|()| answer.headers)
             }
             Action::Append | Action::Range => Err(not_compared()),
         }
+    }
+}
+
+impl Connection for ToNode {
+    type Failure = String;
+
+    async fn call(&mut self, operation: &Operation) -> Result<(), String> {
+        self.ask(operation, 0).await.map(drop)
     }
 }
 
@@ -268,7 +282,7 @@ fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
     let value = value.as_deref().map(str::from_utf8);
     match value {
         Some(Ok(value)) if operation.is_value(value) && !value.is_empty() => Ok(()),
-        _ => Err("wrong answer".to_owned()),
+        _ => Err(WRONG_ANSWER.to_owned()),
     }
 }
 

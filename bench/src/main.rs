@@ -9,7 +9,9 @@
 //! * [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
-//! * [`heal`] measures how soon a wiped node is back, and what clients notice.
+//! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move;
+//!   [`phases`] tells what clients notice of either.
+//! * [`idle`] measures what a group costs that nobody asks.
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -29,11 +31,14 @@ mod echo;
 mod etcd;
 mod fill;
 mod front;
+mod grow;
 mod grpc;
 mod heal;
 mod https;
+mod idle;
 mod limits;
 mod ours;
+mod phases;
 mod ports;
 mod process;
 mod row;
@@ -74,7 +79,14 @@ enum Verb {
     Alone(alone::Alone),
     /// Wipes a node under load: how soon does it vote again, and what do clients notice?
     #[command(after_help = "Examples:\n  bench heal\n  bench heal --keys 10000 --seconds 2")]
-    Heal(heal::Heal),
+    Heal(phases::Setup),
+    /// Adds a group under load: how fast do shards move, and how long do their rows wait?
+    #[command(after_help = "Examples:\n  bench grow --rounds 3\n  bench grow --kill\n  \
+                            bench grow --keys 10000 --shard-bytes 200000000")]
+    Grow(grow::Grow),
+    /// Adds groups and asks nothing: what does each cost a node?
+    #[command(after_help = "Examples:\n  bench idle\n  bench idle --groups 16 --seconds 30")]
+    Idle(idle::Idle),
     /// Answers whatever it is asked: what the comparison runs as a process of its own.
     #[command(hide = true)]
     Echo(echo::Args),
@@ -123,7 +135,9 @@ fn main() -> ExitCode {
             Verb::Compare(compare) => compare.run().await,
             Verb::Against(against) => against.run().await,
             Verb::Alone(alone) => alone.run().await,
-            Verb::Heal(heal) => heal.run().await,
+            Verb::Heal(setup) => heal::run(&setup).await,
+            Verb::Grow(grow) => grow.run().await,
+            Verb::Idle(idle) => idle.run().await,
             Verb::Echo(args) => echo::serve(&args).await,
         }
         .map(|()| ExitCode::SUCCESS)

@@ -24,6 +24,7 @@ pub mod tally;
 pub mod target;
 pub mod workload;
 
+pub use latency::Latencies;
 pub use pace::Pace;
 pub use run::{Plan, Ran, Watch, run};
 pub use tally::Tally;

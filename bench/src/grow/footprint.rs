@@ -1,0 +1,62 @@
+//! Footprint: the most memory and disk that any one node was seen to take.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use tests::{Cluster, process};
+use tokio::time::sleep;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Bytes, by what takes them.
+#[derive(Default)]
+pub(super) struct Footprint(BTreeMap<String, u64>);
+
+impl Footprint {
+    pub(super) async fn look(&mut self, cluster: &Cluster) {
+        for node in cluster.running() {
+            self.note("memory, own", node.pid().and_then(process::anonymous_bytes));
+            self.note("memory, with maps", node.pid().and_then(process::resident_bytes));
+            self.note("disk, all files", Some(allocated(&node.data)));
+            let Ok(status) = node.status().await else { continue };
+            self.note("log", status.storage.and_then(|it| it.log_bytes));
+            for group in status.groups {
+                self.note(&format!("state of group {:>2}", group.gid), group.state_bytes);
+            }
+        }
+    }
+
+    /// Looks again and again.
+    pub(super) async fn follow(&mut self, cluster: &Cluster) -> Infallible {
+        loop {
+            self.look(cluster).await;
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn note(&mut self, what: &str, bytes: Option<u64>) {
+        let most = self.0.entry(what.to_owned()).or_default();
+        *most = bytes.unwrap_or_default().max(*most);
+    }
+
+    pub(super) fn print(before: &Self, peak: &Self, after: &Self) {
+        println!("MIB OF A NODE       BEFORE    PEAK   AFTER");
+        for what in peak.0.keys() {
+            let [before, peak, after] =
+                [before, peak, after].map(|it| it.0.get(what).map_or(0, |bytes| bytes >> 20));
+            println!("{what:<18} {before:>7} {peak:>7} {after:>7}");
+        }
+    }
+}
+
+/// Bytes of the blocks of everything in a directory. Files may go while it is read.
+fn allocated(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
+    }
+}

@@ -1,0 +1,130 @@
+//! Phases: what clients get before, during and after a change of the cluster.
+//!
+//! They ask over gRPC, puts and gets in equal parts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::cluster::{self, Order, Overview};
+use clap::Args;
+use load::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
+use tests::{Cluster, NODES, Options};
+use tokio::time::{sleep, timeout};
+
+use crate::doors::FILLERS;
+use crate::fill::fill;
+use crate::grpc::Streams;
+use crate::row::share;
+
+/// After so long a phase counts as stuck.
+const PHASE_MAX: Duration = Duration::from_secs(1800);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// How much the cluster holds, under what load.
+#[derive(Debug, Args)]
+pub(crate) struct Setup {
+    /// Rows that are there before the change.
+    #[arg(long, visible_alias = "rows", default_value_t = 1_000_000)]
+    pub(crate) keys: u32,
+    /// Bytes of each value.
+    #[arg(long, default_value_t = 100)]
+    value_bytes: usize,
+    /// Data groups.
+    #[arg(long, default_value_t = 2)]
+    groups: u32,
+    /// Clients, each with one call at a time.
+    #[arg(long, default_value_t = 64)]
+    clients: u32,
+    /// Seconds that are measured before the change, after as many to warm up.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+}
+
+impl Setup {
+    /// A cluster with its rows, and the addresses of its nodes.
+    pub(crate) async fn start(&self) -> Result<(Cluster, Vec<String>), String> {
+        let options = Options::default().groups(self.groups).replicas(NODES).alone();
+        let cluster = Cluster::start_with(options).await;
+        let bases: Vec<_> = cluster.clients().iter().map(|it| it.base().to_owned()).collect();
+        fill(&Streams::at(&bases, &cluster.ca)?, 0..self.keys, self.value_bytes, FILLERS).await?;
+        eprintln!("bench: {} rows of {} bytes", self.keys, self.value_bytes);
+        Ok((cluster, bases))
+    }
+
+    /// The load of a phase in which nothing changes.
+    pub(crate) fn plan(&self) -> Plan {
+        let Self { keys, value_bytes, clients, seconds, .. } = *self;
+        let mix = Mix { main: Action::Put, other: Action::Get, other_percent: 50 };
+        let workload = Workload { mix, keys, spread: Spread::Uniform, collections: 1, value_bytes };
+        let time = Duration::from_secs(seconds);
+        Plan { workload, clients, pace: Pace::at_once(), warmup: time, time }
+    }
+
+    /// Keeps the load up until `change` is over.
+    pub(crate) async fn ask_during<T>(
+        &self,
+        nodes: &impl Target<Connection: Connection<Failure = String>>,
+        change: impl Future<Output = Result<T, String>>,
+    ) -> Result<(Ran<String>, T), String> {
+        let plan = Plan { warmup: Duration::ZERO, time: PHASE_MAX, ..self.plan() };
+        let watch = Arc::new(Watch::default());
+        let (ran, changed) = tokio::join!(load::run(nodes, &plan, &watch), async {
+            let changed = change.await;
+            watch.stop();
+            changed
+        });
+        Ok((ran?, changed?))
+    }
+}
+
+/// Waits until a phase `is_over`.
+pub(crate) async fn until(mut is_over: impl AsyncFnMut() -> bool) -> Result<(), String> {
+    let over = timeout(PHASE_MAX, async {
+        while !is_over().await {
+            sleep(LOOK_EVERY).await;
+        }
+    });
+    over.await.map_err(|_late| format!("the change has not ended within {PHASE_MAX:?}"))
+}
+
+/// What one running node knows. Asking all would take processor time from them.
+pub(crate) async fn overview(cluster: &Cluster) -> Option<Overview> {
+    cluster.running().next()?.client.overview().await.ok()
+}
+
+/// Gives an order, and waits until it is carried out and no shard moves.
+pub(crate) async fn carry_out(cluster: &Cluster, order: &Order) -> Result<cluster::Plan, String> {
+    let plan = cluster.library().order(order, false).await.map_err(|error| error.to_string())?;
+    let rests = |it: Overview| it.has_done(order, &plan) && it.transfers.is_empty();
+    until(async || overview(cluster).await.is_some_and(rests)).await?;
+    Ok(plan)
+}
+
+/// Prints the phases, with their ratios to the first. A run in which calls failed has failed.
+pub(crate) fn report(phases: &[(&str, Ran<String>)]) -> Result<(), String> {
+    let Some((_, before)) = phases.first() else { return Ok(()) };
+    println!("PHASE    OP     PER S  RATIO  P99 MS  P99 R  FAILED");
+    for (phase, ran) in phases {
+        for action in [Action::Put, Action::Get] {
+            let [(rate, p99), first] = [ran, before].map(|ran| figures(ran, action));
+            let (op, ratio, p99_ratio) = (action.name(), share(rate, first.0), share(p99, first.1));
+            let failed = ran.tally.calls.get(&action).map_or(0, |calls| calls.failed);
+            println!(
+                "{phase:<8} {op:<4} {rate:>7.0} {ratio:>6.2} {p99:>7.1} {p99_ratio:>6.2} \
+                 {failed:>7}"
+            );
+        }
+    }
+    match phases.iter().find(|(_, ran)| ran.tally.failed() > 0) {
+        Some((phase, ran)) => Err(format!("calls failed ({phase}): {:?}", ran.tally.failures)),
+        None => Ok(()),
+    }
+}
+
+/// Calls per second, and their 99th percentile in milliseconds.
+#[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
+fn figures(ran: &Ran<String>, action: Action) -> (f64, f64) {
+    let Some(calls) = ran.tally.calls.get(&action) else { return (0.0, 0.0) };
+    let p99 = calls.ok.percentile(99.0).unwrap_or_default();
+    (share(calls.ok.count() as f64, ran.elapsed.as_secs_f64()), p99.as_secs_f64() * 1e3)
+}
