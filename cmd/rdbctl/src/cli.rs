@@ -2,12 +2,13 @@
 //!
 //! * [`target`] has the flags of every verb.
 //! * [`data`] reads and writes rows, [`cluster`] looks at nodes and groups,
-//!   [`change`] changes them, [`tool`] needs no cluster at all.
+//!   [`change`] and [`sharding`] change them, [`tool`] needs no cluster at all.
 //! * [`value`] parses durations, addresses and other values of flags.
 
 pub mod change;
 pub mod cluster;
 pub mod data;
+pub mod sharding;
 pub mod target;
 pub mod tool;
 pub mod value;
@@ -16,11 +17,12 @@ use clap::{Parser, Subcommand};
 
 pub use change::{ChangeFlags, NodeVerb, SettingsVerb};
 pub use cluster::{
-    Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, WorkloadKind,
+    Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, Watch, WorkloadKind,
 };
 pub use data::{
     Collections, Consistency, DataVerb, Find, Fresh, Get, Once, Order, Part, Put, Scan,
 };
+pub use sharding::{GroupVerb, LeadersVerb, ShardVerb};
 pub use target::{Form, Target, Verbosity};
 pub use tool::ToolVerb;
 
@@ -33,6 +35,7 @@ Examples:
   rdbctl scan users --prefix a             lists rows by key
   rdbctl status                            how the cluster is, on one screen
   rdbctl node drain db3                    moves its replicas to other nodes
+  rdbctl group add                         one more group, which takes its share of the shards
   rdbctl status -e db1:8080 --cacert ca.crt
 
 Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
@@ -41,7 +44,7 @@ of those nodes. `rdbctl config` shows what is used.
 
 A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
 
-/// Reads and writes rows of an rdb cluster, shows how it is, and changes its nodes.
+/// Reads and writes rows of an rdb cluster, shows how it is, and changes its nodes and groups.
 #[derive(Debug, Parser)]
 #[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
 pub struct Cli {

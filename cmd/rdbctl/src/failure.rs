@@ -9,6 +9,8 @@ use client::Error;
 use crate::exit::Exit;
 
 const STATUS: &str = "`rdbctl status` shows what is wrong";
+pub(crate) const ADD_A_GROUP: &str = "`rdbctl group add` makes one, which starts empty";
+pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards wait for";
 
 /// Why a verb did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,8 +31,10 @@ pub enum Asked<'a> {
     Read,
     /// A change, under this idempotency key.
     Write(&'a str),
-    /// A change of nodes or settings, which may be repeated as it is.
+    /// A change of the cluster, which may be repeated as it is.
     Order,
+    /// One more group, every time.
+    NewGroup,
 }
 
 impl Failure {
@@ -57,7 +61,9 @@ impl Failure {
             Error::NotApplied { code, message } => not_applied(code, message),
             Error::Unknown { .. } => (Exit::Unknown, again_hint(asked)),
             Error::Garbled { .. } => match asked {
-                Asked::Write(_) | Asked::Order => (Exit::Unknown, again_hint(asked)),
+                Asked::Write(_) | Asked::Order | Asked::NewGroup => {
+                    (Exit::Unknown, again_hint(asked))
+                }
                 Asked::Read => (
                     Exit::Failure,
                     "is every endpoint a node, or a proxy that asks one?".to_owned(),
@@ -117,7 +123,10 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
             (Exit::Conflict, "somebody wrote other bytes under that key: delete it by key first")
         }
         "no_such_node" => (Exit::NotFound, "`rdbctl node list` shows the nodes"),
-        "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl node list` shows the nodes"),
+        "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl status` shows the cluster"),
+        "no_such_group" => (Exit::NotFound, "`rdbctl group list` shows the groups"),
+        "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest"),
+        "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
         "upgrade_pending" => (Exit::Conflict, "nothing changed; ask again after the upgrade"),
         "not_text" => (Exit::Failure, "read it by the interface that wrote it"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor"),
@@ -142,6 +151,7 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
             "does a node run there? --endpoints or RDBCTL_ENDPOINTS lists the nodes",
         ),
         "busy" => (Exit::Limit, "the cluster has all it can do: try again later"),
+        "shard_moving" => (Exit::Unavailable, SEE_MOVES),
         "indexing" => (Exit::Unavailable, "the work goes on: try again later"),
         "no_answer" if message.contains("CertificateRequired") => {
             (Exit::Unreachable, "it asks for a certificate of yours: --cert and --key name it")
@@ -160,10 +170,14 @@ fn is_certificate_error(message: &str) -> bool {
     ["certificate", "UnknownIssuer"].iter().any(|word| message.contains(word))
 }
 
-fn again_hint(asked: Asked<'_>) -> String {
+/// What to do when the outcome is unknown.
+pub(crate) fn again_hint(asked: Asked<'_>) -> String {
     match asked {
         Asked::Read => STATUS.to_owned(),
         Asked::Order => format!("the same command is safe to repeat; {STATUS}"),
+        Asked::NewGroup => "look at `rdbctl group list` first: a group may have been made, and \
+                            the same command adds one more"
+            .to_owned(),
         Asked::Write(key) => format!(
             "the same command with --idempotency-key {key} within {} minutes \
              takes effect at most once",

@@ -7,8 +7,8 @@
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
 //! * [`run`] makes the calls; with [`mod@bench`] it makes many.
 //! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
-//!   [`change`] and [`settings`] turn answers into text, with sheets ([`sheet`]) and sizes
-//!   ([`size`]); [`failure`] turns errors into a message, a hint and one of the codes of [`exit`].
+//!   [`sharding`], [`change`] and [`settings`] turn answers into text, with sheets ([`sheet`]) and
+//!   sizes ([`size`]); [`failure`] turns errors into a message, a hint and a code of [`exit`].
 //!
 //! # Not here
 //!
@@ -32,6 +32,7 @@ pub mod overview;
 pub mod rows;
 pub mod run;
 pub mod settings;
+pub mod sharding;
 pub mod sheet;
 pub mod size;
 pub mod snapshot;

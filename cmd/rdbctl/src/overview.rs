@@ -1,6 +1,6 @@
-//! Overview: the cluster's nodes with their replicas, and its settings, as text. Pure.
+//! Overview: the cluster's nodes, groups and settings as text. Pure.
 
-use client::cluster::{Node, Overview, Role, Setting, Settings};
+use client::cluster::{Group, Node, Overview, Role, Setting, Settings};
 use serde::Serialize;
 use serde_json::json;
 
@@ -30,7 +30,7 @@ pub fn nodes(overview: &Overview, form: Form) -> String {
         Sheet::new(identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]));
     for Member { node, leads } in &members {
         let held = |roles: &[Role]| {
-            groups(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
+            list(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
         };
         let machine = node.machine.as_ref().map(|id| match form {
             Form::Table => id.chars().take(MACHINE_CHARS).collect(),
@@ -42,7 +42,7 @@ pub fn nodes(overview: &Overview, form: Form) -> String {
             or_dash(machine),
             node.state.to_string(),
             if node.reachable { "yes" } else { "no" }.to_owned(),
-            groups(leads.iter().copied()),
+            list(leads.iter().copied()),
             held(&[Role::Voter]),
             held(&[Role::Learner]),
             held(&[Role::Copying, Role::Waiting]),
@@ -58,8 +58,39 @@ fn leads(overview: &Overview, node: &Node) -> Vec<u32> {
     led.filter(|_| is_newest).map(|group| group.gid).collect()
 }
 
-fn groups(gids: impl Iterator<Item = u32>) -> String {
-    or_dash(gids.map(|gid| gid.to_string()).reduce(|all, gid| format!("{all},{gid}")))
+fn list(items: impl Iterator<Item = impl ToString>) -> String {
+    or_dash(items.map(|item| item.to_string()).reduce(|all, item| format!("{all},{item}")))
+}
+
+#[derive(Serialize)]
+struct Placed<'o> {
+    #[serde(flatten)]
+    group: &'o Group,
+    /// The nodes that have a replica, or are getting one.
+    nodes: Vec<&'o str>,
+}
+
+/// The groups, by id.
+#[must_use]
+pub fn groups(overview: &Overview, form: Form) -> String {
+    let mut sheet = Sheet::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
+    let mut objects = Vec::new();
+    for group in &overview.groups {
+        let holds = |node: &&Node| node.replicas.iter().any(|it| it.gid == group.gid);
+        let nodes = Vec::from_iter(overview.nodes.iter().filter(holds).map(|it| &*it.name));
+        sheet.add([
+            match (group.gid, form) {
+                (0, Form::Table) => "0 (meta)".to_owned(),
+                (gid, _) => gid.to_string(),
+            },
+            group.state.to_string(),
+            group.shards.to_string(),
+            or_dash(group.leader.as_ref()),
+            list(nodes.iter()),
+        ]);
+        objects.push(json!(Placed { group, nodes }));
+    }
+    sheet.render(form, || objects)
 }
 
 /// The settings.

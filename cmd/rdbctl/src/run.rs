@@ -4,6 +4,7 @@ mod bench;
 mod change;
 mod cluster;
 mod data;
+mod order;
 
 use std::future::Future;
 use std::io::{self, IsTerminal};

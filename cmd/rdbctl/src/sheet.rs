@@ -37,6 +37,12 @@ impl Sheet {
         self.rows.push(row);
     }
 
+    /// Whether it has no rows.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     /// The rows in the form asked for; `objects` are the same rows for programs.
     #[must_use]
     pub fn render(&self, form: Form, objects: impl FnOnce() -> Vec<Value>) -> String {

@@ -1,7 +1,7 @@
 //! Wait: what is missing before the cluster serves? Pure.
 
 use api::limits::SHARDS;
-use client::cluster::NodeState;
+use client::cluster::{GroupState, NodeState, WarningCode};
 use serde_json::json;
 
 use crate::change::steps_left;
@@ -11,7 +11,7 @@ use crate::status::Report;
 use crate::status::report::Node;
 
 /// What is missing; `None`: nothing. `nodes`: so many ready ones are enough;
-/// without it all that are known, an answer from every endpoint, and no step left.
+/// without it all that are known, an answer from every endpoint, and nothing that moves.
 #[must_use]
 pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
     // Reasons are the nodes' words.
@@ -19,6 +19,7 @@ pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
         .or_else(|| groups(report))
         .or_else(|| members(report, nodes))
         .or_else(|| steps_left(&report.steps).filter(|_| nodes.is_none()))
+        .or_else(|| report.resharding().filter(|_| nodes.is_none()))
         .as_deref()
         .map(visible)
 }
@@ -40,7 +41,7 @@ fn cluster(report: &Report) -> Option<String> {
 #[must_use]
 pub fn render(report: &Report, waited_ms: u128, form: Form) -> String {
     let (ready, known) = (ready(report), report.nodes.len());
-    let groups = report.groups.len();
+    let groups = report.groups.iter().filter(|group| group.leader.is_some()).count();
     match form {
         Form::Table | Form::Plain => {
             format!("{ready} of {known} nodes are ready, {groups} groups have leaders\n")
@@ -55,13 +56,15 @@ pub fn render(report: &Report, waited_ms: u128, form: Form) -> String {
 
 fn groups(report: &Report) -> Option<String> {
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
+    let has_none = report.warnings.iter().any(|it| it.code == WarningCode::NoGroups);
     // While the cluster is being founded, its groups appear one by one.
-    if shards < usize::from(SHARDS) {
+    if shards < usize::from(SHARDS) && !has_none {
         return Some(because(&format!("groups own {shards} of {SHARDS} shards yet"), report));
     }
     let leaderless: Vec<_> = report
         .groups
         .iter()
+        .filter(|group| group.state != GroupState::Forming)
         .filter(|group| group.leader.is_none() || group.spare.is_none())
         .map(|group| group.gid.to_string())
         .collect();

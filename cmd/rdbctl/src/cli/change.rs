@@ -33,7 +33,7 @@ Refused with exit code 6 if a group would fall below three voters: add a node fi
     #[command(after_help = "Examples:
   rdbctl node undrain db3
 
-It takes replicas only where they are missing; otherwise it becomes a spare.")]
+It takes missing replicas, then others until the nodes differ by at most one.")]
     Undrain(NodeChange),
     /// Remove a drained or dead node for good: its id never comes back.
     #[command(

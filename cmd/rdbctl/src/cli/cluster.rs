@@ -8,6 +8,7 @@ use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
 use crate::bench::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
 use crate::cli::change::{NodeVerb, SettingsVerb};
+use crate::cli::sharding::{GroupVerb, LeadersVerb, ShardVerb};
 use crate::cli::value::{bytes, duration, span};
 
 /// What can be done with the cluster.
@@ -32,6 +33,48 @@ To add a node, start `rdb node` on an empty directory with a member among its pe
 or run `rdb dev add-node`."
     )]
     Node(NodeVerb),
+    /// List, add, remove or keep data groups.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  rdbctl group list
+  rdbctl group add && rdbctl group remove 1
+
+A change waits until it is done, and goes on after Ctrl-C. All but `add` may be repeated."
+    )]
+    Group(GroupVerb),
+    /// Pin shards to a group, or unpin them.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  rdbctl shard move 17,40-63 --to 3
+  rdbctl shard unpin all"
+    )]
+    Shard(ShardVerb),
+    /// Show the shards that move: rows, bytes, rate, time left, and what they wait for.
+    #[command(after_help = "Examples:
+  rdbctl moves
+  rdbctl moves --watch                    again every second, until Ctrl-C
+  rdbctl moves -o json")]
+    Moves(Watch),
+    /// Show the map: groups with their nodes, shards with their groups.
+    #[command(after_help = "Examples:
+  rdbctl map
+  rdbctl map --number 12 -o json
+
+The last 100,000 changes are kept. Exit code 3 for a number that is older, or not reached yet.")]
+    Map {
+        /// The configuration with this number [default: the latest].
+        #[arg(long)]
+        number: Option<u64>,
+    },
+    /// Spread the leaders over the machines.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  rdbctl leaders balance"
+    )]
+    Leaders(LeadersVerb),
     /// Show or change the settings of the whole cluster.
     #[command(
         subcommand,
@@ -64,7 +107,7 @@ With -q only the endpoints that are not ready are shown: if all are, nothing.")]
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
 A node that no endpoint leads to counts as ready if another node reaches it. Without --nodes
-it also waits until no replica is on the move, and for dead nodes until they are removed.")]
+it also waits until no replica or shard moves, and for dead nodes until they are removed.")]
     Wait(Wait),
     /// Have each endpoint's node take a snapshot of its groups now, and wait until they are there.
     #[command(after_help = "Examples:
@@ -104,10 +147,18 @@ retries. Ctrl-C ends it early. Exit code 10 if something failed.")]
 #[derive(Debug, Args)]
 pub struct Status {
     /// Exit with 10 if something is wrong.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "watch")]
     pub check: bool,
+    /// Whether to show it again.
+    #[command(flatten)]
+    pub again: Watch,
+}
+
+/// The flags of a screen that can be watched.
+#[derive(Debug, Args)]
+pub struct Watch {
     /// Show it again and again, until Ctrl-C.
-    #[arg(long, conflicts_with = "check")]
+    #[arg(long)]
     pub watch: bool,
     /// How long to pause between two screens.
     #[arg(

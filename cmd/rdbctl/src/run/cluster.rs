@@ -5,18 +5,23 @@ use std::pin::pin;
 use std::time::Duration;
 
 use client::Error;
+use client::cluster::Order;
 use client::health::Probe;
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cli::{ClusterVerb, Form, Health, InspectKey, Snapshot, Status, Verbosity, Wait};
+use crate::cli::{
+    ClusterVerb, Form, Health, InspectKey, LeadersVerb, Snapshot, Status, Verbosity, Wait, Watch,
+};
 use crate::exit::Exit;
 use crate::failure::{Failure, silence};
 use crate::location::Location;
 use crate::output::{self, Progress};
-use crate::run::{Contact, Done, bench, change, deliver, read_failure, undelivered};
+use crate::run::{Contact, Done, bench, change, deliver, order, read_failure, undelivered};
+use crate::sheet::visible;
 use crate::snapshot::Round;
 use crate::status::{Report, list, problem, screen};
-use crate::{health, location, wait};
+use crate::{health, location, sharding, wait};
 
 /// Between two looks at a cluster that is waited for: a fraction of an election.
 pub(super) const WAIT_PAUSE: Duration = Duration::from_millis(200);
@@ -28,9 +33,18 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(2_200);
 pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Done, Failure> {
     let form = contact.form_or(Form::Table);
     match verb {
-        ClusterVerb::Status(args) if args.watch => watch(contact, args, form).await,
         ClusterVerb::Status(args) => status(contact, args, form).await,
         ClusterVerb::Node(verb) => change::node(contact, verb, form).await,
+        ClusterVerb::Group(verb) => change::group(contact, verb, form).await,
+        ClusterVerb::Shard(verb) => change::shard(contact, verb, form).await,
+        ClusterVerb::Moves(args) => moves(contact, args, form).await,
+        ClusterVerb::Map { number } => {
+            let map = contact.client.map(*number).await.map_err(read_failure)?;
+            Ok(sharding::map(&map, form).into())
+        }
+        ClusterVerb::Leaders(LeadersVerb::Balance(flags)) => {
+            order::carry_out(contact, &Order::BalanceLeaders, flags, form).await
+        }
         ClusterVerb::Cluster(verb) => change::settings(contact, verb, form).await,
         ClusterVerb::Nodes => Ok(list::nodes(&report(contact).await?, form).into()),
         ClusterVerb::Groups => Ok(list::groups(&report(contact).await?, form).into()),
@@ -43,6 +57,13 @@ pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Don
 }
 
 async fn status(contact: &Contact, args: &Status, form: Form) -> Result<Done, Failure> {
+    if args.again.watch {
+        let look = async || {
+            let report = Report::of(&contact.client.statuses().await);
+            screen::render(&report, &problem::problems(&report), form)
+        };
+        return watch(&args.again, look).await;
+    }
     let report = report(contact).await?;
     let problems = problem::problems(&report);
     let text = screen::render(&report, &problems, form);
@@ -83,18 +104,28 @@ fn all_silent<'s>(
     Some(Failure { message, ..read_failure((*first).clone()) })
 }
 
-/// Shows the status until Ctrl-C, or until nobody looks. Silence is shown as
+async fn moves(contact: &Contact, args: &Watch, form: Form) -> Result<Done, Failure> {
+    let look = async || contact.client.moves().await.map(|moves| sharding::moves(&moves, form));
+    if !args.watch {
+        return look().await.map(Done::from).map_err(read_failure);
+    }
+    let silent = |error| match form {
+        Form::Json | Form::Ndjson => format!("{}\n", json!({"silence": silence(&error)})),
+        Form::Table | Form::Plain => format!("no answer: {}\n", visible(&silence(&error))),
+    };
+    watch(args, async || look().await.unwrap_or_else(silent)).await
+}
+
+/// Shows a screen until Ctrl-C, or until nobody looks. Silence is shown as
 /// well: whoever watches wants to see the cluster come back.
-async fn watch(contact: &Contact, args: &Status, form: Form) -> Result<Done, Failure> {
+async fn watch(args: &Watch, look: impl AsyncFn() -> String) -> Result<Done, Failure> {
     let mut interrupt = pin!(tokio::signal::ctrl_c());
     let mut first = true;
     loop {
-        let seen = tokio::select! {
-            seen = contact.client.statuses() => seen,
+        let text = tokio::select! {
+            text = look() => text,
             _ = &mut interrupt => break,
         };
-        let report = Report::of(&seen);
-        let text = screen::render(&report, &problem::problems(&report), form);
         if output::screen(&text, first).map_err(undelivered)? == ControlFlow::Break(()) {
             break;
         }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use client::cluster::{NodeState, Role, Warning, WarningCode};
+use client::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use serde::Serialize;
 
+use crate::failure::{ADD_A_GROUP, SEE_MOVES};
 use crate::size::short;
 use crate::status::report::{Group, Node, Replica, Report};
 
@@ -52,8 +53,13 @@ pub fn problems(report: &Report) -> Vec<Problem> {
 /// The problem behind a warning, if it is one. A rolling upgrade is none, and a lost majority
 /// is judged from all answers together.
 pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
-    matches!(warning.code, WarningCode::NoSpare | WarningCode::SingleVoter)
-        .then(|| Problem::new(&warning.message, ADD_A_NODE))
+    let hint = match warning.code {
+        WarningCode::NoSpare | WarningCode::SingleVoter => ADD_A_NODE,
+        WarningCode::NoGroups => ADD_A_GROUP,
+        WarningCode::MovesFail => SEE_MOVES,
+        _ => return None,
+    };
+    Some(Problem::new(&warning.message, hint))
 }
 
 fn cluster(report: &Report, found: &mut Vec<Problem>) {
@@ -81,6 +87,7 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
             format!("group {gid} has no majority: {up} of {of} replicas are up"),
             bring_back(group, report),
         )),
+        (None, Some(_)) if group.state == GroupState::Forming => {}
         (None, Some(_)) => found.push(Problem::new(
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
             "an election takes about a second: look again, then into the nodes' logs",

@@ -3,17 +3,20 @@
 //! A node knows best about itself, a leader about its group. Where answers
 //! differ, the higher term is right, then the leader's own, then the one that
 //! has seen more committed.
-//! The newest overview says which nodes and replicas there are; release 0.1.0 gives none.
+//! The newest overview says which nodes, groups and replicas there are; release 0.1.0 gives none.
 
 use std::collections::BTreeMap;
 
-use client::cluster::{self, NodeState, Overview, Role, Settings, Step, Warning};
+use client::cluster::{
+    self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
+};
 use client::status::{
     GroupStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status, StorageStatus,
 };
 use serde::Serialize;
 
 use crate::failure::silence;
+use crate::sharding;
 
 /// The cluster, as the endpoints together know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -30,6 +33,8 @@ pub struct Report {
     pub settings: Option<Settings>,
     /// What is left to do until every replica is where it should be.
     pub steps: Vec<Step>,
+    /// The shards that are moving or will move.
+    pub transfers: Vec<Transfer>,
     /// What the nodes warn of.
     pub warnings: Vec<Warning>,
 }
@@ -75,6 +80,8 @@ pub struct Node {
 pub struct Group {
     /// Its id; 0 is the meta group.
     pub gid: u32,
+    /// Whether it comes, stays or goes.
+    pub state: GroupState,
     /// The node that leads it, if known.
     pub leader: Option<String>,
     /// The current term; `None` if no node with a replica was asked.
@@ -143,6 +150,7 @@ impl Report {
             nodes,
             settings: newest.map(|overview| overview.settings),
             steps: overview.steps.clone(),
+            transfers: overview.transfers.clone(),
             warnings: overview.warnings.clone(),
         }
     }
@@ -152,6 +160,12 @@ impl Report {
     pub fn may_miss_a_death(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
             && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
+    }
+
+    /// What groups and shards have left to do, on one line.
+    #[must_use]
+    pub fn resharding(&self) -> Option<String> {
+        sharding::left(self.groups.iter().map(|group| (group.gid, group.state)), &self.transfers)
     }
 
     /// Whether anybody answered at all.
@@ -246,7 +260,10 @@ fn groups(answers: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group
         overview.groups.iter().map(|group| (group.gid, Vec::new())).collect();
     for status in answers {
         for group in &status.groups {
-            views.entry(group.gid).or_default().push(View { from: &status.node, group });
+            // A node that lags may still run a group that has ended.
+            if overview.groups.is_empty() || views.contains_key(&group.gid) {
+                views.entry(group.gid).or_default().push(View { from: &status.node, group });
+            }
         }
     }
     views.iter().map(|(gid, views)| merged(*gid, views, nodes, overview)).collect()
@@ -278,13 +295,16 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     // Each replica measures itself: of several, the leader's counts.
     let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
     let heard = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
+    // While shards move, only the counts of one map add up.
+    let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
     let mut group = Group {
         gid,
+        state: listed.map(|it| it.state).unwrap_or_default(),
         leader,
         term: best.map(|it| it.term),
         committed: views.iter().map(|view| view.group.committed).max(),
         applied: best.map(|it| it.applied),
-        shards: best.map(|it| it.shards).or(listed.map(|it| it.shards)).unwrap_or(0),
+        shards: mapped.map(|it| it.shards).or(best.map(|it| it.shards)).unwrap_or(0),
         state_bytes: heard().filter_map(|group| group.state_bytes).max(),
         snapshot: heard().filter_map(|it| it.snapshot.as_ref()).max_by_key(|it| it.index).cloned(),
         ..Group::default()
@@ -314,8 +334,8 @@ fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[N
         .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
     let node = nodes.iter().find(|node| node.name == name);
     let was_asked = node.is_some_and(|node| node.ready.is_some());
-    // What a node had before it was wiped is no replica.
-    let is_there = own.is_some() || !was_asked;
+    // What a node had before it was wiped is no replica. Of a new group it may have yet to hear.
+    let is_there = own.is_some() || !was_asked || group.state == GroupState::Forming;
     let applied = known.and_then(|known| known.applied).filter(|_| is_there);
     // What it knows to be committed is in its log, even if it has yet to apply it.
     let has = own.map(|view| view.committed).or(applied);

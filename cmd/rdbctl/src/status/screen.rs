@@ -3,7 +3,7 @@
 //! For people one table of nodes, with a column per group for the replicas'
 //! lag, and one of groups, within about 100 columns. Programs get everything.
 
-use client::cluster::{Step, Warning, WarningCode};
+use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
 use serde::Serialize;
 
 use crate::change::steps_left;
@@ -45,6 +45,10 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
     if let Some(left) = steps_left(&report.steps) {
         text += &format!("replicas are moving; {}\n", visible(&left));
+    }
+    if let Some(left) = report.resharding() {
+        let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };
+        text += &format!("{moving}{}\n", visible(&left));
     }
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_sheet(report).table());
@@ -156,8 +160,10 @@ pub(super) fn group_sheet(report: &Report, form: Form) -> Sheet {
     let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
     let mut sheet = Sheet::new(positions.into_iter().chain(extent));
     for group in &report.groups {
+        let stays = matches!(group.state, GroupState::Active | GroupState::Unknown);
         let gid = match group.gid {
             0 => "0 (meta)".to_owned(),
+            gid if !stays && form == Form::Table => format!("{gid} ({})", group.state),
             gid => gid.to_string(),
         };
         let (up, voters) = group.voters_up();
@@ -232,6 +238,10 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
     }
     for Step { gid, node, action, .. } in &report.steps {
         lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
+    }
+    for Transfer { from, to, shards, stage, .. } in &report.transfers {
+        let (from, to) = (from.to_string(), to.to_string());
+        lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
     }
     for Warning { code, message } in mere_warnings(report) {
         lines.push(vec!["warning".to_owned(), code.to_string(), message.clone()]);

@@ -2,7 +2,8 @@
 
 use client::Error;
 use client::cluster::{
-    self, Action, NodeState, Overview, Removed, Role, Step, Warning, WarningCode,
+    self, Action, GroupState, NodeState, Overview, Removed, Role, Step, Transfer, Warning,
+    WarningCode,
 };
 use client::status::{
     GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status,
@@ -342,7 +343,12 @@ fn member(name: &str, node_id: u64, state: NodeState, roles: &[Role]) -> cluster
 fn overview() -> Overview {
     let voter = |(name, id)| member(name, id, NodeState::Active, &[Role::Voter; 2]);
     let spare = member("d", 4, NodeState::Spare, &[Role::Learner]);
-    let group = |gid, shards| cluster::Group { gid, leader: Some("a".to_owned()), shards };
+    let group = |gid, shards| cluster::Group {
+        gid,
+        leader: Some("a".to_owned()),
+        shards,
+        ..<_>::default()
+    };
     let nodes = NAMES.into_iter().zip(1..).map(voter).chain([spare]).collect();
     Overview { nodes, groups: vec![group(0, 0), group(1, 1024)], ..Overview::default() }
 }
@@ -417,4 +423,33 @@ fn a_missing_spare_is_a_problem_and_an_upgrade_only_a_warning() {
     let seen = [knowing("a", &Overview { warnings, ..overview() })];
     assert_eq!(wrongs(&seen), ["no_spare"]);
     assert!(shown(&seen, Form::Table).ends_with("\nwarning: upgrade_pending\n"));
+}
+
+#[test]
+fn a_group_that_forms_is_no_problem_and_its_shards_are_waited_for() {
+    let mut newer = Overview { version: 1, config: 9, ..overview() };
+    newer.groups.push(cluster::Group { gid: 7, state: GroupState::Forming, ..<_>::default() });
+    for node in &mut newer.nodes[..3] {
+        node.replicas.push(cluster::Replica { gid: 7, role: Role::Voter });
+    }
+    let shards = "512-1023".parse().unwrap();
+    newer.transfers.push(Transfer { from: 1, to: 7, shards, ..<_>::default() });
+    let seen = [knowing("d", &newer), knowing("a", &overview()), knowing("b", &overview())];
+    let (text, left) = (shown(&seen, Form::Table), "group 7 is forming; 512 shards left to move");
+    for part in ["\nhealthy; ", "\nshards are moving; ", left, "\n7 (forming) "] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert_eq!(missing(&Report::of(&seen), None).unwrap(), left);
+    assert_eq!(missing(&Report::of(&seen), Some(3)), None);
+}
+
+#[test]
+fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
+    let warnings = vec![Warning { code: WarningCode::NoGroups, message: "none".to_owned() }];
+    let mut newer = Overview { version: 1, config: 9, warnings, ..overview() };
+    newer.groups.pop();
+    newer.nodes.iter_mut().for_each(|node| node.replicas.truncate(1));
+    let seen = [knowing("a", &newer), knowing("b", &overview())];
+    assert_eq!(wrongs(&seen), ["none"]);
+    assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
 }

@@ -22,23 +22,27 @@ fn run(doors: &Doors, line: &str) -> (i32, String, String) {
     ran(&Vec::from_iter(line.split_whitespace().chain(["-e", &doors.endpoints])), b"")
 }
 
-/// A verb for `n1` that has given its order and waits.
-struct Waiting(Child, BufReader<ChildStderr>);
+/// A verb that has given its order and waits.
+pub(crate) struct Waiting(pub(crate) Child, BufReader<ChildStderr>);
 
 impl Waiting {
     fn start(verb: &str, endpoints: &str) -> Self {
-        let mut child = started(&["node", verb, "n1", "-e", endpoints]);
+        Self::saying(&["node", verb, "n1", "-e", endpoints], "1 step left: drop n1 from group 1")
+    }
+
+    pub(crate) fn saying(args: &[&str], first: &str) -> Self {
+        let mut child = started(args);
         let stderr = BufReader::new(child.stderr.take().unwrap());
         let mut waiting = Self(child, stderr);
-        assert_eq!(waiting.line(), "1 step left: drop n1 from group 1");
+        assert_eq!(waiting.line(), first);
         waiting
     }
 
-    fn line(&mut self) -> String {
+    pub(crate) fn line(&mut self) -> String {
         self.1.by_ref().lines().next().unwrap().unwrap()
     }
 
-    fn ends(mut self, code: i32, saying: &str) {
+    pub(crate) fn ends(mut self, code: i32, saying: &str) {
         let mut said = std::io::read_to_string(self.1).unwrap();
         self.0.stdout.take().unwrap().read_to_string(&mut said).unwrap();
         assert_eq!(self.0.wait().unwrap().code(), Some(code), "{said}");

@@ -9,7 +9,7 @@ use rdbctl::cli::{Collections, DataVerb, Form, Order, Verb};
 use crate::process::ran;
 
 /// What is promised, in the order of --help.
-const VERBS: [&str; 22] = [
+const VERBS: [&str; 27] = [
     "put",
     "get",
     "del",
@@ -20,6 +20,11 @@ const VERBS: [&str; 22] = [
     "collections",
     "status",
     "node",
+    "group",
+    "shard",
+    "moves",
+    "map",
+    "leaders",
     "cluster",
     "nodes",
     "groups",
@@ -128,6 +133,12 @@ fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
         &["scan", "c", "--limit", "0"],
         &["status", "--watch", "--check"],
         &["status", "--interval", "1s"],
+        &["group", "add", "--replicas", "0"],
+        &["group", "remove", "1", "--last"],
+        &["group", "remove", "1", "--confirm", "c1"],
+        &["shard", "move", "17"],
+        &["shard", "move", "1024", "--to", "1"],
+        &["shard", "unpin", ""],
         &["wait", "--nodes", "0"],
         &["bench", "--seconds", "0"],
         &["bench", "--seconds", "301"],

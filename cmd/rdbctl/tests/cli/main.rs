@@ -16,5 +16,6 @@ mod doors;
 mod fake;
 mod grammar;
 mod process;
+mod sharding;
 mod snapshot;
 mod tools;

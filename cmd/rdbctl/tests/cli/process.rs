@@ -44,15 +44,23 @@ pub fn ran(args: &[&str], stdin: &[u8]) -> (i32, String, String) {
 
 /// A node that gives every request this answer. Returns its address.
 pub fn node(status: &str, headers: &str, body: &str) -> String {
+    let body = body.to_owned();
+    answering(status, headers, move |_| body.clone())
+}
+
+/// The same with a body for each request.
+pub fn answering(
+    status: &str,
+    headers: &str,
+    body: impl Fn(&str) -> String + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let answer = format!(
-        "HTTP/1.1 {status}\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}",
-        body.len()
-    );
+    let head = format!("HTTP/1.1 {status}\r\n{headers}connection: close\r\n");
     thread::spawn(move || {
         for mut socket in listener.incoming().map_while(Result::ok) {
-            read_request(&mut socket);
+            let body = body(&read_request(&mut socket));
+            let answer = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
             let _answered = socket.write_all(answer.as_bytes());
         }
     });
@@ -61,15 +69,16 @@ pub fn node(status: &str, headers: &str, body: &str) -> String {
 
 /// Reads to the end of a request: closed with bytes unread, a socket resets the
 /// connection, and the answer may be lost.
-fn read_request(socket: &mut TcpStream) {
+fn read_request(socket: &mut TcpStream) -> String {
     let mut request = Vec::new();
     let mut some = [0; 16_384];
     while !is_whole(&request) {
         match socket.read(&mut some) {
             Ok(read @ 1..) => request.extend_from_slice(&some[..read]),
-            _ => return,
+            _ => break,
         }
     }
+    String::from_utf8_lossy(&request).into_owned()
 }
 
 fn is_whole(request: &[u8]) -> bool {
