@@ -227,7 +227,7 @@ fn holds_only_the_meta_group(node: &Node) {
     assert_eq!(column(&inspected(node, "votes")["votes"], "group"), json!([0, 1]));
     let drain = format!("mark node {} as draining", node.node_id);
     assert!(inspected(node, "log").to_string().contains(&drain));
-    assert_eq!(inspected(node, "state")["topology"][0]["level"], 1);
+    assert_eq!(inspected(node, "state")["topology"][0]["level"], api::topology::LEVEL);
     assert_eq!(inspected(node, "verify")["problems"], json!([]));
     let rebuilt = node.rebuild_state(1);
     assert_eq!(rebuilt.status.code(), Some(3), "{rebuilt:?}");
@@ -290,4 +290,23 @@ async fn a_folder_of_the_first_release_grows_once_dev_and_its_nodes_are_upgraded
     cluster.end_dev(Signal::SIGTERM);
     cluster.resume(&[]).await;
     assert_eq!(added(add_node(&cluster, &[]))["node_id"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dev_starts_again_with_the_groups_that_are_left_and_inspect_shows_their_past() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    cluster.node(0).client.ok(&Command::put("dev", "moved")).await;
+    cluster.order(Order::AddGroup { replicas: None }).await;
+    let log = inspected(cluster.node(0), "log").to_string();
+    for entry in ["add a group", "from group 1 to 2", "\"freeze\"", "(the last)", "commit move"] {
+        assert!(log.contains(entry), "{entry} in {log}");
+    }
+    let last = Some(cluster.cluster_id.clone());
+    for (gid, last, owned) in [(1, None, json!(["0-1023"])), (2, last, json!([]))] {
+        cluster.order(Order::RemoveGroup { gid, last }).await;
+        assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
+        assert_eq!(column(&inspected(cluster.node(0), "state")["shards"], "owned"), owned);
+        assert_eq!(inspected(cluster.node(0), "verify")["problems"], json!([]));
+        cluster.resume(&[]).await;
+    }
 }
