@@ -1,4 +1,4 @@
-//! Cluster: shows and changes nodes and the cluster's settings.
+//! Cluster: shows and changes nodes, groups, shards and the cluster's settings.
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
@@ -15,13 +15,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Applied;
-pub use api::ShardSet;
 pub use api::cluster::{
     Action, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Order, Overview,
     Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
     WarningCode,
 };
 pub use api::reshard::Size;
+pub use api::shard::BadShards;
+pub use api::{ShardId, ShardSet};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use reqwest::{Method, StatusCode, Url};
@@ -45,7 +46,7 @@ const OLD_ANSWERS_MAX: u32 = 3;
 const UPGRADE_PENDING: &str = "upgrade_pending";
 
 impl Client {
-    /// Nodes, replicas and settings. All endpoints are asked and the newest answer counts,
+    /// Nodes, groups and settings. All endpoints are asked and the newest answer counts,
     /// because a node that is cut off keeps answering with what it knew.
     pub async fn overview(&self) -> Result<Overview, Error> {
         let shared = &*self.shared;
@@ -64,42 +65,32 @@ impl Client {
     }
 
     /// Has the cluster take an order, or with `dry_run` say what it would do. Returns before the
-    /// work is done: [`Overview::has_done`] tells when it is. An order may be repeated.
+    /// work is done: [`Overview::has_done`] tells when it is.
+    ///
+    /// An order may be repeated, but each call with [`Order::AddGroup`] asks for one more group.
+    /// To repeat that safely after [`Error::Unknown`], use [`Client::with_idempotency_key`].
     pub async fn order(&self, order: &Order, dry_run: bool) -> Result<Plan, Error> {
         let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
-        let (body, group) = (|json: Value| json.to_string().into_bytes(), &mut String::new());
-        if let Order::RemoveGroup { gid, .. } | Order::KeepGroup(gid) = order {
-            *group = gid.to_string();
+        if let Order::RemoveGroup { last: Some(id), .. } = order {
+            query.extend([("last", "true"), ("confirm", id)]);
         }
-        let (what, method, path, body) = match order {
-            Order::Drain(name) => ("drain", Method::POST, vec!["nodes", name, "drain"], vec![]),
-            Order::Undrain(name) => {
-                ("undrain", Method::POST, vec!["nodes", name, "undrain"], vec![])
+        let (what, method, path): (_, _, &[&str]) = match order {
+            Order::Drain(name) => ("drain", Method::POST, &["nodes", name, "drain"]),
+            Order::Undrain(name) => ("undrain", Method::POST, &["nodes", name, "undrain"]),
+            Order::Remove(name) => ("remove", Method::DELETE, &["nodes", name]),
+            Order::Set(_) => ("set", Method::PATCH, &["cluster", "settings"]),
+            Order::AddGroup { .. } => ("add group", Method::POST, &["groups"]),
+            Order::RemoveGroup { gid, .. } => {
+                ("remove group", Method::DELETE, &["groups", &gid.to_string()])
             }
-            Order::Remove(name) => ("remove", Method::DELETE, vec!["nodes", name], vec![]),
-            Order::Set(all) => ("set", Method::PATCH, vec!["cluster", "settings"], patch(all)),
-            Order::AddGroup { replicas } => {
-                ("add group", Method::POST, vec!["groups"], body(json!({"replicas": replicas})))
+            Order::KeepGroup(gid) => {
+                ("keep group", Method::POST, &["groups", &gid.to_string(), "keep"])
             }
-            Order::RemoveGroup { last, .. } => {
-                query.extend(last.iter().flat_map(|id| [("last", "true"), ("confirm", id)]));
-                ("remove group", Method::DELETE, vec!["groups", group], vec![])
-            }
-            Order::KeepGroup(_) => {
-                ("keep group", Method::POST, vec!["groups", group, "keep"], vec![])
-            }
-            Order::Pin { shards, to } => (
-                "move",
-                Method::POST,
-                vec!["shards", "move"],
-                body(json!({"shards": shards, "to": to})),
-            ),
-            Order::Unpin(shards) => {
-                ("unpin", Method::POST, vec!["shards", "unpin"], body(json!({"shards": shards})))
-            }
-            Order::BalanceLeaders => ("balance", Method::POST, vec!["leaders", "balance"], vec![]),
+            Order::Pin { .. } => ("move", Method::POST, &["shards", "move"]),
+            Order::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
+            Order::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
-        self.manage(what, method, &path, &body, &query).await
+        self.manage(what, method, path, &body(order), &query).await
     }
 
     /// The configuration with this number, or the latest.
@@ -114,7 +105,7 @@ impl Client {
         self.manage("moves", Method::GET, &["moves"], &[], &[]).await
     }
 
-    /// Retries a request to a route that release 0.1.0 lacks.
+    /// Retries a request to a route that earlier releases lack, under one idempotency key.
     async fn manage<T: DeserializeOwned>(
         &self,
         what: &str,
@@ -148,10 +139,12 @@ impl Client {
     }
 }
 
-/// Orders the overviews of several nodes: by version, then by how many nodes each one hears.
+/// Orders the overviews of several nodes: by the changes that each knows of, those of the map
+/// included, then by how many nodes it hears.
 #[must_use]
 pub fn freshness(overview: &Overview) -> (u64, usize) {
-    (overview.version, overview.nodes.iter().filter(|node| node.reachable).count())
+    let changes = overview.version.saturating_add(overview.config);
+    (changes, overview.nodes.iter().filter(|node| node.reachable).count())
 }
 
 /// The refusals that one call has met.
@@ -175,8 +168,7 @@ impl Refusals {
         let retryable = *answers < OLD_ANSWERS_MAX || self.last.is_some();
         let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
         let message = format!(
-            "an older release runs on {names}, which cannot show or change the cluster's nodes: \
-             upgrade every node"
+            "an older release runs on {names}, which does not know this request: upgrade every node"
         );
         let trouble = Trouble::refused(Applied::No, false, retryable);
         Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
@@ -189,10 +181,17 @@ fn at(mut url: Url, path: &[&str]) -> Url {
     url
 }
 
-fn patch(settings: &[Setting]) -> Vec<u8> {
-    let fields = settings.iter().map(|setting| match setting {
+fn body(order: &Order) -> Vec<u8> {
+    let field = |setting: &Setting| match setting {
         Setting::Replicas(replicas) => ("replicas", json!(replicas)),
         Setting::ReplaceAfterMs(millis) => ("replace_after_ms", json!(millis)),
-    });
-    fields.collect::<Value>().to_string().into_bytes()
+    };
+    let body: Value = match order {
+        Order::Set(settings) => settings.iter().map(field).collect(),
+        Order::AddGroup { replicas } => json!({"replicas": replicas}),
+        Order::Pin { shards, to } => json!({"shards": shards, "to": to}),
+        Order::Unpin(shards) => json!({"shards": shards}),
+        _ => return Vec::new(),
+    };
+    body.to_string().into_bytes()
 }

@@ -1,8 +1,11 @@
-//! Orders: changes of nodes, through endpoints that are dead, old or behind.
+//! Orders: changes of the cluster, through endpoints that are dead, old or behind.
 
-use api::Refusal;
+use std::time::Duration;
+
+use api::service::{Failure, OutsideId};
+use api::{GroupId, Refusal, RequestId, ShardId};
 use client::Error;
-use client::cluster::{NodeState, Order};
+use client::cluster::{NodeState, Order, Overview, freshness};
 
 use crate::cluster::{Cluster, builder, impostor, nobody};
 use crate::fake::Mishap;
@@ -53,4 +56,69 @@ async fn the_newest_overview_counts() {
     // On a busy machine an answer may come too late to count.
     let versions = [client.overview().await, client.overview().await].map(|it| it.unwrap().version);
     assert!(versions.contains(&2), "{versions:?}");
+}
+
+#[test]
+fn of_two_overviews_of_one_version_that_with_the_later_map_is_newer() {
+    let with = |config| freshness(&Overview { version: 4, config, ..Overview::default() });
+    assert!(with(8) > with(7));
+}
+
+#[tokio::test]
+async fn orders_about_groups_and_shards_arrive_as_they_were_given() {
+    let cluster = Cluster::start(1).await;
+    let (client, shards) = (cluster.client(), "17,40-63".parse().unwrap());
+    for order in [
+        Order::AddGroup { replicas: None },
+        Order::AddGroup { replicas: Some(3) },
+        Order::RemoveGroup { gid: 2, last: None },
+        Order::RemoveGroup { gid: 2, last: Some("c1".into()) },
+        Order::KeepGroup(2),
+        Order::Pin { shards, to: 3 },
+        Order::Unpin(shards),
+        Order::BalanceLeaders,
+    ] {
+        for dry_run in [false, true] {
+            client.order(&order, dry_run).await.unwrap();
+            assert_eq!(cluster.fake.orders.lock().pop(), Some((order.clone(), dry_run)));
+        }
+    }
+}
+
+#[tokio::test]
+async fn maps_and_moves_are_read() {
+    let cluster = Cluster::start(1).await;
+    cluster.fake.map.lock().number = 7;
+    cluster.fake.moves.lock().seconds_left = Some(3);
+    let client = cluster.client();
+    assert_eq!(client.moves().await.unwrap().seconds_left, Some(3));
+    assert_eq!(client.map(None).await.unwrap().number, 7);
+    let error = client.map(Some(6)).await.unwrap_err();
+    assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_such_map"), "{error}");
+}
+
+#[tokio::test]
+async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refused() {
+    let cluster = Cluster::start(2).await;
+    let lost = Refusal::Unknown { group: GroupId::META, waited: Duration::ZERO };
+    let refused = Failure::ChangeRefused("too few nodes answer".into());
+    cluster.fake.plan([Mishap::RunThenFail(lost.into()), Mishap::Fail(refused)]);
+    let client = cluster.client().with_idempotency_key("k");
+    let added = client.order(&Order::AddGroup { replicas: None }, false).await;
+    assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
+    let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
+    assert_eq!(cluster.fake.last_call.lock().unwrap().request_id, Some(id));
+}
+
+#[tokio::test]
+async fn a_moving_shard_is_asked_again_and_a_cluster_without_groups_is_not() {
+    let cluster = Cluster::start(2).await;
+    let mishaps = [Failure::ShardMoving { shard: ShardId(7) }, Failure::NoGroups].map(Mishap::Fail);
+    cluster.fake.plan(mishaps.iter().chain(&mishaps).cloned());
+    let called = cluster.client().put("c", "k", "v").await.unwrap_err();
+    let streamed = cluster.builder().stream().unwrap().put("c", "k", "v").await.unwrap_err();
+    for error in [called, streamed] {
+        assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_groups"), "{error}");
+    }
+    assert_eq!(cluster.fake.calls(), 4);
 }
