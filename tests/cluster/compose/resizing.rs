@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use api::cluster::{NodeState, Overview};
+use api::cluster::{Node, Overview, Role};
 use tests::compose::Compose;
 use tests::deadline::until;
 use tests::workload::{Size, Workload};
@@ -16,8 +16,8 @@ const CHANGE_MAX: Duration = Duration::from_secs(120);
 /// Light, so that the script has a processor too.
 const LOAD: Size = Size { writers: 1, soloists: 2, readers: 1, keys: 8 };
 
-/// The manual's block, under load. In between, the new nodes take replicas, and one is removed
-/// by hand and made anew.
+/// The manual's block, under load. The new nodes take replicas by themselves. In between, one is
+/// removed by hand and made anew.
 pub async fn five_become_seven_and_five(compose: &Compose) {
     let lines = readme::manual(doors::RESIZING, &doors::places());
     let (grow, shrink) = lines.split_at(2);
@@ -37,8 +37,6 @@ pub async fn five_become_seven_and_five(compose: &Compose) {
     let seven = has_nodes(compose, &client, 7).await;
     assert!(seven.node("rdb_replica_6").unwrap().node_id > first, "{seven:?}");
 
-    let seven = order(&client, "PATCH", "/v1/cluster/settings", r#"{"replicas":7}"#).await;
-    assert!(seven.nodes.iter().all(|node| node.state == NodeState::Active), "{seven:?}");
     run(shrink);
     has_nodes(compose, &client, NODES).await;
 
@@ -56,9 +54,11 @@ fn processes(compose: &Compose) -> (Vec<String>, usize) {
     (names.map(show).collect(), compose.docker_logs(&compose.proxy()).matches("New worker").count())
 }
 
-/// The cluster, the engine, HAProxy, the gateway and Prometheus's list agree on the number.
+/// The cluster, the engine, HAProxy, the gateway and Prometheus's list agree on the number,
+/// and every node votes in some data group.
 async fn has_nodes(compose: &Compose, client: &Client, count: usize) -> Overview {
-    let overview = at_rest(client, 0).await;
+    let works = |node: &Node| node.replicas.iter().any(|it| it.gid != 0 && it.role == Role::Voter);
+    let overview = at_rest(client, |overview| overview.nodes.iter().all(works)).await;
     assert_eq!(overview.nodes.len(), count, "{overview:?}");
     assert_eq!(overview.warnings, []);
     let all = compose.docker(&["ps", "--all", "--quiet", "--filter", "name=rdbtest_rdb_replica_"]);
@@ -74,8 +74,8 @@ async fn has_nodes(compose: &Compose, client: &Client, count: usize) -> Overview
 
 /// Removes node 6 through the proxy. Returns the id that it had.
 async fn a_removed_node_stays_up(compose: &Compose, client: &Client) -> u64 {
-    let drained = order(client, "POST", "/v1/nodes/rdb_replica_6/drain", "").await;
-    order(client, "DELETE", "/v1/nodes/rdb_replica_6", "").await;
+    let drained = order(client, "POST", "/v1/nodes/rdb_replica_6/drain").await;
+    order(client, "DELETE", "/v1/nodes/rdb_replica_6").await;
     let node = compose.node(6);
     until("the node to say that it is removed", CHANGE_MAX, async || {
         let asked = Command::new("docker").args(["exec", &node, "rdbctl", "health"]).output();
@@ -90,18 +90,18 @@ async fn a_removed_node_stays_up(compose: &Compose, client: &Client) -> u64 {
 }
 
 /// Gives an order through the proxy, and waits until no step is left.
-async fn order(client: &Client, method: &str, path: &str, body: &'static str) -> Overview {
-    let answer = client.request(method, path, body).await.unwrap();
+async fn order(client: &Client, method: &str, path: &str) -> Overview {
+    let answer = client.request(method, path, "").await.unwrap();
     assert!(matches!(answer.status, 200 | 202), "{method} {path}: {}", answer.text());
     let plan: api::cluster::Plan = serde_json::from_str(&answer.text()).unwrap();
-    at_rest(client, plan.version).await
+    at_rest(client, |overview| overview.knows(&plan)).await
 }
 
-async fn at_rest(client: &Client, version: u64) -> Overview {
+async fn at_rest(client: &Client, is_wanted: impl Fn(&Overview) -> bool) -> Overview {
     until("the cluster to be at rest", CHANGE_MAX, async || {
         let text = client.page("/v1/cluster").await.unwrap().text();
         let overview: Overview = serde_json::from_str(&text).unwrap();
-        let rests = overview.version >= version && overview.steps.is_empty();
+        let rests = is_wanted(&overview) && overview.steps.is_empty();
         if rests { Ok(overview) } else { Err(text) }
     })
     .await
