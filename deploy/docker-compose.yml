@@ -18,7 +18,7 @@ x-node: &node
   stop_signal: SIGTERM
   stop_grace_period: 20s
   mem_limit: ${RDB_NODE_MEMORY:-1g}
-  # Counts threads: several for each processor.
+  # Counts threads: several for each processor, and two for each of up to 64 groups.
   pids_limit: 1024
   logging: &logging
     driver: json-file

@@ -58,7 +58,7 @@ groups:
 
       - alert: RdbRequestsFail
         expr: |
-          sum(rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_leader|not_ready|outcome_unknown|proxy_clock|stopping|timeout"}[5m]))
+          sum(rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|shard_moving|stopping|timeout"}[5m]))
             / sum(rate(rdb_requests_total[5m])) > 0.01
         for: 5m
         labels:
@@ -148,7 +148,7 @@ groups:
           summary: "An upgrade is not finished"
           description: >-
             Some nodes may still run an older release; until they are upgraded or removed, no
-            node joins or is replaced. rdbctl status names them.
+            group changes, and beside 0.1.0 no node does. rdbctl status names them.
           runbook: docs/operations.md#upgrade
 
       - alert: RdbChangeStalls
@@ -164,6 +164,31 @@ groups:
             A join, drain or replacement is not done. rdbctl status shows the steps that are
             left, and what they wait for.
           runbook: docs/operations.md#a-replica-is-behind
+
+      - alert: RdbNoGroups
+        expr: |
+          max(rdb_cluster_warnings{code="no_groups"}
+            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "The cluster has no data group"
+          description: The last one was removed, so every write is refused. Run rdbctl group add.
+          runbook: docs/operations.md#the-last-group
+
+      - alert: RdbMovesFail
+        expr: |
+          max(rdb_cluster_warnings{code="moves_fail"}
+            unless on (instance) rdb_cluster_warnings{code="no_majority"} > 0
+            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Shards cannot move"
+          description: Moves between two groups are aborted again and again. rdbctl moves says why.
+          runbook: docs/operations.md#shards-do-not-move
 
   - name: rdb-storage
     rules:

@@ -360,7 +360,7 @@ tests:
               summary: An upgrade is not finished
               description: >-
                 Some nodes may still run an older release; until they are upgraded or removed, no
-                node joins or is replaced. rdbctl status names them.
+                group changes, and beside 0.1.0 no node does. rdbctl status names them.
               runbook: docs/operations.md#upgrade
 
   - name: a change does not end
@@ -387,3 +387,41 @@ tests:
                 A join, drain or replacement is not done. rdbctl status shows the steps that are
                 left, and what they wait for.
               runbook: docs/operations.md#a-replica-is-behind
+
+  - name: the last group is removed
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_warnings{code="no_groups", instance="n0"}'
+        values: '1x20 0x9'
+      - series: 'rdb_cluster_version{instance="n0"}'
+        values: '7x30'
+    alert_rule_test:
+      - { eval_time: 25m, alertname: RdbNoGroups }
+      - eval_time: 15m
+        alertname: RdbNoGroups
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: The cluster has no data group
+              description: >-
+                The last one was removed, so every write is refused. Run rdbctl group add.
+              runbook: docs/operations.md#the-last-group
+
+  - name: moves keep failing
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_warnings{code="moves_fail", instance="n0"}'
+        values: '1x20 0x9'
+      - series: 'rdb_cluster_version{instance="n0"}'
+        values: '7x30'
+    alert_rule_test:
+      - { eval_time: 25m, alertname: RdbMovesFail }
+      - eval_time: 15m
+        alertname: RdbMovesFail
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: Shards cannot move
+              description: >-
+                Moves between two groups are aborted again and again. rdbctl moves says why.
+              runbook: docs/operations.md#shards-do-not-move

@@ -54,13 +54,14 @@ pub(super) fn message(refused: Refused) -> kv::Refused {
 }
 
 /// Clients that retry by themselves do so after `UNAVAILABLE`; never say it of what may
-/// have taken effect.
+/// have taken effect, or of what waits for an operator.
 fn code(refused: &Refused) -> Code {
     match refused.status {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
         StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => Code::FailedPrecondition,
         StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,
         StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,
+        StatusCode::SERVICE_UNAVAILABLE if !refused.retryable => Code::FailedPrecondition,
         StatusCode::SERVICE_UNAVAILABLE if refused.applied == Applied::No => Code::Unavailable,
         StatusCode::SERVICE_UNAVAILABLE => Code::DeadlineExceeded,
         _ => Code::InvalidArgument,
@@ -69,10 +70,17 @@ fn code(refused: &Refused) -> Code {
 
 #[cfg(test)]
 mod tests {
-    use api::GroupId;
-    use api::Refusal;
+    use api::service::Failure;
+    use api::{GroupId, Refusal, ShardId};
 
     use super::*;
+
+    #[test]
+    fn a_moving_shard_is_unavailable_and_a_cluster_without_groups_is_not() {
+        let code = |failure| code(&Refused::by_service(&failure, true));
+        assert_eq!(code(Failure::ShardMoving { shard: ShardId(7) }), Code::Unavailable);
+        assert_eq!(code(Failure::NoGroups), Code::FailedPrecondition);
+    }
 
     #[test]
     fn what_may_have_run_is_never_unavailable() {

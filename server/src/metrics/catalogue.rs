@@ -106,11 +106,15 @@ metrics! {
          for nodes (peer), the one that the proxy showed last (proxy).";
 
     CLUSTER_VERSION: Gauge "rdb_cluster_version" [],
-        "Grows with every change of nodes, replicas or settings that this node knows of.";
+        "Grows with every change of nodes, groups, replicas or settings that this node knows of.";
     NODES: Gauge "rdb_cluster_nodes" ["state"],
         "Nodes of the cluster by state, as this node knows them.";
     STEPS: Gauge "rdb_cluster_steps_pending" [],
         "Steps that are left until every replica is where it should be.";
+    GROUPS: Gauge "rdb_cluster_groups" ["state"],
+        "Data groups of the cluster by state, as this node knows them.";
+    SHARDS: Gauge "rdb_cluster_shards_pending" [],
+        "Shards that are moving to another group, or wait for their turn.";
     WARNINGS: Gauge "rdb_cluster_warnings" ["code"],
         "What an operator should see to, by kind; rdbctl status has the messages.";
 

@@ -1,10 +1,11 @@
 //! Page: which figure is shown under which name?
 
-use api::cluster::{NodeState, WarningCode};
+use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::figures::{Figures, GroupFigures};
 use api::meter::Distribution;
 use api::service::Service;
 use api::status::Status;
+use api::{GroupId, ShardSet};
 
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Dialect, Exposition};
@@ -91,6 +92,14 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
         }
     }
     page.optional(&metric::STEPS, overview.map(|it| it.steps.len()));
+    let mut groups = page.family(&metric::GROUPS);
+    if let Some(overview) = overview {
+        for state in GroupState::ALL {
+            let data = overview.groups.iter().filter(|group| group.gid != GroupId::META.0);
+            groups.sample(&[&state.to_string()], data.filter(|it| it.state == *state).count());
+        }
+    }
+    page.optional(&metric::SHARDS, overview.map(shards_pending));
     let mut warnings = page.family(&metric::WARNINGS);
     if let Some(overview) = overview {
         for code in WarningCode::ALL {
@@ -98,6 +107,11 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
             warnings.sample(&[&code.to_string()], count);
         }
     }
+}
+
+/// A shard that moves twice counts once.
+fn shards_pending(overview: &Overview) -> usize {
+    overview.transfers.iter().fold(ShardSet::default(), |all, it| all | it.shards).len()
 }
 
 fn of_consensus(page: &mut Exposition, figures: &Figures) {

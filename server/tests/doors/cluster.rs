@@ -1,8 +1,8 @@
-//! Cluster: the routes for nodes and settings.
+//! Cluster: the routes for nodes, groups, shards and settings.
 
 use std::time::Duration;
 
-use api::cluster::{NodeState, Order, Setting};
+use api::cluster::{Group, GroupState, NodeState, Order, Setting, Transfer};
 use api::service::{Failure, OutsideId};
 use api::{GroupId, Refusal, RequestId};
 use serde_json::json;
@@ -11,6 +11,7 @@ use crate::fake::Mishap;
 use crate::harness::{Answer, Node, start, start_with};
 
 const DRAIN: &str = "POST /v1/nodes/n1/drain";
+const MOVE: &str = "POST /v1/shards/move";
 const SET: &str = "PATCH /v1/cluster/settings";
 
 async fn ask(node: &Node, line: &str, body: &str, headers: &[(&str, &str)]) -> Answer {
@@ -71,9 +72,28 @@ async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
         ("GET /v1/nodes/n1/drain", "", 405),
         ("DELETE /v1/nodes/n1/drain", "", 405),
         ("DELETE /v1/nodes", "", 405),
+        ("POST /v1/groups", r#"{"replica":3}"#, 400),
+        ("POST /v1/groups?last=true&confirm=c1", "", 400),
+        ("DELETE /v1/groups/1?last=true", "", 400),
+        ("DELETE /v1/groups/1?confirm=c1", "", 400),
+        ("DELETE /v1/groups/1?last=false&confirm=c1", "", 400),
+        ("DELETE /v1/groups/1?last=true&confirm=", "", 400),
+        ("DELETE /v1/groups/one", "", 400),
+        ("DELETE /v1/groups/4294967297", "", 400),
+        ("DELETE /v1/groups/1/keep", "", 405),
+        (MOVE, r#"{"shards":"1"}"#, 400),
+        ("POST /v1/shards/unpin", r#"{"shards":"1","to":2}"#, 400),
+        ("GET /v1/leaders/balance", "", 405),
+        ("GET /v1/map?number=-1", "", 400),
+        ("GET /v1/moves?number=1", "", 400),
     ] {
         let answer = ask(&node, line, body, &[]).await;
-        assert_eq!((answer.status, answer.header("rdb-applied")), (status, Some("no")), "{body}");
+        let said = (answer.status, answer.header("rdb-applied"));
+        assert_eq!(said, (status, Some("no")), "{line} {body}");
+    }
+    for shards in [r#""""#, r#"",""#, r#""9-3""#, "[]", "[65537]", "1024", "-1", "1.5", "null"] {
+        let body = format!(r#"{{"shards":{shards},"to":1}}"#);
+        assert_eq!(ask(&node, MOVE, &body, &[]).await.status, 400, "{shards}");
     }
     assert_eq!(ask(&node, DRAIN, "", &[("origin", "https://other.invalid")]).await.status, 403);
     assert_eq!(node.fake.calls(), 0);
@@ -84,6 +104,7 @@ async fn a_refusal_has_its_status_and_code() {
     let node = start().await;
     for (failure, status) in [
         (Failure::NoSuchNode { name: "x".into(), nodes: vec![] }, 404),
+        (Failure::NoSuchGroup { gid: 9, groups: vec![1] }, 404),
         (Failure::ChangeRefused("add a node".into()), 409),
         (Failure::UpgradePending { nodes: vec!["n2".into()] }, 409),
         (Refusal::NoLeader { group: GroupId(0) }.into(), 503),
@@ -109,4 +130,37 @@ async fn a_wait_holds_a_permit_until_the_work_is_done_or_its_time_is_over() {
         node.fake.becomes(NodeState::Drained);
     });
     assert_eq!((done.status, &done.json()["steps"]), (200, &json!([])));
+}
+
+#[tokio::test]
+async fn shards_are_a_list_a_number_or_an_array() {
+    let node = start().await;
+    for (shards, list) in
+        [(json!("17, 40-63"), "17,40-63"), (json!(0), "0"), (json!([3, 2]), "2-3")]
+    {
+        ask(&node, MOVE, &json!({"shards": shards, "to": 3}).to_string(), &[]).await;
+        let order = Order::Pin { shards: list.parse().unwrap(), to: 3 };
+        assert_eq!(node.fake.orders.lock().pop(), Some((order, false)));
+    }
+}
+
+#[tokio::test]
+async fn a_group_is_added_once_it_has_formed_and_has_its_shards() {
+    let node = start().await;
+    node.fake.becomes(NodeState::Active);
+    let transfer = Transfer { from: 1, to: 3, shards: "5-9".parse().unwrap(), ..<_>::default() };
+    for (state, transfers, status) in [
+        (GroupState::Forming, vec![], 202),
+        (GroupState::Active, vec![transfer], 202),
+        (GroupState::Active, vec![], 200),
+    ] {
+        let groups = vec![Group { gid: 3, state, ..Group::default() }];
+        if let Some(overview) = &mut node.fake.known.lock().as_mut().unwrap().cluster {
+            (overview.groups, overview.transfers) = (groups.clone(), transfers.clone());
+        }
+        let answer = ask(&node, "POST /v1/groups", "", &[]).await;
+        assert_eq!((answer.status, &answer.json()["group"]), (status, &json!(3)));
+        assert_eq!(answer.json()["transfers"], json!(transfers));
+        assert_eq!(node.get("/v1/groups").await.json(), json!({"groups": groups}));
+    }
 }

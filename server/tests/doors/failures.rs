@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use api::service::Failure;
-use api::{GroupId, Refusal};
+use api::{GroupId, Refusal, ShardId};
 use serde_json::json;
 
 use crate::fake::Mishap;
@@ -18,7 +18,7 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
     let node = start().await;
     let group = GroupId(2);
     let waited = Duration::from_secs(1);
-    let cases: [(Failure, u16, &str, &str); 14] = [
+    let cases: [(Failure, u16, &str, &str); 16] = [
         (Refusal::NoLeader { group }.into(), 503, "no", "no leader available"),
         (Refusal::NotLeader { group, leader: None }.into(), 503, "no", "no leader available"),
         (Refusal::Expired { group, waited }.into(), 503, "no", "group 2 did not take"),
@@ -46,6 +46,8 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
         (Failure::IdReused, 422, "no", "this idempotency key"),
         (Failure::IdExpired, 409, "unknown", "this request is older"),
         (Failure::TooManyCollections { limit: 7 }, 409, "no", "too many collections"),
+        (Failure::NoGroups, 503, "no", "the cluster has no data group"),
+        (Failure::ShardMoving { shard: ShardId(7) }, 503, "no", "shard 7 is between"),
         (Failure::BadCursor, 400, "no", "the cursor"),
         (Failure::Indexing, 503, "no", "the collection's value index"),
     ];

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::cluster::{NodeState, Overview, Warning, WarningCode};
+use api::cluster::{Group, GroupState, NodeState, Overview, Transfer, Warning, WarningCode};
 use api::figures::{
     Figures, GroupFigures, LogFigures, RaftFigures, ScrubFigures, SpaceFigures, StateFigures,
 };
@@ -103,11 +103,18 @@ async fn a_node_counts_states_steps_and_warnings_until_it_is_removed() {
         how(node.fake.known.lock().as_mut().unwrap().cluster.as_mut().unwrap());
     };
     change(|it| it.warnings.push(Warning { code: WarningCode::NoSpare, message: String::new() }));
+    change(|it| {
+        let group = |gid| Group { gid, state: GroupState::Active, ..Group::default() };
+        let transfer = |list: &str| Transfer { shards: list.parse().unwrap(), ..<_>::default() };
+        (it.groups, it.transfers) = ([0, 1].map(group).into(), ["1-4", "4-6"].map(transfer).into());
+    });
     let samples = scrape(&node).await;
     assert_eq!(samples[r#"rdb_cluster_nodes{state="draining"}"#], 1.0);
     assert_eq!(samples[r#"rdb_cluster_nodes{state="dead"}"#], 0.0);
     assert_eq!(samples[r#"rdb_cluster_warnings{code="no_spare"}"#], 1.0);
     assert_eq!(samples["rdb_cluster_steps_pending"], 1.0);
+    assert_eq!(samples[r#"rdb_cluster_groups{state="active"}"#], 1.0);
+    assert_eq!(samples["rdb_cluster_shards_pending"], 6.0);
     change(|it| it.nodes.clear());
     assert!(!scrape(&node).await.keys().any(|series| series.starts_with("rdb_cluster")));
 }
