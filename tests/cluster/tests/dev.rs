@@ -307,6 +307,11 @@ async fn dev_starts_again_with_the_groups_that_are_left_and_inspect_shows_their_
         assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
         assert_eq!(column(&inspected(cluster.node(0), "state")["shards"], "owned"), owned);
         assert_eq!(inspected(cluster.node(0), "verify")["problems"], json!([]));
-        cluster.resume(&[]).await;
+        cluster.spawn_dev(&[]);
+        let file = cluster.directory().join("dev.json");
+        until("dev.json", READY_MAX, async || {
+            fs::metadata(&file).map_err(|_absent| cluster.dev_output())
+        })
+        .await;
     }
 }
