@@ -55,7 +55,7 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 18] = [
+pub(crate) const EXPECTED: [Expected; 20] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -77,6 +77,19 @@ pub(crate) const EXPECTED: [Expected; 18] = [
         bug: "owner-unchecked",
         layer: units("state", "data::tests::scripts::scripts_answer_as_they_are_written"),
         says: &["only an owned shard"],
+    },
+    Expected {
+        bug: "requests-left-behind",
+        layer: units(
+            "state",
+            "data::tests::moves::t13_a_retry_finds_its_first_attempt_in_the_new_group",
+        ),
+        says: &["tests/moves"],
+    },
+    Expected {
+        bug: "both-groups-active",
+        layer: units("state", "data::tests::moves::one_group_at_most_serves_a_shard"),
+        says: &["tests/moves"],
     },
     Expected { bug: "snapshot-without-dedup", layer: sim(8), says: &["(convergence)"] },
     Expected { bug: "retry-without-id", layer: sim(8), says: &["(exactly_once)"] },

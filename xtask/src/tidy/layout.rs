@@ -32,7 +32,7 @@ const PRODUCT: [&str; 13] = [
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
 /// Everything in `raft/src`.
-const RAFT: [&str; 9] = [
+const RAFT: [&str; 10] = [
     "lib.rs",
     "campaign/",
     "membership/",
@@ -40,6 +40,7 @@ const RAFT: [&str; 9] = [
     "placement/",
     "replication/",
     "request/",
+    "sharding/",
     "snapshot/",
     "transport/",
 ];
