@@ -1,15 +1,15 @@
-//! Change: a node joins, is drained or is removed, as an operator would have it.
+//! Change: nodes, groups and shards change as an operator would have it.
 //!
 //! An order is repeated until a node has taken it. From then on the cluster is only watched:
 //! the work must end by itself, whoever dies meanwhile. Every error here says that it did not.
 
 use std::time::{Duration, Instant};
 
-use api::cluster::{Order, Overview, Plan, Setting};
+use api::cluster::{Map, Order, Overview, Plan, Setting};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::member::REMOVED;
+use crate::member::{Member, REMOVED};
 use crate::plan::GUEST;
 use crate::stand::Stand;
 
@@ -84,6 +84,12 @@ impl Stand {
         rests.map(drop).map_err(|why| format!("not at rest after {CHANGE_MAX:?}: {why}"))
     }
 
+    /// The same, and until shards and groups rest.
+    pub(crate) async fn until_settled(&self) -> Result<(), String> {
+        let rests = self.wait_settled(CHANGE_MAX).await;
+        rests.map(drop).map_err(|why| format!("not settled after {CHANGE_MAX:?}: {why}"))
+    }
+
     /// Waits until the newest overview shows `what`.
     pub(crate) async fn until(
         &self,
@@ -104,25 +110,22 @@ impl Stand {
         }
     }
 
-    async fn carry_out(&self, order: &Order) -> Result<(), String> {
+    /// Gives an order, and waits until it is done.
+    pub(crate) async fn carry_out(&self, order: &Order) -> Result<(), String> {
         let plan = self.give(order).await?;
         self.until(&format!("{order:?}"), |overview| overview.has_done(order, &plan)).await
     }
 
     /// Asks one node after the other, the guest first. A refusal may pass: a node that has
     /// just come back is not heard by all at once.
-    async fn give(&self, order: &Order) -> Result<Plan, String> {
-        let (method, path, body) = request(order);
+    pub(crate) async fn give(&self, order: &Order) -> Result<Plan, String> {
         let (start, mut last) = (Instant::now(), "no answer".to_owned());
         while start.elapsed() < CHANGE_MAX {
             for member in self.members().rev() {
-                let asked = member.node.client.request(method, &path, body.clone());
-                if let Ok(Ok(answer)) = timeout(ANSWER_MAX, asked).await {
-                    last = format!("{} {}", answer.status, answer.text());
-                    if matches!(answer.status, 200 | 202) {
-                        let plan = serde_json::from_slice(&answer.body);
-                        return plan.map_err(|error| format!("{order:?}: {error} in {last}"));
-                    }
+                match timeout(ANSWER_MAX, member.order(order)).await {
+                    Ok(Some(Ok(plan))) => return Ok(plan),
+                    Ok(Some(Err(answer))) => last = answer,
+                    Ok(None) | Err(_) => {}
                 }
                 sleep(LOOK_EVERY).await;
             }
@@ -131,12 +134,38 @@ impl Stand {
     }
 }
 
+impl Member {
+    /// Gives it an order once. Returns its plan or whatever else it answers, if it does.
+    pub(crate) async fn order(&self, order: &Order) -> Option<Result<Plan, String>> {
+        let (method, path, body) = request(order);
+        let answer = self.node.client.request(method, &path, body).await.ok()?;
+        let plan = serde_json::from_slice(&answer.body).ok();
+        let plan = plan.filter(|_| matches!(answer.status, 200 | 202));
+        Some(plan.ok_or_else(|| format!("{} {}", answer.status, answer.text())))
+    }
+
+    /// The latest map, if it can tell.
+    pub(crate) async fn map(&self) -> Option<Map> {
+        serde_json::from_slice(&self.node.client.page("/v1/map").await.ok()?.body).ok()
+    }
+}
+
 /// An order's method, path and body.
 fn request(order: &Order) -> (&'static str, String, String) {
+    let post = |path: &str, body: Value| ("POST", path.to_owned(), body.to_string());
     match order {
         Order::Drain(name) => ("POST", format!("/v1/nodes/{name}/drain"), String::new()),
         Order::Undrain(name) => ("POST", format!("/v1/nodes/{name}/undrain"), String::new()),
         Order::Remove(name) => ("DELETE", format!("/v1/nodes/{name}"), String::new()),
+        Order::AddGroup { replicas } => post("/v1/groups", json!({"replicas": replicas})),
+        Order::RemoveGroup { gid, last } => {
+            let query = last.as_ref().map(|id| format!("?last=true&confirm={id}"));
+            ("DELETE", format!("/v1/groups/{gid}{}", query.unwrap_or_default()), String::new())
+        }
+        Order::KeepGroup(gid) => ("POST", format!("/v1/groups/{gid}/keep"), String::new()),
+        Order::Pin { shards, to } => post("/v1/shards/move", json!({"shards": shards, "to": to})),
+        Order::Unpin(shards) => post("/v1/shards/unpin", json!({"shards": shards})),
+        Order::BalanceLeaders => ("POST", "/v1/leaders/balance".to_owned(), String::new()),
         Order::Set(settings) => {
             let fields = settings.iter().map(|setting| match setting {
                 Setting::Replicas(replicas) => ("replicas", json!(replicas)),

@@ -232,7 +232,7 @@ fn read(answer: &Answer, action: &Action) -> Result<Reply, String> {
             let row = (version > 0).then(|| row(answer, version)).transpose()?;
             Ok(Reply::Done { row, mismatch: true })
         }
-        // Too old to tell, busy, lost by the proxy, no leader or late, unknown, no room.
+        // Too old to tell, busy, lost by the proxy, no leader, moving or late, unknown, no room.
         (409 | 429 | 502 | 503 | 504 | 507, None) => match answer.header("rdb-applied") {
             "no" => Ok(Reply::NotApplied(answer.text())),
             "unknown" => Ok(Reply::Unknown(answer.text())),

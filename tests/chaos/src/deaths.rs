@@ -2,10 +2,12 @@
 //!
 //! First empty nodes become a cluster, dying on the way. Then clients write, and scene
 //! after scene one or two nodes die, each at its moment; some are killed again and
-//! again while they recover. Then they die while nodes join and leave. At the end all is
-//! healed, read back and compared, as after any run of chaos.
+//! again while they recover. Then they die while nodes join and leave, and while shards
+//! move. All is healed, read back and compared, as after any run of chaos. The last groups
+//! are removed after that, because the rows go with them.
 
 mod changes;
+mod shards;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use self::shards::Relay;
 use crate::client::Client;
 use crate::front::Front;
 use crate::moment::{Moment, Scene};
@@ -27,7 +30,7 @@ use crate::run::{self, Ran};
 use crate::scene::{LOG_KEEP_ENTRIES, Role};
 use crate::stand::Stand;
 
-/// Data groups of every cluster.
+/// Data groups of every cluster, until shards move.
 const GROUPS: u32 = 2;
 /// Markers that a node writes when it starts: one per group, the meta group too.
 const MARKERS: u64 = GROUPS as u64 + 1;
@@ -100,7 +103,8 @@ pub async fn run(
         let seed = reaper.dice.random();
         clients.spawn(Client::new(Arc::clone(&stand.stage), seed).run());
     }
-    let rest = moments.iter().filter(|moment| !of_founding(moment));
+    let rest =
+        moments.iter().filter(|moment| !of_founding(moment) && !moment.scene.is_resharding());
     let (changes, rest): (Vec<Moment>, _) = rest.partition(|moment| moment.scene.is_change());
     reaper.all(rest).await;
     if !changes.is_empty() {
@@ -109,9 +113,16 @@ pub async fn run(
         }
         reaper.revive(&Vec::from_iter(0..HOSTS)).await;
     }
-    let Reaper { hits, relapses, .. } = reaper;
+    let mut relay = Relay::new(&mut reaper, moments);
+    if let Err(why) = Box::pin(relay.reshard()).await {
+        stand.stage.violated(why);
+    }
     run::heal(stand, &mut clients, &say).await;
     run::finish(stand, &say).await;
+    if let Err(why) = Box::pin(relay.close()).await {
+        stand.stage.violated(why);
+    }
+    let Reaper { hits, relapses, .. } = reaper;
     let goal = Goal { ops: OPS_MIN, ..Goal::default() };
     Ok(Died { ran: run::into_ran(plan.seed, goal, stand), hits, relapses })
 }

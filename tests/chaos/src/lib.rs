@@ -15,6 +15,7 @@
 //!   [`stage`] what came of it; a third of them make [`calls`] over gRPC.
 //! * [`stand`] is all of them; [`strike`] does one fault; [`run`] does a whole plan.
 //! * [`change`] adds, drains and removes nodes; [`topology`] checks where replicas are then.
+//! * [`reshard`] moves shards and changes groups all the while; [`census`] counts their rows.
 //! * [`moment`] is a point at which a process of another build dies, and the [`scene`]
 //!   that brings it there; [`deaths`] is a run of them.
 //!
@@ -35,6 +36,7 @@
 //! vocabulary.
 
 pub mod calls;
+pub mod census;
 pub mod change;
 pub mod client;
 pub mod clock;
@@ -48,6 +50,7 @@ pub mod holding;
 pub mod member;
 pub mod moment;
 pub mod plan;
+pub mod reshard;
 pub mod rota;
 pub mod rules;
 pub mod run;

@@ -86,7 +86,7 @@ async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
     let stand = Stand::start(&plan, root.path())?;
     let say = |text: &str| eprintln!("chaos: {:>6.1}s {text}", start.elapsed().as_secs_f64());
     let ran = run::run(&plan, &stand, say).await;
-    let Ran { history, violations } = match ran {
+    let (Ran { history, violations }, resharded) = match ran {
         Ok(ran) => ran,
         Err(why) => {
             let kept = root.keep();
@@ -104,6 +104,7 @@ async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
         report.push_str(&format!("{finding}\n"));
     }
     report.push_str(&format!("installed: {}\n", Tally::of_faults(&history)));
+    report.push_str(&format!("resharded: {resharded}\n"));
     let line = format!("chaos: seed={} seconds={} {verdict}", args.seed, args.seconds);
     report.push_str(&line);
     if let Some(path) = &args.history {

@@ -1,5 +1,6 @@
 //! Member: one node's process, and why it may end.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -143,6 +144,13 @@ impl Member {
         let gone = if data.exists() { fs::remove_dir_all(data) } else { Ok(()) };
         let made = gone.and_then(|()| fs::create_dir(data));
         made.map_err(|error| format!("{}: {error}", data.display()))
+    }
+
+    /// The groups that have a folder on its disk.
+    #[must_use]
+    pub fn stored_groups(&self) -> BTreeSet<u32> {
+        let folders = fs::read_dir(self.node.data.join("state")).into_iter().flatten().flatten();
+        folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok()).collect()
     }
 
     /// Its process.

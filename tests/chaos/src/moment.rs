@@ -40,6 +40,16 @@ pub enum Scene {
     Drain,
     /// It takes them again.
     Undrain,
+    /// The target of a move is gone while its shards are frozen.
+    Abort,
+    /// Busy shards move there and back.
+    Move,
+    /// A group is added.
+    Grow,
+    /// A group is removed.
+    Shrink,
+    /// The last groups are removed, and another is added.
+    Close,
 }
 
 /// A point in a scene.
@@ -52,7 +62,7 @@ pub struct Moment {
 }
 
 impl Scene {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 19] = [
         Self::Founding,
         Self::Start,
         Self::PowerLoss,
@@ -67,6 +77,11 @@ impl Scene {
         Self::Remove,
         Self::Drain,
         Self::Undrain,
+        Self::Abort,
+        Self::Move,
+        Self::Grow,
+        Self::Shrink,
+        Self::Close,
     ];
 
     /// What histories call it.
@@ -87,6 +102,11 @@ impl Scene {
             Self::Remove => "remove",
             Self::Drain => "drain",
             Self::Undrain => "undrain",
+            Self::Abort => "abort",
+            Self::Move => "move",
+            Self::Grow => "grow",
+            Self::Shrink => "shrink",
+            Self::Close => "close",
         }
     }
 
@@ -94,6 +114,12 @@ impl Scene {
     #[must_use]
     pub fn is_change(self) -> bool {
         matches!(self, Self::Join | Self::Remove | Self::Drain | Self::Undrain)
+    }
+
+    /// Whether its groups change or its shards move in it.
+    #[must_use]
+    pub fn is_resharding(self) -> bool {
+        matches!(self, Self::Abort | Self::Move | Self::Grow | Self::Shrink | Self::Close)
     }
 
     /// How many nodes may be set to die in it at once, each at a moment of its own.
@@ -155,6 +181,7 @@ impl Moment {
             (Scene::Election | Scene::Snapshot, _) => dice.random_range(1..=2),
             (Scene::Founding | Scene::Truncation | Scene::Install | Scene::Stop, _) => 1,
             (Scene::Join | Scene::Remove | Scene::Drain | Scene::Undrain, _) => 1,
+            (Scene::Abort | Scene::Move | Scene::Grow | Scene::Shrink | Scene::Close, _) => 1,
         }
     }
 }
@@ -213,6 +240,21 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
             &[Scene::Drain]
         }
         P::LearnerAdded | P::ReplicaCaughtUp | P::JointLeft => &[Scene::Undrain],
+        P::MoveAborted | P::MoveCancelled => &[Scene::Abort],
+        P::MoveBegun
+        | P::MoveReceiving
+        | P::MoveSending
+        | P::MoveImported
+        | P::MoveFrozen
+        | P::MoveComplete
+        | P::MoveCommitted
+        | P::MoveActivated
+        | P::MoveReleased
+        | P::MoveCleared
+        | P::MoveFinished => &[Scene::Move],
+        P::GroupOpened | P::GroupPrepared => &[Scene::Grow],
+        P::GroupEnded | P::GroupLogDeleted => &[Scene::Shrink],
+        P::GroupClosed => &[Scene::Close],
     }
 }
 

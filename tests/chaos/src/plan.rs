@@ -67,7 +67,7 @@ pub struct Slow {
 /// What nodes are told.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Data groups.
+    /// Data groups at the founding.
     pub groups: u32,
     /// Replicas of each group.
     pub replicas: usize,

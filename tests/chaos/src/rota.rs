@@ -4,12 +4,14 @@
 //! new one after some requests, or when too many of them ended unknown, and has only
 //! so many clients at a time.
 
+use api::{ShardSet, shard};
 use oracle::workload;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::plan::Load;
+use crate::stage::COLLECTION;
 
 /// More at once, and a search for a linearization does not end.
 const AT_ONCE_MAX: u64 = 10;
@@ -94,6 +96,13 @@ impl Rota {
                 *row = fresh;
             }
         }
+    }
+
+    /// The shards of the rows in use.
+    #[must_use]
+    pub fn shards(&self) -> ShardSet {
+        let shared = self.shared.lock();
+        shared.rows.iter().map(|row| shard::of_key(COLLECTION, row.key.as_bytes())).collect()
     }
 
     /// Every row there was.

@@ -1,6 +1,6 @@
 //! Run: one cluster, one plan, from founding to the last read.
 //!
-//! First things break while clients write. Then everything is healed, and the
+//! First things break while clients write and shards move. Then everything is healed, and the
 //! cluster has a bounded time to serve again and to make its replicas equal. Then
 //! every row is read, through every node and from every replica, and replicas are
 //! compared by their digests.
@@ -9,16 +9,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oracle::{Digest, Header, History, Line, Plan as Goal};
+use oracle::{Digest, Header, History, Line, Plan as Goal, Tally};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tests::replicas::{self, Replica};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::census::Census;
 use crate::client::Client;
 use crate::front::Front;
 use crate::plan::{NODES, Plan, Planned};
+use crate::reshard::{self, Resharder};
 use crate::stand::Stand;
 use crate::{search, topology};
 
@@ -33,6 +35,8 @@ const HURRIED: Duration = Duration::from_millis(500);
 const RUN_MAX: u32 = 2;
 /// How long a healed cluster may take until it serves, and until its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
+/// Scans of all shards, of which a run must show one in so many seconds.
+const SCANS: (&str, u64) = ("scans", 15);
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 100;
 /// How long clients may take to end, with every repetition.
@@ -54,22 +58,44 @@ pub struct Ran {
     pub violations: Vec<String>,
 }
 
-/// Does the plan. `say` is told what happens.
+/// Does the plan, and counts what happened to shards and groups. `say` is told what happens.
 ///
 /// # Errors
 ///
 /// If there is nothing to judge: the cluster was never founded.
-pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<Ran, String> {
+pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<(Ran, Tally), String> {
     let founded = stand.wait_whole(FOUNDING).await?;
     say(&format!("founded in {founded:.1?}"));
     stand.front.iter().for_each(Front::open);
     let mut clients = JoinSet::new();
     let mut dice = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
+    let mut census = Census::write(stand, SmallRng::from_rng(&mut dice)).await?;
+    let mut resharder = Resharder::new(stand, SmallRng::from_rng(&mut dice));
     for _ in 0..plan.clients {
         clients.spawn(Client::new(Arc::clone(&stand.stage), dice.random()).run());
     }
     let begin = plan.run.mul_f64(dice.random_range(0.0..0.5));
     clients.spawn(search::search(Arc::clone(&stand.stage), begin, dice));
+    tokio::select! {
+        () = strike_all(plan, stand, &say) => {}
+        never = resharder.run() => match never {},
+        never = census.run() => match never {},
+    }
+    let mut seen = resharder.seen;
+    seen.add(SCANS.0, census.scans);
+    for (what, seconds) in reshard::REQUIRED.into_iter().chain([SCANS]) {
+        let (found, planned) = (seen.get(what), plan.run.as_secs() / seconds);
+        if found < planned {
+            stand.stage.violated(format!("{found} {what}, of {planned} planned"));
+        }
+    }
+    heal(stand, &mut clients, &say).await;
+    finish(stand, &say).await;
+    Ok((into_ran(plan.seed, plan.goal(), stand), seen))
+}
+
+/// Does the faults, and waits until clients have asked enough.
+async fn strike_all(plan: &Plan, stand: &Stand, say: &impl Fn(&str)) {
     let start = Instant::now();
     for planned in &plan.faults {
         sleep(if start.elapsed() > planned.due + HURRIED { HURRIED } else { planned.calm }).await;
@@ -92,9 +118,6 @@ pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<Ran, 
     while stand.stage.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
         sleep(LOOK_EVERY).await;
     }
-    heal(stand, &mut clients, &say).await;
-    finish(stand, &say).await;
-    Ok(into_ran(plan.seed, goal, stand))
 }
 
 /// Nothing breaks any more: the cluster must serve, and its replicas become equal.
@@ -112,6 +135,9 @@ pub(crate) async fn heal(stand: &Stand, clients: &mut JoinSet<()>, say: &impl Fn
             break;
         }
         sleep(LOOK_EVERY).await;
+    }
+    if let Err(why) = stand.until_settled().await {
+        stand.stage.violated(why);
     }
     stand.stage.recorder.end_run();
     join(stand, clients, ENDING, "the clients").await;
@@ -140,6 +166,9 @@ pub(crate) async fn finish(stand: &Stand, say: &impl Fn(&str)) {
             break;
         }
         sleep(LOOK_EVERY).await;
+    }
+    if let Err(why) = stand.check_shards().await {
+        stand.stage.violated(why);
     }
     if let Some(how) = stand.front.as_ref().and_then(Front::ended) {
         stand.stage.violated(format!("the proxy ended: {how}"));

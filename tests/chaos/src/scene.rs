@@ -55,7 +55,16 @@ impl Stand {
         let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
         let Some(first) = roles.first() else { return Ok(()) };
         match first.moment.scene {
-            Scene::Founding | Scene::Join | Scene::Remove | Scene::Drain | Scene::Undrain => {
+            Scene::Founding
+            | Scene::Join
+            | Scene::Remove
+            | Scene::Drain
+            | Scene::Undrain
+            | Scene::Abort
+            | Scene::Move
+            | Scene::Grow
+            | Scene::Shrink
+            | Scene::Close => {
                 unreachable!("these go on after a death, and `deaths` plays them")
             }
             Scene::Start => self.restart_armed(roles).await,
@@ -172,12 +181,11 @@ impl Stand {
     async fn depose(&self, victims: &[usize]) {
         self.until_ready(victims).await;
         let start = Instant::now();
-        for gid in (0..=self.data_groups().count()).cycle() {
+        for gid in self.groups().into_iter().cycle() {
             let alive = victims.iter().any(|&n| self.member(n).runs());
             if !alive || start.elapsed() > DEATH_MAX {
                 return;
             }
-            let gid = u32::try_from(gid).unwrap_or_default();
             let leader = timeout(ELECTION, self.leader(gid)).await;
             let Ok(Ok(leader)) = leader else { continue };
             if !victims.contains(&leader) {
@@ -246,7 +254,7 @@ impl Stand {
     /// Makes a node's markers say that it was open on another boot of the machine.
     fn forge_boot(&self, n: usize) -> Result<(), String> {
         let data = &self.member(n).node.data;
-        for gid in 0..=self.data_groups().count() {
+        for gid in self.member(n).stored_groups() {
             let path = data.join("state").join(gid.to_string()).join("marker");
             tests::marker::forge_boot(&path).map_err(|why| format!("{}: {why}", path.display()))?;
         }

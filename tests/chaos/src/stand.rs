@@ -43,8 +43,10 @@ pub struct Stand {
     pub front: Option<Front>,
     /// The node whose clock is slow all the time, if one's is.
     pub slow: Option<usize>,
-    groups: u32,
-    replicas: usize,
+    /// Whoever holds it is the only one to give orders about groups and shards.
+    pub(crate) resharding: tokio::sync::Mutex<()>,
+    /// `cluster.replicas`.
+    pub(crate) replicas: usize,
     /// The newest that a node has shown. Held for one look.
     overview: Mutex<Overview>,
 }
@@ -109,8 +111,8 @@ impl Stand {
             hosts.push(Member::new(n, node, root, Arc::clone(&stage)));
         }
         let slow = plan.slow.map(|slow| slow.node);
-        let Settings { groups, replicas, .. } = plan.settings;
-        Ok(Self { stage, hosts, ground, front, slow, groups, replicas, overview: Mutex::default() })
+        let (replicas, (resharding, overview)) = (plan.settings.replicas, Default::default());
+        Ok(Self { stage, hosts, ground, front, slow, resharding, replicas, overview })
     }
 
     /// The nodes that take part.
@@ -139,7 +141,7 @@ impl Stand {
         let statuses: Vec<_> = join_all(asked).await.into_iter().map(Result::ok).collect();
         let mut newest = self.overview.lock();
         for shown in statuses.iter().flatten().filter_map(|status| status.cluster.as_ref()) {
-            if shown.version >= newest.version {
+            if (shown.version, shown.config) >= (newest.version, newest.config) {
                 newest.clone_from(shown);
             }
         }
@@ -164,20 +166,28 @@ impl Stand {
     /// Whether every group has a majority without these nodes.
     #[must_use]
     pub fn is_minority(&self, nodes: &[usize]) -> bool {
-        let mut groups = (0..=self.groups).map(|gid| self.voters(gid));
+        let mut groups = self.groups().into_iter().map(|gid| self.voters(gid));
         groups.all(|voters| 2 * voters.iter().filter(|n| nodes.contains(n)).count() < voters.len())
     }
 
-    /// The data groups.
-    pub fn data_groups(&self) -> impl Iterator<Item = u32> {
-        1..=self.groups
+    /// All groups by that overview, oldest first: the meta group, then the data groups.
+    #[must_use]
+    pub fn groups(&self) -> Vec<u32> {
+        self.overview.lock().groups.iter().map(|group| group.gid).collect()
+    }
+
+    /// Those of them that own shards.
+    #[must_use]
+    pub fn owners(&self) -> Vec<u32> {
+        let overview = self.overview.lock();
+        overview.groups.iter().filter(|group| group.shards > 0).map(|group| group.gid).collect()
     }
 
     /// The node that leads a group, as most of its replicas say.
     ///
     /// # Errors
     ///
-    /// If they do not come to agree.
+    /// If they do not come to agree, or the group ends.
     pub async fn leader(&self, gid: u32) -> Result<usize, String> {
         let start = Instant::now();
         loop {
@@ -190,7 +200,7 @@ impl Stand {
             if let Some(leader) = self.members().find(named) {
                 return Ok(leader.n);
             }
-            if start.elapsed() > LEADER_MAX {
+            if start.elapsed() > LEADER_MAX || !self.groups().contains(&gid) {
                 return Err(format!("no agreement on the leader of group {gid}"));
             }
             sleep(LOOK_EVERY).await;
@@ -206,33 +216,41 @@ impl Stand {
     }
 
     /// Waits until every node is ready, no replica moves, and the replicas of every group agree
-    /// on a leader and have applied everything.
-    ///
-    /// # Errors
-    ///
-    /// If that takes longer than `limit`; with what is missing.
-    pub async fn wait_whole(&self, limit: Duration) -> Result<Duration, String> {
-        let start = Instant::now();
-        loop {
-            let statuses = self.statuses().await;
-            match self.is_whole(&statuses) {
-                Ok(()) => return Ok(start.elapsed()),
-                Err(why) if start.elapsed() > limit => return Err(why),
-                Err(_) => sleep(LOOK_EVERY).await,
-            }
-        }
-    }
-
-    /// The same, but whoever is behind need not have caught up: clients still write.
+    /// on a leader.
     ///
     /// # Errors
     ///
     /// If that takes longer than `limit`; with what is missing.
     pub async fn wait_serving(&self, limit: Duration) -> Result<Duration, String> {
+        self.wait(limit, Self::is_serving).await
+    }
+
+    /// The same, and until shards and groups rest, and disks hold only the groups that they should.
+    ///
+    /// # Errors
+    ///
+    /// If that takes longer than `limit`; with what is missing.
+    pub async fn wait_settled(&self, limit: Duration) -> Result<Duration, String> {
+        self.wait(limit, Self::is_settled).await
+    }
+
+    /// The same, and until every replica has applied everything: clients must not write.
+    ///
+    /// # Errors
+    ///
+    /// If that takes longer than `limit`; with what is missing.
+    pub async fn wait_whole(&self, limit: Duration) -> Result<Duration, String> {
+        self.wait(limit, Self::is_whole).await
+    }
+
+    async fn wait(
+        &self,
+        limit: Duration,
+        holds: impl Fn(&Self, &[Option<Status>]) -> Result<(), String>,
+    ) -> Result<Duration, String> {
         let start = Instant::now();
         loop {
-            let statuses = self.statuses().await;
-            match self.is_serving(&statuses) {
+            match holds(self, &self.statuses().await) {
                 Ok(()) => return Ok(start.elapsed()),
                 Err(why) if start.elapsed() > limit => return Err(why),
                 Err(_) => sleep(LOOK_EVERY).await,
@@ -254,7 +272,7 @@ impl Stand {
         if overview.nodes.len() != statuses.len() {
             return Err(format!("{} nodes run, of {:?}", statuses.len(), overview.nodes));
         }
-        for gid in 0..=self.groups {
+        for gid in self.groups() {
             let replicas = statuses.iter().flatten().filter_map(|status| status.group(gid));
             let mut told: Vec<_> = replicas.map(|group| group.leader.as_deref()).collect();
             told.dedup();
@@ -266,9 +284,22 @@ impl Stand {
         Ok(())
     }
 
-    fn is_whole(&self, statuses: &[Option<Status>]) -> Result<(), String> {
+    fn is_settled(&self, statuses: &[Option<Status>]) -> Result<(), String> {
         self.is_serving(statuses)?;
-        for gid in 0..=self.groups {
+        let overview = self.overview();
+        for member in self.members() {
+            let (name, stored) = (&member.node.name, member.stored_groups());
+            let placed = overview.node(name).map(topology::groups).unwrap_or_default();
+            if stored != placed {
+                return Err(format!("{name} has folders of groups {stored:?}, not {placed:?}"));
+            }
+        }
+        topology::is_settled(&overview)
+    }
+
+    fn is_whole(&self, statuses: &[Option<Status>]) -> Result<(), String> {
+        self.is_settled(statuses)?;
+        for gid in self.groups() {
             let at: Vec<_> = statuses
                 .iter()
                 .flatten()

@@ -40,6 +40,8 @@ impl Stand {
     /// If the first was not seen to take effect. The plan does not count on the other,
     /// whose node the first may have ended.
     pub async fn strike(&self, planned: &Planned) -> Struck {
+        // Victims are chosen by where groups and replicas are at this moment.
+        self.statuses().await;
         let companion = async {
             let kind = planned.beside.filter(|beside| beside.is_companion())?;
             let beside = Planned { kind, beside: None, seed: !planned.seed, ..*planned };
@@ -127,7 +129,7 @@ impl Stand {
         pairs.find(|pair| self.is_minority(pair)).unwrap_or_else(|| vec![first])
     }
 
-    /// A node that clients' writes reach: much would go unnoticed on a spare.
+    /// A node that clients' writes reach: much would go unnoticed on another.
     fn one(&self, dice: &mut SmallRng) -> usize {
         self.some_voter(self.some_group(dice), dice)
     }
@@ -137,7 +139,7 @@ impl Stand {
     }
 
     fn some_group(&self, dice: &mut SmallRng) -> u32 {
-        self.data_groups().choose(dice).unwrap_or(1)
+        self.owners().choose(dice).copied().unwrap_or_default()
     }
 
     async fn some_leader(&self, dice: &mut SmallRng) -> Result<usize, String> {

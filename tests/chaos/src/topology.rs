@@ -1,10 +1,11 @@
-//! Topology: are the replicas where they belong?
+//! Topology: are replicas and shards where they belong?
 //!
 //! The rules are the manual's, and share no code with the product.
 
 use std::collections::BTreeSet;
 
-use api::cluster::{Node, NodeState, Overview, Replica, Role};
+use api::ShardSet;
+use api::cluster::{GroupState, Map, Node, NodeState, Overview, Replica, Role};
 use api::status::Status;
 
 /// The names of a group's voters.
@@ -20,7 +21,7 @@ pub fn groups(node: &Node) -> BTreeSet<u32> {
     node.replicas.iter().map(|replica| replica.gid).collect()
 }
 
-/// Whether nothing is left to do, and every group has what `cluster.replicas` asks for.
+/// Whether no replica is left to move, and every group has what `cluster.replicas` asks for.
 ///
 /// # Errors
 ///
@@ -65,10 +66,53 @@ pub fn is_followed(overview: &Overview, status: &Status) -> Result<(), String> {
     }
 }
 
+/// Whether no shard is left to move, no group comes or goes, and the nodes hold equal shares.
+///
+/// # Errors
+///
+/// If not; with what is wrong.
+pub fn is_settled(overview: &Overview) -> Result<(), String> {
+    let Overview { nodes, groups, transfers, .. } = overview;
+    if !transfers.is_empty() || groups.iter().any(|group| group.state != GroupState::Active) {
+        return Err(format!("{transfers:?} are left among {groups:?}"));
+    }
+    are_even("replicas of the nodes", nodes.iter().map(|node| node.replicas.len()))
+}
+
+/// Whether every shard has one group: pinned ones theirs, and the others in equal shares.
+///
+/// # Errors
+///
+/// If not; with what is wrong.
+pub fn is_balanced(map: &Map) -> Result<(), String> {
+    let mut left = ShardSet::ALL;
+    for group in &map.groups {
+        if !(group.shards - left).is_empty() || !(group.pinned - group.shards).is_empty() {
+            return Err(format!("{group:?} shares a shard, or lacks a pinned one"));
+        }
+        left = left - group.shards;
+    }
+    if !left.is_empty() {
+        return Err(format!("shards {left} have no group"));
+    }
+    are_even(
+        "unpinned shards of the groups",
+        map.groups.iter().map(|it| (it.shards - it.pinned).len()),
+    )
+}
+
+fn are_even(what: &str, counts: impl Iterator<Item = usize>) -> Result<(), String> {
+    let counts = Vec::from_iter(counts);
+    match counts.iter().min().zip(counts.iter().max()) {
+        Some((least, most)) if most - least > 1 => Err(format!("the {what} are {counts:?}")),
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use api::cluster::Group;
     use api::cluster::Role::{Learner, Voter};
+    use api::cluster::{Group, MapGroup};
 
     use super::*;
 
@@ -76,6 +120,27 @@ mod tests {
         let node = |&role| Node { replicas: vec![Replica { gid: 1, role }], ..Node::default() };
         let groups = vec![Group { gid: 1, ..Group::default() }];
         Overview { nodes: roles.iter().map(node).collect(), groups, ..Overview::default() }
+    }
+
+    #[test]
+    fn a_map_is_balanced_with_every_shard_once_and_pinned_ones_aside() {
+        let group = |shards: &str, pinned: &str| MapGroup {
+            shards: shards.parse().unwrap(),
+            pinned: pinned.parse().unwrap(),
+            ..MapGroup::default()
+        };
+        for (first, pinned, second, balanced) in [
+            ("0-511", "", "512-1023", true),
+            ("0-512", "7", "513-1023", true),
+            ("0-512", "", "513-1023", false),
+            ("0-512", "", "512-1023", false),
+            ("0-510", "", "512-1023", false),
+            ("0-511", "600", "512-1023", false),
+        ] {
+            let map =
+                Map { groups: vec![group(first, pinned), group(second, "")], ..Map::default() };
+            assert_eq!(is_balanced(&map).is_ok(), balanced, "{map:?}");
+        }
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl Came {
         for counted in COUNTED {
             self.counted.add(counted, said.get(counted));
         }
-        for line in ["installed: ", "faults: "] {
+        for line in ["installed: ", "resharded: ", "faults: "] {
             self.kinds.add_all(&Tally::read(last_line(&text, line)));
         }
         if !clean {

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::Struck;
 use crate::clock::WallClock;
 use crate::member::Ending;
+use crate::plan::NODES;
 use crate::shell;
 use crate::stand::Stand;
 
@@ -79,7 +80,10 @@ impl Stand {
     /// It starts with another time, which jumps while it runs, and later again
     /// with the right one.
     pub(super) async fn skew(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        // Most clocks of each group's voters must be right.
+        // Most clocks of each group's voters must be right. Two wrong ones could meet in a new
+        // group of three.
+        let could_meet = self.slow.is_some() && self.replicas < NODES;
+        let _still = if could_meet { Some(self.hold_still().await?) } else { None };
         let is_borne = |n: &usize| self.slow.is_none_or(|slow| self.is_minority(&[slow, *n]));
         let other = self.others(dice, self.slow.as_slice()).into_iter().find(is_borne);
         let n = other.or(self.slow).ok_or("no node")?;

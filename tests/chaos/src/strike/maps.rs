@@ -16,9 +16,7 @@ use crate::stand::Stand;
 
 /// The smallest map that goes with any plan's groups and snapshots.
 const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";
-/// Whose state fills up: of all groups together, the nodes' disks would.
-const GROUP: u32 = 1;
-/// Keys of which one in four at least is of that group.
+/// Keys of which about one in four at least is of each group.
 const KEYS: u32 = 200;
 const VALUE_BYTES: usize = 1_000_000;
 const AT_ONCE: usize = 8;
@@ -27,14 +25,17 @@ const EMPTIED_MAX: Duration = Duration::from_secs(60);
 impl Stand {
     /// Fills the map of a node, goes on writing, and deletes everything again.
     pub(super) async fn fill_map(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.some_voter(GROUP, dice);
+        // One group's state fills up: with all of them, the nodes' disks would.
+        let _still = self.hold_still().await?;
+        let gid = self.some_group(dice);
+        let n = self.some_voter(gid, dice);
         let member = self.member(n);
         member.set_environment(vec![SMALL_MAP.to_owned()]);
         let restarted = self.restart(&[n], Duration::ZERO).await;
         member.set_environment(Vec::new());
         restarted?;
         let (small, other) = (&member.node.client, &self.member((n + 1) % NODES).node.client);
-        let rows = Rows::choose(other, format!("filler-{}", dice.random::<u32>())).await;
+        let rows = Rows::choose(other, gid, format!("filler-{}", dice.random::<u32>())).await;
         let mut is_full = false;
         for keys in rows.keys.chunks(AT_ONCE) {
             rows.put(other, keys).await;
@@ -73,14 +74,14 @@ struct Rows {
 }
 
 impl Rows {
-    async fn choose(client: &Client, collection: String) -> Self {
+    async fn choose(client: &Client, gid: u32, collection: String) -> Self {
         let _made = client.send(&Command::create_collection(&collection)).await;
         let keys: Vec<_> = (0..KEYS).map(|n| format!("k{n}")).collect();
         let mut own = Vec::new();
         for keys in keys.chunks(AT_ONCE) {
             let asked = keys.iter().map(async |key| {
                 let answer = client.send(&Command::get_key(&collection, key)).await;
-                answer.is_ok_and(|answer| answer.group() == Some(GROUP)).then(|| key.clone())
+                answer.is_ok_and(|answer| answer.group() == Some(gid)).then(|| key.clone())
             });
             own.extend(join_all(asked).await.into_iter().flatten());
         }

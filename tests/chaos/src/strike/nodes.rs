@@ -116,17 +116,18 @@ impl Stand {
         upset.during(self.join(n)).await
     }
 
-    /// Starts a node that does not know of its removal. It must end, and delete no replica.
+    /// Starts a node that does not know of its removal. It must end, and delete no replica
+    /// of a group that lives.
     async fn bring_back_removed(&self, n: usize) -> Result<(), String> {
         let member = self.member(n);
-        let stored = || self.data_groups().filter(|&gid| member.node.state(gid).exists()).count();
-        let before = stored();
+        let before = member.stored_groups();
         member.expect(&[REMOVED]);
         member.start(&self.ground);
         self.until_ended_removed(n).await?;
-        match stored() == before {
-            true => Ok(()),
-            false => Err(format!("it was removed, and kept {} replicas of {before}", stored())),
+        let deleted = &before - &member.stored_groups();
+        match self.groups().into_iter().find(|gid| deleted.contains(gid)) {
+            None => Ok(()),
+            Some(gid) => Err(format!("it was removed, and deleted its replica of group {gid}")),
         }
     }
 }

@@ -1,0 +1,156 @@
+//! Census: is every row there exactly once, however its shard moves?
+//!
+//! One collection has a row in every shard, which never changes: each `range` and `find` must
+//! show them all. At the end, every replica must store as many rows as its group's shards have.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use api::limits::SHARDS;
+use api::shard;
+use futures::future::try_join_all;
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use serde_json::Value;
+use tests::{Answer, Command, binary};
+use tokio::time::sleep;
+
+use crate::stand::Stand;
+use crate::topology;
+
+const COLLECTION: &str = "census";
+const VALUE: &str = "here";
+const AT_ONCE: usize = 64;
+const SCAN_EVERY: Duration = Duration::from_millis(500);
+const ANSWER_MAX: Duration = Duration::from_secs(6);
+/// How long a request is repeated: longer than a few faults in a row.
+const INSIST_MAX: Duration = Duration::from_secs(120);
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// The rows that are counted.
+#[derive(Debug)]
+pub struct Census<'a> {
+    stand: &'a Stand,
+    dice: SmallRng,
+    keys: Vec<String>,
+    /// How many scans came to their end.
+    pub scans: u64,
+}
+
+impl<'a> Census<'a> {
+    /// Writes them.
+    ///
+    /// # Errors
+    ///
+    /// If the cluster does not take them.
+    pub async fn write(stand: &'a Stand, dice: SmallRng) -> Result<Self, String> {
+        let mut by_shard = BTreeMap::new();
+        for key in (0..u32::MAX).map(|n| n.to_string()) {
+            by_shard.insert(shard::of_key(COLLECTION, key.as_bytes()), key);
+            if by_shard.len() == usize::from(SHARDS) {
+                break;
+            }
+        }
+        let mut keys = Vec::from_iter(by_shard.into_values());
+        keys.sort();
+        let put =
+            async |key: &String| stand.insist(&Command::put_key(COLLECTION, key, VALUE)).await;
+        for keys in keys.chunks(AT_ONCE) {
+            try_join_all(keys.iter().map(&put)).await?;
+        }
+        Ok(Self { stand, dice, keys, scans: 0 })
+    }
+
+    /// Scans them until it is dropped.
+    pub async fn run(&mut self) -> Infallible {
+        loop {
+            sleep(SCAN_EVERY).await;
+            let scan = match self.dice.random_range(0..3) {
+                0 => Command::find(COLLECTION, VALUE),
+                1 => Command::range(COLLECTION, ""),
+                _ => by_keys(COLLECTION),
+            };
+            let scan = scan.with("limit", self.dice.random_range(200..1_200));
+            match self.stand.scan(scan.clone()).await {
+                Ok(keys) if keys == self.keys => self.scans += 1,
+                Ok(keys) => {
+                    let first = keys.iter().zip(&self.keys).find(|(shown, key)| shown != key);
+                    let what = format!("{} rows of {SHARDS}, first wrong: {first:?}", keys.len());
+                    self.stand.stage.violated(format!("{scan:?} shows {what}"));
+                }
+                Err(why) => self.stand.stage.violated(why),
+            }
+        }
+    }
+}
+
+impl Stand {
+    /// Checks the map, and the rows that each replica stores. Nobody may write meanwhile.
+    pub(crate) async fn check_shards(&self) -> Result<(), String> {
+        let map = self.member(0).map().await.ok_or("the map cannot be read")?;
+        topology::is_balanced(&map)?;
+        let mut rows = Vec::new();
+        let listed = self.insist(&Command::list_collections()).await?.json();
+        for name in list(&listed, "collections").filter_map(Value::as_str) {
+            let keys = self.scan(by_keys(name)).await?;
+            rows.extend(keys.iter().map(|key| shard::of_key(name, key.as_bytes())));
+        }
+        for node in self.members().map(|member| &member.node) {
+            let output = binary::inspect(&node.data, &["state", "-o", "json"]);
+            let inspected = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            for group in map.groups.iter().filter(|group| group.nodes.contains(&node.name)) {
+                let (name, gid) = (&node.name, group.gid);
+                let owned = rows.iter().filter(|shard| group.shards.contains(**shard)).count();
+                let state =
+                    list(&inspected, "state").find(|it| it.get("group") == Some(&gid.into()));
+                let stored = state.and_then(|state| state.get("rows")?.as_u64());
+                if stored != Some(owned as u64) {
+                    return Err(format!(
+                        "{name} stores {stored:?} rows of group {gid}, not {owned}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys on all pages of a `range` or `find`.
+    pub(crate) async fn scan(&self, mut scan: Command) -> Result<Vec<String>, String> {
+        let mut keys = Vec::new();
+        loop {
+            let page = self.insist(&scan).await?.json();
+            let shown = list(&page, "entries").filter_map(|row| row.get("key")?.as_str());
+            keys.extend(shown.map(str::to_owned));
+            match page.get("cursor").and_then(Value::as_str) {
+                None | Some("") => return Ok(keys),
+                Some(cursor) => scan = scan.with("cursor", cursor),
+            }
+        }
+    }
+
+    /// Sends a command that may be repeated to any node, until one has done it.
+    pub(crate) async fn insist(&self, command: &Command) -> Result<Answer, String> {
+        let start = Instant::now();
+        loop {
+            let node = &self.member(rand::random_range(0..self.stage.nodes())).node;
+            let answer = node.client.send_within(command, ANSWER_MAX).await;
+            let may_pass =
+                answer.as_ref().map_or(true, |it| matches!(it.status, 409 | 429 | 503..));
+            match answer {
+                Ok(answer) if answer.status == 200 => return Ok(answer),
+                _ if may_pass && start.elapsed() < INSIST_MAX => sleep(AGAIN).await,
+                other => return Err(format!("{} answers {command:?} with {other:?}", node.name)),
+            }
+        }
+    }
+}
+
+/// A `range` over all keys.
+pub(crate) fn by_keys(collection: &str) -> Command {
+    Command::new("range", &serde_json::json!({"collection": collection, "key": ""}))
+}
+
+fn list<'v>(json: &'v Value, field: &str) -> impl Iterator<Item = &'v Value> {
+    json.get(field).and_then(Value::as_array).into_iter().flatten()
+}

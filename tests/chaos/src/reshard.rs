@@ -1,0 +1,130 @@
+//! Reshard: an operator who moves busy shards and changes groups while the faults strike.
+//!
+//! It asks any node for the map, gives that node one order, and does not care what comes of it.
+//! Only what later maps show is counted.
+
+use std::convert::Infallible;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use api::ShardSet;
+use api::cluster::{GroupState, Map, Order, Overview};
+use oracle::Tally;
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use tokio::sync::MutexGuard;
+use tokio::time::{sleep, timeout};
+
+use crate::stand::Stand;
+
+/// Between two orders.
+const PAUSE_MS: Range<u64> = 100..1_200;
+/// How long one node may take for its map and the order.
+const TURN_MAX: Duration = Duration::from_millis(1_500);
+/// Between two changes of groups, so that replicas come to rest for the faults that wait for it.
+const REGROUP_AFTER: Duration = Duration::from_secs(10);
+/// More groups leave the clients too little of two processors.
+const GROUPS_MAX: usize = 4;
+const PINNED_AT_ONCE: usize = 3;
+
+const ADDED: &str = "groups-added";
+const REMOVED: &str = "groups-removed";
+const MOVED: &str = "shards-moved";
+const BUSY_MOVED: &str = "busy-shards-moved";
+
+/// What a run must show, once in so many seconds.
+pub const REQUIRED: [(&str, u64); 3] = [(ADDED, 120), (REMOVED, 120), (BUSY_MOVED, 15)];
+
+/// The operator.
+#[derive(Debug)]
+pub struct Resharder<'a> {
+    stand: &'a Stand,
+    dice: SmallRng,
+    /// The cluster has so many groups, then one more, and so on.
+    groups_min: usize,
+    regrouped: Instant,
+    map: Option<Map>,
+    /// What was seen to happen.
+    pub seen: Tally,
+}
+
+impl<'a> Resharder<'a> {
+    /// For a cluster that is founded.
+    #[must_use]
+    pub fn new(stand: &'a Stand, dice: SmallRng) -> Self {
+        let groups_min = stand.owners().len().min(GROUPS_MAX - 1);
+        Self {
+            stand,
+            dice,
+            groups_min,
+            regrouped: Instant::now(),
+            map: None,
+            seen: Tally::default(),
+        }
+    }
+
+    /// Gives orders until it is dropped.
+    pub async fn run(&mut self) -> Infallible {
+        loop {
+            sleep(Duration::from_millis(self.dice.random_range(PAUSE_MS))).await;
+            let _turn = self.stand.resharding.lock().await;
+            let _taken_or_not = timeout(TURN_MAX, self.turn()).await;
+        }
+    }
+
+    async fn turn(&mut self) -> Option<()> {
+        let member = self.stand.members().choose(&mut self.dice)?;
+        self.count(member.map().await?);
+        let order = self.choose(&member.node.status().await.ok()?.cluster?)?;
+        member.order(&order).await.map(drop)
+    }
+
+    fn choose(&mut self, overview: &Overview) -> Option<Order> {
+        let groups = overview.groups.get(1..)?;
+        let group = groups.choose(&mut self.dice)?;
+        let all_serve = groups.iter().all(|it| it.state == GroupState::Active && it.shards > 0);
+        if all_serve && self.regrouped.elapsed() > REGROUP_AFTER {
+            self.regrouped = Instant::now();
+            return Some(match groups.len() > self.groups_min {
+                true => Order::RemoveGroup { gid: group.gid, last: None },
+                false => Order::AddGroup { replicas: None },
+            });
+        }
+        Some(match self.dice.random_range(0..16) {
+            0 => Order::Unpin(ShardSet::ALL),
+            1 if group.state == GroupState::Leaving => Order::KeepGroup(group.gid),
+            _ => {
+                let busy = self.stand.stage.rota.shards();
+                let shards = (0..PINNED_AT_ONCE).filter_map(|_| busy.iter().choose(&mut self.dice));
+                Order::Pin { shards: shards.collect(), to: group.gid }
+            }
+        })
+    }
+
+    /// Counts what has changed since the last map. A group is added once it has a shard.
+    fn count(&mut self, new: Map) {
+        let old = self.map.get_or_insert_with(|| new.clone());
+        let shards =
+            |map: &Map, gid| map.groups.iter().find(|it| it.gid == gid).map(|it| it.shards);
+        for group in &new.groups {
+            let had = shards(old, group.gid).unwrap_or_default();
+            let got = group.shards - had;
+            self.seen.add(ADDED, u64::from(had.is_empty() && !got.is_empty()));
+            self.seen.add(MOVED, got.len() as u64);
+            self.seen.add(BUSY_MOVED, (got & self.stand.stage.rota.shards()).len() as u64);
+        }
+        let ended = old.groups.iter().filter(|group| shards(&new, group.gid).is_none());
+        self.seen.add(REMOVED, ended.count() as u64);
+        *old = new;
+    }
+}
+
+impl Stand {
+    /// Lets shards and replicas come to rest. They stay there while the guard lives.
+    pub(crate) async fn hold_still(&self) -> Result<MutexGuard<'_, ()>, String> {
+        let guard = self.resharding.lock().await;
+        self.until_settled().await.inspect_err(|why| self.stage.violated(why.clone()))?;
+        Ok(guard)
+    }
+}
