@@ -58,6 +58,10 @@ const USAGE: &str = "usage: cargo xtask <command>
          this rdb and one of another build, size or age, in turn: what does that make?
   bench heal [--keys N]
          how long a wiped node takes to be a full member again, and what others get meanwhile
+  bench grow [--keys N] [--rounds N] [--kill]
+         how fast rows move to a new group, and what clients get meanwhile
+  bench idle
+         what idle groups cost
   fuzz [--seconds N] [NAME]
          try every decoder, or those with NAME in theirs, N seconds each (60)
   bugs [--only NAME] [--list] [--rotate N --turn T]

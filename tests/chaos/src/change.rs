@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use api::cluster::{Map, Order, Overview, Plan, Setting};
-use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::member::{Member, REMOVED};
@@ -137,8 +136,7 @@ impl Stand {
 impl Member {
     /// Gives it an order once. Returns its plan or whatever else it answers, if it does.
     pub(crate) async fn order(&self, order: &Order) -> Option<Result<Plan, String>> {
-        let (method, path, body) = request(order);
-        let answer = self.node.client.request(method, &path, body).await.ok()?;
+        let answer = self.node.client.order(order).await.ok()?;
         let plan = serde_json::from_slice(&answer.body).ok();
         let plan = plan.filter(|_| matches!(answer.status, 200 | 202));
         Some(plan.ok_or_else(|| format!("{} {}", answer.status, answer.text())))
@@ -147,31 +145,5 @@ impl Member {
     /// The latest map, if it can tell.
     pub(crate) async fn map(&self) -> Option<Map> {
         serde_json::from_slice(&self.node.client.page("/v1/map").await.ok()?.body).ok()
-    }
-}
-
-/// An order's method, path and body.
-fn request(order: &Order) -> (&'static str, String, String) {
-    let post = |path: &str, body: Value| ("POST", path.to_owned(), body.to_string());
-    match order {
-        Order::Drain(name) => ("POST", format!("/v1/nodes/{name}/drain"), String::new()),
-        Order::Undrain(name) => ("POST", format!("/v1/nodes/{name}/undrain"), String::new()),
-        Order::Remove(name) => ("DELETE", format!("/v1/nodes/{name}"), String::new()),
-        Order::AddGroup { replicas } => post("/v1/groups", json!({"replicas": replicas})),
-        Order::RemoveGroup { gid, last } => {
-            let query = last.as_ref().map(|id| format!("?last=true&confirm={id}"));
-            ("DELETE", format!("/v1/groups/{gid}{}", query.unwrap_or_default()), String::new())
-        }
-        Order::KeepGroup(gid) => ("POST", format!("/v1/groups/{gid}/keep"), String::new()),
-        Order::Pin { shards, to } => post("/v1/shards/move", json!({"shards": shards, "to": to})),
-        Order::Unpin(shards) => post("/v1/shards/unpin", json!({"shards": shards})),
-        Order::BalanceLeaders => ("POST", "/v1/leaders/balance".to_owned(), String::new()),
-        Order::Set(settings) => {
-            let fields = settings.iter().map(|setting| match setting {
-                Setting::Replicas(replicas) => ("replicas", json!(replicas)),
-                Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
-            });
-            ("PATCH", "/v1/cluster/settings".to_owned(), fields.collect::<Value>().to_string())
-        }
     }
 }
