@@ -122,20 +122,40 @@ impl Client {
 
     /// Gives an order, once.
     pub async fn order(&self, order: &Order) -> Reply {
+        answered(self.ordering(order)).await
+    }
+
+    /// The same under an idempotency key.
+    pub(crate) async fn order_as(&self, order: &Order, key: &str) -> Reply {
+        answered(self.ordering(order).header("idempotency-key", key)).await
+    }
+
+    fn ordering(&self, order: &Order) -> reqwest::RequestBuilder {
         let field = |setting: &Setting| match setting {
             Setting::Replicas(replicas) => ("replicas", json!(replicas)),
             Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
         };
-        let request = match order {
-            Order::Drain(name) => self.http.post(self.url(&format!("/v1/nodes/{name}/drain"))),
-            Order::Undrain(name) => self.http.post(self.url(&format!("/v1/nodes/{name}/undrain"))),
+        let post = |path: &str| self.http.post(self.url(path));
+        match order {
+            Order::Drain(name) => post(&format!("/v1/nodes/{name}/drain")),
+            Order::Undrain(name) => post(&format!("/v1/nodes/{name}/undrain")),
             Order::Remove(name) => self.http.delete(self.url(&format!("/v1/nodes/{name}"))),
             Order::Set(settings) => {
                 let body: Value = settings.iter().map(field).collect();
                 self.http.patch(self.url("/v1/cluster/settings")).json(&body)
             }
-        };
-        answered(request).await
+            Order::AddGroup { replicas } => post("/v1/groups").json(&json!({"replicas": replicas})),
+            Order::RemoveGroup { gid, last } => {
+                let last = last.as_ref().map(|id| format!("?last=true&confirm={id}"));
+                self.http.delete(self.url(&format!("/v1/groups/{gid}{}", last.unwrap_or_default())))
+            }
+            Order::KeepGroup(gid) => post(&format!("/v1/groups/{gid}/keep")),
+            Order::Pin { shards, to } => {
+                post("/v1/shards/move").json(&json!({"shards": shards, "to": to}))
+            }
+            Order::Unpin(shards) => post("/v1/shards/unpin").json(&json!({"shards": shards})),
+            Order::BalanceLeaders => post("/v1/leaders/balance"),
+        }
     }
 
     /// Whether the node says it takes requests.

@@ -262,7 +262,7 @@ impl Cluster {
         Client::new(self.node(index).client.base(), &self.ca, Protocol::Http2)
     }
 
-    /// The groups' ids, the meta group's first.
+    /// The ids of the groups that it was founded with, the meta group's first.
     #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         (0..=self.options.groups).collect()
@@ -322,7 +322,8 @@ impl Cluster {
             let is_led = |gid| {
                 names.iter().any(|name| statuses.iter().all(|s| leader_of(s, gid) == Some(name)))
             };
-            let all = statuses.len() == names.len() && self.groups().into_iter().all(is_led);
+            let all =
+                statuses.len() == names.len() && self.groups_in(&statuses).into_iter().all(is_led);
             all.then_some(()).ok_or_else(|| format!("{statuses:?}"))
         })
         .await;
@@ -336,8 +337,11 @@ impl Cluster {
     pub async fn wait_caught_up(&self, limit: Duration) {
         let now = self.statuses().await;
         let committed = |gid| now.iter().filter_map(|s| Some(s.group(gid)?.committed)).max();
-        let goals: Vec<_> =
-            self.groups().into_iter().map(|gid| (gid, committed(gid).unwrap_or(0))).collect();
+        let goals: Vec<_> = self
+            .groups_in(&now)
+            .into_iter()
+            .map(|gid| (gid, committed(gid).unwrap_or(0)))
+            .collect();
         until("everybody catching up", limit, async || {
             let statuses = self.statuses().await;
             let reached = |status: &Status, (gid, goal): (u32, u64)| {

@@ -64,7 +64,7 @@ pub async fn compare(cluster: &Cluster) {
                 assert_eq!(replica, *first, "group {gid} differs on {}", node.name);
             }
         }
-        assert_eq!(firsts.len(), cluster.groups().len());
+        assert_eq!(firsts.len(), cluster.groups_in(&cluster.statuses().await).len());
         Ok(())
     })
     .await;

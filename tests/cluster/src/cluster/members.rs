@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use api::cluster::{Order, Overview, Plan, Replica, Role, WarningCode};
+use api::cluster::{GroupState, Order, Overview, Plan, Replica, Role, WarningCode};
 use api::status::Status;
 
 use crate::authority::{Authority, Leaf};
@@ -90,7 +90,7 @@ impl Cluster {
     pub async fn wait_overview(&self, what: &str, wanted: impl Fn(&Overview) -> bool) -> Overview {
         until(what, CHANGE_MAX, async || {
             let all = self.statuses().await.into_iter().filter_map(|status| status.cluster);
-            let newest = all.max_by_key(|overview| overview.version).ok_or("nobody has one")?;
+            let newest = all.max_by_key(changes).ok_or("nobody has one")?;
             if wanted(&newest) { Ok(newest) } else { Err(format!("{newest:?}")) }
         })
         .await
@@ -106,6 +106,15 @@ impl Cluster {
             overview.warnings.iter().any(|it| it.code == code && it.message.contains(words))
         })
         .await;
+    }
+
+    /// The ids of the groups that exist, as the newest of these statuses has them.
+    pub(crate) fn groups_in(&self, statuses: &[Status]) -> Vec<u32> {
+        let all = statuses.iter().filter_map(|status| status.cluster.as_ref());
+        match all.max_by_key(|overview| changes(overview)) {
+            Some(newest) => newest.groups.iter().map(|group| group.gid).collect(),
+            None => self.groups(),
+        }
     }
 
     /// The nodes that vote in a group, running or not.
@@ -136,9 +145,15 @@ impl Cluster {
     /// If that takes too long.
     pub async fn order(&self, order: Order) -> Overview {
         let what = format!("{order:?}");
+        let key = format!("order-{}", rand::random::<u64>());
         let plan: Plan = until(&what, SETTLE_MAX, async || {
             let node = self.running().next().ok_or("no node runs")?;
-            let answer = node.client.order(&order).await.map_err(|none| none.why)?;
+            let answer = match order {
+                // Repeated without a key, it would make another group.
+                Order::AddGroup { .. } => node.client.order_as(&order, &key).await,
+                _ => node.client.order(&order).await,
+            };
+            let answer = answer.map_err(|none| none.why)?;
             serde_json::from_slice(&answer.body).map_err(|_no_plan| answer.text())
         })
         .await;
@@ -154,14 +169,17 @@ impl Cluster {
     pub async fn wait_at_rest(&self) -> Overview {
         until("a cluster at rest", CHANGE_MAX, async || {
             let statuses = self.statuses().await;
-            let newest = statuses.iter().filter_map(|s| Some(s.cluster.as_ref()?.version)).max();
+            let newest = statuses.iter().filter_map(|s| s.cluster.as_ref().map(changes)).max();
             let rests = |status: &Status| {
                 status.cluster.as_ref().is_some_and(|it| {
                     let is_right = |gid| holds(status, gid) == status.group(gid).is_some();
-                    Some(it.version) == newest
+                    Some(changes(it)) == newest
                         && it.level > 0
                         && it.steps.is_empty()
+                        && it.transfers.is_empty()
+                        && it.groups.iter().all(|group| group.state == GroupState::Active)
                         && it.groups.iter().all(|group| is_right(group.gid))
+                        && status.groups.iter().all(|group| is_right(group.gid))
                 })
             };
             match statuses.iter().find(|status| !rests(status)) {
@@ -174,6 +192,11 @@ impl Cluster {
         self.wait_settled().await;
         self.overview().await
     }
+}
+
+/// Grows with every change of nodes, groups or shards.
+fn changes(overview: &Overview) -> u64 {
+    client::cluster::freshness(overview).0
 }
 
 fn votes(overview: &Overview, node: &Node, gid: u32) -> bool {
