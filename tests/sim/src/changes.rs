@@ -1,4 +1,4 @@
-//! Changes: which nodes come and go in a run, and the operator who sees to it.
+//! Changes: which nodes and groups come and go in a run, and the operator who sees to it.
 //!
 //! Changes overlap with each other and with all faults. Only one node of a run loses its data
 //! unprepared: a group of three that loses two is gone.
@@ -6,7 +6,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use api::ShardId;
 use api::cluster::Order;
+use api::limits::SHARDS;
 use oracle::{Fault, Line};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -15,12 +17,12 @@ use crate::faults::{self, Planned};
 use crate::order::Asking;
 use crate::stand::{Stand, nanos};
 
-/// What happens to one node.
+/// What happens to one node, or to groups.
 #[derive(Clone, Debug)]
 pub struct Change {
     /// What it is called in histories.
     pub kind: &'static str,
-    node: usize,
+    node: Option<usize>,
     begin: Duration,
     /// Each begins when the one before is done.
     acts: &'static [Act],
@@ -34,6 +36,10 @@ enum Act {
     Remove,
     Discard,
     Wipe,
+    AddGroup,
+    RemoveGroup,
+    Pin,
+    Unpin,
 }
 
 impl Change {
@@ -42,7 +48,7 @@ impl Change {
     pub fn keeps_away(&self, n: usize, fault: &Planned) -> bool {
         let is_early = self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::REST;
         let is_late = self.acts.contains(&Act::Discard) && self.begin <= fault.end;
-        n == self.node && (is_early || is_late)
+        Some(n) == self.node && (is_early || is_late)
     }
 }
 
@@ -59,8 +65,20 @@ pub fn plan(dice: &mut SmallRng, founders: usize, span: Range<Duration>) -> Vec<
     };
     let nodes = [founders].into_iter().chain(faults::shuffled(dice, founders));
     let changes = nodes.zip([("join", [Act::Add].as_slice()), drained, lost]);
-    let mut begin = || dice.random_range(span.start..=(span.start + span.end) / 2);
-    changes.map(|(node, (kind, acts))| Change { kind, node, begin: begin(), acts }).collect()
+    let change =
+        |(n, (kind, acts))| Change { kind, node: Some(n), begin: early(dice, &span), acts };
+    changes.map(change).collect()
+}
+
+/// A group is added and one removed; beside that, shards are pinned and unpinned.
+#[must_use]
+pub fn plan_groups(dice: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
+    [("groups", &[Act::AddGroup, Act::RemoveGroup]), ("pins", &[Act::Pin, Act::Unpin])]
+        .map(|(kind, acts)| Change { kind, node: None, begin: early(dice, &span), acts })
+}
+
+fn early(dice: &mut SmallRng, span: &Range<Duration>) -> Duration {
+    dice.random_range(span.start..=(span.start + span.end) / 2)
 }
 
 /// Carries changes out. Holds what is left of each, and the order that it waits for.
@@ -83,12 +101,12 @@ impl Operator {
                 return true;
             }
             if let Some(act) = change.acts.split_off_first() {
-                *asking = begin(stand, *act, change.node).map(Asking::new);
+                *asking = begin(stand, *act, change.node.unwrap_or_default()).map(Asking::new);
                 return true;
             }
             stand.stage.note(Line::Fault(Fault {
                 kind: change.kind.to_owned(),
-                target: stand.node(change.node).name.clone(),
+                target: change.node.map(|n| stand.node(n).name.clone()).unwrap_or_default(),
                 begin_ns: nanos(change.begin),
                 end_ns: Some(nanos(now)),
                 installed: true,
@@ -110,6 +128,7 @@ impl Operator {
 /// Does it, or returns the order that does.
 fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<Order> {
     let name = stand.node(n).name.clone();
+    let shards = (0..SHARDS).step_by(8).map(ShardId).collect();
     match act {
         Act::Add => stand.add(n, &stand.present()),
         Act::Discard => stand.discard(n),
@@ -117,6 +136,10 @@ fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<Order> {
         Act::Drain => return Some(Order::Drain(name)),
         Act::Undrain => return Some(Order::Undrain(name)),
         Act::Remove => return Some(Order::Remove(name)),
+        Act::AddGroup => return Some(Order::AddGroup { replicas: None }),
+        Act::RemoveGroup => return Some(Order::RemoveGroup { gid: 2, last: None }),
+        Act::Pin => return Some(Order::Pin { shards, to: 1 }),
+        Act::Unpin => return Some(Order::Unpin(shards)),
     }
     None
 }

@@ -55,6 +55,7 @@ struct Inner {
     log: MemoryStore,
     /// The states' writes in the node's present life.
     flush: Arc<dyn state::Flush>,
+    machine: usize,
     boot: u64,
     sync: Duration,
     breaks: Breaks,
@@ -78,6 +79,7 @@ impl Default for Inner {
         Self {
             log: MemoryStore::new(),
             flush: Arc::new(LmdbFlush),
+            machine: 0,
             boot: 0,
             sync: Duration::ZERO,
             breaks: Breaks::Nothing,
@@ -87,6 +89,11 @@ impl Default for Inner {
 }
 
 impl SimDisk {
+    /// Which machine it is in.
+    pub fn set_machine(&self, machine: usize) {
+        self.inner.lock().machine = machine;
+    }
+
     /// How long a sync of the log takes from now on.
     pub fn set_sync(&self, took: Duration) {
         self.inner.lock().sync = took;
@@ -232,7 +239,8 @@ impl Storage for SimDisk {
     }
 
     fn boot_id(&self) -> Result<String, Fault> {
-        Ok(format!("boot {}", self.inner.lock().boot))
+        let inner = self.inner.lock();
+        Ok(format!("machine {}, boot {}", inner.machine, inner.boot))
     }
 
     fn space(&self, _: &Path) -> Result<Space, Fault> {

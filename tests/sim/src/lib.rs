@@ -9,7 +9,7 @@
 //! * [`plan`] turns a seed into everything that is chosen; [`faults`] into what breaks.
 //! * [`run`] carries a plan out on a [`stand`]; [`breaking`] breaks it; [`client`] keeps
 //!   it busy; [`watch`] looks at every tick, [`replicas`] at what is left in the end.
-//! * [`changes`] add, drain, remove and wipe nodes meanwhile, by [`order`]s; in the end the
+//! * [`changes`] of nodes, groups and pins happen meanwhile, by [`order`]s; in the end the
 //!   cluster must come to [`rest`].
 //! * [`one`] runs a seed and says what came of it; [`trace`] tells two runs apart;
 //!   [`many`] runs new seeds and those of [`seeds`], with a tally of what they did.

@@ -15,6 +15,7 @@ use raft::node::storage::STATE_FOLDER;
 use raft::{Claim, Fatal, Node, Options, Router, SnapshotTrigger, StorageOptions, Timers, World};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use state::MetaState;
 use tokio::sync::{Notify, oneshot};
 
 use crate::disk::{Backup, SimDisk};
@@ -44,6 +45,13 @@ const ORDER_MAX: Duration = Duration::from_secs(3);
 /// What a node answers to an order.
 pub type Ordered = Result<cluster::Plan, Failure>;
 
+/// Something that is asked of a router.
+pub trait Ask<T>: AsyncFnOnce(Arc<Router>) -> T + Send + 'static {}
+
+impl<T, F: AsyncFnOnce(Arc<Router>) -> T + Send + 'static> Ask<T> for F {}
+
+type Errand = Box<dyn FnOnce(Arc<Router>) + Send>;
+
 /// What all nodes of a cluster are told.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -55,7 +63,7 @@ pub struct Settings {
     pub timers: Timers,
     /// A snapshot is taken after this much log, or at least as much as the last one has.
     pub snapshot_log_bytes: u64,
-    /// And after this much at the latest.
+    /// And at the latest after its share of this much, which is for all logs of a node.
     pub snapshot_log_bytes_max: u64,
     /// Entries kept behind a snapshot.
     pub log_keep_entries: u64,
@@ -73,9 +81,9 @@ pub struct SimNode {
     pub disk: SimDisk,
     /// How far its wall clock is off, milliseconds; wraps below zero.
     skew_ms: AtomicU64,
-    /// Orders that wait to be given on the node's own host.
-    orders: Mutex<Vec<(Order, oneshot::Sender<Ordered>)>>,
-    has_orders: Notify,
+    /// Calls that wait to be made on the node's own host.
+    errands: Mutex<Vec<Errand>>,
+    has_errands: Notify,
     /// In this life it has learned that it is removed, and has stopped.
     removed: AtomicBool,
     /// Tells the node to stop.
@@ -105,8 +113,8 @@ impl SimNode {
             name: name.to_owned(),
             disk: SimDisk::default(),
             skew_ms: AtomicU64::new(0),
-            orders: Mutex::default(),
-            has_orders: Notify::new(),
+            errands: Mutex::default(),
+            has_errands: Notify::new(),
             removed: AtomicBool::new(false),
             stop: Notify::new(),
             up,
@@ -148,7 +156,7 @@ impl SimNode {
             biased;
             () = self.stop.notified() => false,
             _ = node.removed() => true,
-            () = self.give_orders(&router) => false,
+            () = self.run_errands(&router) => false,
             served = door::serve(Arc::clone(&router)) => return Ok(served?),
         };
         self.up.set(&self.name, false);
@@ -158,24 +166,26 @@ impl SimNode {
         std::future::pending().await
     }
 
-    /// Gives the node an order. No answer comes if it dies.
+    /// Gives the node an order.
     pub fn order(&self, order: Order) -> oneshot::Receiver<Ordered> {
+        let call = Call { request_id: None, timeout: ORDER_MAX };
+        self.call(async move |router| Service::order(&*router, call, order, false).await)
+    }
+
+    /// Asks something of the node's router, past door and history. No answer comes if it dies.
+    pub fn call<T: Send + 'static>(&self, ask: impl Ask<T>) -> oneshot::Receiver<T> {
         let (answer, answered) = oneshot::channel();
-        self.orders.lock().push((order, answer));
-        self.has_orders.notify_one();
+        self.errands.lock().push(Box::new(move |router| {
+            tokio::task::spawn_local(async move { drop(answer.send(ask(router).await)) });
+        }));
+        self.has_errands.notify_one();
         answered
     }
 
-    async fn give_orders(&self, router: &Arc<Router>) {
+    async fn run_errands(&self, router: &Arc<Router>) {
         loop {
-            self.has_orders.notified().await;
-            for (order, answer) in self.orders.lock().drain(..) {
-                let router = Arc::clone(router);
-                let call = Call { request_id: None, timeout: ORDER_MAX };
-                tokio::spawn(async move {
-                    let _gone = answer.send(Service::order(&*router, call, order, false).await);
-                });
-            }
+            self.has_errands.notified().await;
+            self.errands.lock().drain(..).for_each(|errand| errand(Arc::clone(router)));
         }
     }
 
@@ -205,6 +215,12 @@ impl SimNode {
     #[must_use]
     pub fn replica(&self, gid: GroupId) -> Option<Arc<Group>> {
         self.running()?.cluster().ok()?.group(gid).ok()
+    }
+
+    /// Its view of the meta group, while it serves.
+    #[must_use]
+    pub fn meta(&self) -> Option<Arc<MetaState>> {
+        self.running()?.cluster().ok()?.meta().ok()
     }
 
     /// What it knows of nodes and replicas, while it serves.
@@ -239,7 +255,7 @@ impl SimNode {
     pub fn dies(&self) {
         self.up.set(&self.name, false);
         *self.running.lock() = None;
-        self.orders.lock().clear();
+        self.errands.lock().clear();
         self.removed.store(false, Ordering::Relaxed);
     }
 

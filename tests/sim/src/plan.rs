@@ -16,6 +16,8 @@ use crate::node::{MAP_BYTES, Settings};
 pub const NODES: usize = 5;
 /// The nodes change in the runs of seeds that are multiples of this.
 const CHANGING_EVERY: u64 = 4;
+/// The groups change in those that are multiples of this.
+const RESHARDING_EVERY: u64 = 3;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
@@ -44,7 +46,9 @@ pub struct Plan {
     pub syncs: Vec<Duration>,
     /// How many of them found the cluster; the others start when they are added.
     pub founders: usize,
-    /// Which nodes come and go.
+    /// Nodes are dealt out to so many machines.
+    pub machines: usize,
+    /// Which nodes and groups come and go.
     pub changes: Vec<Change>,
     /// What breaks.
     pub faults: Vec<Planned>,
@@ -72,7 +76,7 @@ impl Plan {
                 election_max: ms(election * 2),
             },
             snapshot_log_bytes: 1 << dice.random_range(11..=17),
-            snapshot_log_bytes_max: MAP_BYTES as u64 / 16,
+            snapshot_log_bytes_max: MAP_BYTES as u64 / 4,
             log_keep_entries: dice.random_range(0..=100),
             disk_reserve_bytes: 1 << 20,
             disk_floor_bytes: 0,
@@ -86,6 +90,8 @@ impl Plan {
         let least = Duration::from_micros(dice.random_range(50..=1_000));
         let mut plan = Self {
             founders: NODES,
+            // Each node has its own, because each may lose its power alone.
+            machines: usize::MAX,
             changes: Vec::new(),
             seed,
             run,
@@ -100,6 +106,9 @@ impl Plan {
         };
         if seed.is_multiple_of(CHANGING_EVERY) && run > FOUNDING {
             plan.add_changes(&mut dice);
+        }
+        if seed.is_multiple_of(RESHARDING_EVERY) && run > FOUNDING {
+            plan.changes.extend(changes::plan_groups(&mut dice, FOUNDING..run));
         }
         plan
     }

@@ -1,10 +1,14 @@
 //! Rest: has the cluster nothing left to do, and is it what its status says?
 
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::fmt::Debug;
 
 use api::cluster::{NodeState, Overview, Role};
-use api::{GroupId, NodeId};
+use api::limits::SHARDS;
+use api::topology::{LEVEL, Life, Placement};
+use api::{GroupId, NodeId, ShardSet};
+use state::MetaState;
 
 use crate::node::SimNode;
 use crate::stand::Stand;
@@ -19,22 +23,52 @@ pub fn check(stand: &Stand<'_>, nodes: &[usize]) -> Result<(), String> {
     Ok(())
 }
 
-fn check_node(stand: &Stand<'_>, node: &SimNode, version: &mut Option<u64>) -> Result<(), String> {
+fn check_node(
+    stand: &Stand<'_>,
+    node: &SimNode,
+    version: &mut Option<[u64; 2]>,
+) -> Result<(), String> {
     let status = node.running().ok_or("it is down")?.status();
     same("why it is not ready", status.reason, None)?;
     let overview = status.cluster.ok_or("it has no cluster")?;
     same("steps", overview.steps.as_slice(), &[])?;
-    same("level", overview.level, 1)?;
-    same("version", overview.version, *version.get_or_insert(overview.version))?;
+    same("transfers", overview.transfers.as_slice(), &[])?;
+    same("level", overview.level, LEVEL)?;
+    let own = [overview.version, overview.config];
+    same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();
     names.sort();
     same("nodes", names, stand.present().iter().map(|n| &stand.node(*n).name).collect())?;
     let is_dead = overview.node(&node.name).is_some_and(|it| it.state == NodeState::Dead);
     same("taken for dead", is_dead, false)?;
-    (0..=stand.plan.settings.groups).map(GroupId).try_for_each(|gid| {
-        check_group(node, NodeId(status.node_id), &overview, gid)
-            .map_err(|what| format!("group {gid}: {what}"))
+    let meta = node.meta().ok_or("it has no map")?;
+    let owned = meta.groups.iter().map(|gid| meta.owned_by(*gid).len()).sum();
+    same(
+        "shards with a group",
+        owned,
+        if meta.groups.is_empty() { 0 } else { usize::from(SHARDS) },
+    )?;
+    let free =
+        || meta.groups.iter().map(|gid| (meta.owned_by(*gid) - meta.sharding.pinned()).len());
+    same("balanced", free().max() <= free().min().map(|least| least + 1), true)?;
+    (0..=meta.topology.last_group().0).map(GroupId).try_for_each(|gid| {
+        match meta.topology.groups.get(&gid) {
+            Some(placement) => check_group(node, NodeId(status.node_id), &overview, gid, placement),
+            None => same("open or on disk", node.replica(gid).is_some() || node.stores(gid), false),
+        }
+        .and_then(|()| check_shards(node, &meta, gid).map_err(|what| what.to_string()))
+        .map_err(|what| format!("group {gid}: {what}"))
     })
+}
+
+/// A replica serves exactly the shards that the map gives its group, and holds nothing else.
+fn check_shards(node: &SimNode, meta: &MetaState, gid: GroupId) -> Result<(), Box<dyn Error>> {
+    let Some(replica) = node.replica(gid).filter(|_| gid != GroupId::META) else { return Ok(()) };
+    let (state, owned) = (replica.store.view()?, meta.owned_by(gid));
+    same("moves", state.sides()?, Vec::new())?;
+    same("served shards", state.owned_shards()?.iter().map(|it| it.0).collect(), owned)?;
+    same("pinned and absent", meta.sharding.pinned_to(gid) - owned, ShardSet::default())?;
+    Ok(same("rows of other shards", state.size(ShardSet::ALL - owned)?.rows, 0)?)
 }
 
 /// The overview has the replicas that the settings ask for; disk and membership agree with it.
@@ -43,14 +77,16 @@ fn check_group(
     me: NodeId,
     overview: &Overview,
     gid: GroupId,
+    placement: &Placement,
 ) -> Result<(), String> {
+    same("life", placement.life, Life::Active)?;
     let [voters, learners] = [Role::Voter, Role::Learner].map(|role| {
         let replica = api::cluster::Replica { gid: gid.0, role };
         let nodes = overview.nodes.iter().filter(|node| node.replicas.contains(&replica));
         nodes.map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
     });
     let usable = overview.nodes.iter().filter(|node| node.state != NodeState::Drained).count();
-    let replicas = usable.min(overview.settings.replicas.unwrap_or(usable));
+    let replicas = usable.min(placement.size.or(overview.settings.replicas).unwrap_or(usable));
     same("voters", voters.len(), replicas - usize::from(replicas.is_multiple_of(2)))?;
     let members = if gid == GroupId::META { overview.nodes.len() } else { replicas };
     same("members", voters.len() + learners.len(), members)?;
@@ -63,6 +99,6 @@ fn check_group(
     same("learners in its log", stored.membership().learner_ids().collect(), learners)
 }
 
-fn same<T: Debug + PartialEq>(what: &str, found: T, expected: T) -> Result<(), String> {
+pub(crate) fn same<T: Debug + PartialEq>(what: &str, found: T, expected: T) -> Result<(), String> {
     if found == expected { Ok(()) } else { Err(format!("{what}: {found:?}, not {expected:?}")) }
 }

@@ -41,6 +41,10 @@ pub struct Scenario {
     pub groups: u32,
     /// Whether nodes take snapshots by themselves.
     pub snapshots: bool,
+    /// How many machines its nodes are on.
+    pub machines: usize,
+    /// Whether it begins with empty nodes.
+    pub unfounded: bool,
     /// What happens, and what must hold.
     pub play: fn(&mut Scene<'_, '_>) -> Held,
 }
@@ -64,7 +68,29 @@ impl Scenario {
         nodes: usize,
         play: fn(&mut Scene<'_, '_>) -> Held,
     ) -> Self {
-        Self { name, nodes, joiners: 0, replicas: nodes, groups: 1, snapshots: false, play }
+        Self {
+            name,
+            nodes,
+            joiners: 0,
+            replicas: nodes,
+            groups: 1,
+            snapshots: false,
+            machines: 1,
+            unfounded: false,
+            play,
+        }
+    }
+
+    /// Three data groups with one replica each, on a node of its own, and a node without any.
+    #[must_use]
+    pub const fn lone(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Self {
+        Self::new(name, 4, play).with_groups(3).with_replicas(1)
+    }
+
+    /// Two data groups on three nodes.
+    #[must_use]
+    pub const fn pair(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Self {
+        Self::new(name, 3, play).with_groups(2)
     }
 
     /// One in which nodes take a snapshot after little log.
@@ -91,6 +117,18 @@ impl Scenario {
         Self { groups, ..self }
     }
 
+    /// One on several machines.
+    #[must_use]
+    pub const fn with_machines(self, machines: usize) -> Self {
+        Self { machines, ..self }
+    }
+
+    /// One that begins before the cluster is founded and has served a write.
+    #[must_use]
+    pub const fn unfounded(self) -> Self {
+        Self { unfounded: true, ..self }
+    }
+
     /// Plays it in `data`, which is empty.
     #[must_use]
     pub fn run(&self, seed: u64, data: &Path) -> Ran {
@@ -98,28 +136,34 @@ impl Scenario {
         raft::node::runtime::seed_this_thread(seed);
         let plan = self.plan(seed);
         let mut stand = Stand::new(&plan, data);
-        let held = Scene::begin(&mut stand).and_then(|mut scene| {
-            (self.play)(&mut scene)?;
-            scene.end();
-            Ok(())
-        });
-        if let Err(broken) = held {
+        if let Err(broken) = self.perform(Scene::new(&mut stand)) {
             let at = stand.sim.elapsed();
             stand.violations.push(format!("{} at {at:?}: {broken}", self.name));
         }
         run::into_ran(stand)
     }
 
+    fn perform(&self, mut scene: Scene<'_, '_>) -> Held {
+        if !self.unfounded {
+            scene.found()?;
+            scene.agree(scene.holders().len())?;
+        }
+        (self.play)(&mut scene)?;
+        scene.end();
+        Ok(())
+    }
+
     fn plan(&self, seed: u64) -> Plan {
         let mut dice = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
+        let snapshot_log_bytes = if self.snapshots { SNAPSHOT_LOG_BYTES } else { 1 << 40 };
         let settings = Settings {
             groups: self.groups,
             cluster: cluster::Settings { replicas: Some(self.replicas), replace_after_ms: None },
             timers: Timers { heartbeat: ms(100), election_min: ms(300), election_max: ms(600) },
-            snapshot_log_bytes: if self.snapshots { SNAPSHOT_LOG_BYTES } else { 1 << 40 },
+            snapshot_log_bytes,
             // Logs stay as short as that, however large the state is.
-            snapshot_log_bytes_max: SNAPSHOT_LOG_BYTES,
+            snapshot_log_bytes_max: snapshot_log_bytes * u64::from(self.groups + 1),
             log_keep_entries: 0,
             disk_reserve_bytes: 1 << 20,
             disk_floor_bytes: 0,
@@ -136,6 +180,7 @@ impl Scenario {
             latency: (least, least + ms(dice.random_range(1..=3))),
             syncs: (0..self.nodes + self.joiners).map(|_| ms(dice.random_range(0..=4))).collect(),
             founders: self.nodes,
+            machines: self.machines,
             changes: Vec::new(),
             faults: Vec::new(),
             skews_ms: Vec::new(),

@@ -7,22 +7,28 @@ pub mod agreement;
 pub mod backlog;
 pub mod churn;
 pub mod clocks;
+pub mod collections;
 pub mod crashes;
 pub mod disks;
 pub mod elections;
+pub mod groups;
 pub mod joins;
+pub mod leaders;
 pub mod losses;
 pub mod machine;
 pub mod members;
+pub mod moves;
 pub mod ordeals;
+pub mod reshuffles;
 pub mod snapshots;
 pub mod store;
+pub mod strikes;
 pub mod swaps;
 
 use crate::scenario::Scenario;
 
 /// All of them, by what they are about.
-pub static ALL: [&[Scenario]; 15] = [
+pub static ALL: [&[Scenario]; 21] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -38,4 +44,10 @@ pub static ALL: [&[Scenario]; 15] = [
     &machine::ALL,
     &store::ALL,
     &ordeals::ALL,
+    &collections::ALL,
+    &groups::ALL,
+    &leaders::ALL,
+    &moves::ALL,
+    &reshuffles::ALL,
+    &strikes::ALL,
 ];

@@ -1,25 +1,29 @@
 //! Scene: one scenario's cluster, what a scenario does to it, and what it asks of it.
 //!
-//! A scenario speaks of nodes by number and of the one data group of its cluster.
+//! A scenario speaks of nodes by number and, unless it names another, of data group 1.
 //! Time passes only while it waits.
 
+pub mod calls;
 pub mod group;
 pub mod members;
+pub mod moves;
 pub mod network;
+pub mod probe;
 pub mod writing;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use api::service::Failure;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clerk::{self, Clerk};
 use crate::client::Reach;
-use crate::run;
 use crate::scenario::SNAPSHOT_LOG_BYTES;
 use crate::stand::Stand;
+use crate::{rest, run};
 
 /// How long an empty cluster may take until it is founded.
 const FOUNDING: Duration = Duration::from_secs(15);
@@ -37,12 +41,29 @@ impl fmt::Display for Broken {
     }
 }
 
+impl From<Failure> for Broken {
+    fn from(failure: Failure) -> Self {
+        Self(format!("a call failed: {failure}"))
+    }
+}
+
+impl From<&str> for Broken {
+    fn from(why: &str) -> Self {
+        Self(why.to_owned())
+    }
+}
+
 /// Whether a scenario's asserts held.
 pub type Held<T = ()> = Result<T, Broken>;
 
 /// What holds a scenario up if it does not hold.
 pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Held {
     if holds { Ok(()) } else { Err(Broken(otherwise())) }
+}
+
+/// The same, unless two things are equal.
+pub fn same<T: fmt::Debug + PartialEq>(what: &str, found: T, expected: T) -> Held {
+    rest::same(what, found, expected).map_err(Broken)
 }
 
 /// What a scenario plays in.
@@ -66,14 +87,14 @@ pub struct Scene<'s, 'p> {
 }
 
 impl<'s, 'p> Scene<'s, 'p> {
-    /// A cluster that is founded and has served a write.
-    pub fn begin(stand: &'s mut Stand<'p>) -> Held<Self> {
+    /// Nothing has happened yet.
+    pub fn new(stand: &'s mut Stand<'p>) -> Self {
         let connected = Reach::default();
         *connected.lock() = stand.present();
         let mut dice = SmallRng::seed_from_u64(stand.plan.seed ^ 0x5ce0e);
         let own = hire(stand, 0, dice.random(), connected.clone());
         let runner = hire(stand, 1, dice.random(), connected.clone());
-        let mut scene = Self {
+        Self {
             stand,
             dice,
             cut: BTreeSet::new(),
@@ -83,13 +104,15 @@ impl<'s, 'p> Scene<'s, 'p> {
             runner,
             clerks: 1,
             tokens: 0,
-        };
-        scene.until(FOUNDING, "the cluster is founded", |scene| {
+        }
+    }
+
+    /// Waits until the cluster is founded and at rest.
+    pub fn found(&mut self) -> Held {
+        self.until(FOUNDING, "the cluster is founded", |scene| {
             run::are_equal(scene.stand) == Some(true)
         })?;
-        scene.rest()?;
-        scene.agree(scene.holders().len())?;
-        Ok(scene)
+        self.rest()
     }
 
     /// Heals everything, and looks at what is left when nobody asks any more.

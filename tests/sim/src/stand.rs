@@ -81,6 +81,7 @@ impl<'a> Stand<'a> {
                 dice.random(),
             ));
             node.disk.set_sync(*sync);
+            node.disk.set_machine(nodes.len() % plan.machines);
             let living = Arc::clone(&node);
             sim.host(name.as_str(), move || Arc::clone(&living).live());
             nodes.push(node);

@@ -9,6 +9,7 @@ use api::{GroupId, NodeId};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
 use crate::scene::members::{CHANGE_MAX, one_of};
+use crate::scene::network::Blow;
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Held, Scene, ensure};
 
@@ -57,12 +58,6 @@ fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
     Ok(())
 }
 
-#[derive(Clone, Copy)]
-enum Blow {
-    Kill,
-    Freeze,
-}
-
 /// How far a group's leader has got with a swap.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Step {
@@ -99,17 +94,11 @@ fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
         let Some(step) = new_step(scene) else { break };
         seen.insert(step);
         let leader = scene.leader_of(gid)?;
-        match blow {
-            Blow::Kill => scene.crash(leader),
-            Blow::Freeze => scene.freeze(leader),
-        }
+        scene.strike(leader, blow);
         scene.until(COMMIT_MAX, "another node leads", |scene| {
             scene.newest_leader(gid).is_some_and(|next| next != leader)
         })?;
-        match blow {
-            Blow::Kill => scene.start(leader),
-            Blow::Freeze => scene.thaw(leader),
-        }
+        scene.revive(leader, blow);
     }
     let was_joint = seen.iter().any(|step| step.voters.len() == 2);
     ensure(was_joint && seen.len() >= 5, || format!("leaders failed only in {seen:?}"))
@@ -164,7 +153,7 @@ fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
     let leader = scene.leader_of(GROUP)?;
     scene.crash(0);
     scene.join(0);
-    scene.stand.links(&[0], &[leader], |sim, a, b| sim.partition(a, b));
+    scene.sever(0, leader);
     scene.start(0);
     scene.until(CHANGE_MAX, "it has the first membership again", is_alone)?;
     stays_quiet(scene)

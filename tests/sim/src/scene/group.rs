@@ -8,7 +8,7 @@ use raft::node::group::Group;
 
 use crate::scene::{Broken, Held, Scene, ensure};
 
-/// The one data group.
+/// The first data group.
 pub const GROUP: GroupId = GroupId(1);
 
 /// How often it is looked for a leader, and how long between.

@@ -8,6 +8,7 @@ use api::cluster::{NodeState, Order, WarningCode};
 use oracle::workload::{self, Action};
 use raft::node::binding::StoredMembership;
 
+use crate::clerk::Clerk;
 use crate::order::Asking;
 use crate::scene::writing::{COMMIT_MAX, ROW};
 use crate::scene::{Broken, Held, Scene, ensure};
@@ -24,6 +25,12 @@ const READ_MAX: Duration = Duration::from_millis(500);
 pub fn one_of(nodes: &[usize], but: &[usize]) -> Held<usize> {
     let found = nodes.iter().copied().find(|n| !but.contains(n));
     found.ok_or_else(|| Broken(format!("{nodes:?} has no node but {but:?}")))
+}
+
+/// The rows of [`Scene::under_load`].
+#[must_use]
+pub fn load_rows() -> Vec<String> {
+    (0..8).map(|n| workload::key(n, &n.to_string())).collect()
 }
 
 impl Scene<'_, '_> {
@@ -108,13 +115,24 @@ impl Scene<'_, '_> {
 
     /// Plays something while a client reads and writes through the connected nodes.
     pub fn under_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
-        self.clerks += 1;
-        let clerk =
-            super::hire(self.stand, self.clerks, self.stand.plan.seed, self.connected.clone());
-        clerk.work((0..8).map(|n| workload::key(n, &n.to_string())).collect());
+        self.under_load_of(1, &load_rows(), play)
+    }
+
+    /// The same with so many clients, on these rows.
+    pub fn under_load_of(
+        &mut self,
+        clients: u64,
+        rows: &[String],
+        play: fn(&mut Self) -> Held,
+    ) -> Held {
+        let clerks = Vec::from_iter((0..clients).map(|n| {
+            self.clerks += 1;
+            super::hire(self.stand, self.clerks, self.stand.plan.seed ^ n, self.connected.clone())
+        }));
+        clerks.iter().for_each(|clerk| clerk.work(rows.to_vec()));
         play(self)?;
-        clerk.rest();
-        self.until(CHANGE_MAX, "the client rests", |_| clerk.is_idle()).map(drop)
+        clerks.iter().for_each(Clerk::rest);
+        self.until(CHANGE_MAX, "the clients rest", |_| clerks.iter().all(Clerk::is_idle)).map(drop)
     }
 
     /// Reads the scenario's row through one node. Returns whether that was answered.

@@ -12,7 +12,32 @@ const UNRELIABLE: Duration = Duration::from_millis(26);
 /// How long it takes at most while messages are held back.
 const HELD_BACK: Duration = Duration::from_millis(2_200);
 
+/// How a node fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blow {
+    /// See [`Scene::crash`].
+    Kill,
+    /// See [`Scene::freeze`].
+    Freeze,
+}
+
 impl Scene<'_, '_> {
+    /// The node fails.
+    pub fn strike(&mut self, n: usize, blow: Blow) {
+        match blow {
+            Blow::Kill => self.crash(n),
+            Blow::Freeze => self.freeze(n),
+        }
+    }
+
+    /// It is back from that.
+    pub fn revive(&mut self, n: usize, blow: Blow) {
+        match blow {
+            Blow::Kill => self.start(n),
+            Blow::Freeze => self.thaw(n),
+        }
+    }
+
     /// Cuts a node off from all others. Clients still reach it.
     pub fn cut(&mut self, n: usize) {
         let others = self.all_but(&[n]);
@@ -28,6 +53,11 @@ impl Scene<'_, '_> {
             self.all_but(&[n]).into_iter().filter(|other| !self.cut.contains(other)).collect();
         self.stand.links(&[n], &others, |sim, a, b| sim.repair(a, b));
         self.note_connected();
+    }
+
+    /// Lets nothing pass between two nodes.
+    pub fn sever(&self, one: usize, other: usize) {
+        self.stand.links(&[one], &[other], |sim, a, b| sim.partition(a, b));
     }
 
     /// Cuts each of them off.

@@ -1,0 +1,187 @@
+//! Groups: do they come and go whoever is away, and does the map remember it?
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::cluster::{Map, Order, Setting};
+use api::service::{Bounds, Call, Failure, OutsideId, Range, Service};
+use api::topology::Life;
+use api::{Condition, GroupId, RequestId, ShardSet};
+
+use crate::door::COLLECTION;
+use crate::node::{EPOCH_MS, millis};
+use crate::scenario::Scenario;
+use crate::scenarios::moves::WAIT_MAX;
+use crate::scene::calls::{BRIEF, PATIENT, get, put};
+use crate::scene::group::GROUP;
+use crate::scene::members::{CHANGE_MAX, one_of};
+use crate::scene::writing::COMMIT_MAX;
+use crate::scene::{Held, Scene, ensure, same};
+
+/// Groups that come and go.
+pub const ALL: [Scenario; 7] = [
+    Scenario::new("t27_founded_once", 5, founded_once).unfounded(),
+    Scenario::new("t29_last_group", 3, last_group).unfounded(),
+    Scenario::new("join_leave", 3, |scene| scene.under_load(join_leave)),
+    Scenario::lone("group_down", group_down),
+    Scenario::new("founders_of_a_group_die", 3, |scene| scene.under_load(founders_die)),
+    Scenario::new("concurrent_join_leave", 3, concurrent_join_leave),
+    Scenario::new("historical_maps", 3, historical_maps),
+];
+
+/// Adds a group.
+pub const ADD: Order = Order::AddGroup { replicas: None };
+
+/// Removes one that is not the last.
+#[must_use]
+pub const fn remove(gid: u32) -> Order {
+    Order::RemoveGroup { gid, last: None }
+}
+
+/// Four of five nodes found nothing. With the fifth the first does, and dies as soon as it has
+/// made up an id. That id stays, also when all start a second time.
+fn founded_once(scene: &mut Scene<'_, '_>) -> Held {
+    let id = |scene: &Scene<'_, '_>, n| {
+        Some(scene.stand.node(n).running()?.status().cluster_id).filter(|id| !id.is_empty())
+    };
+    scene.crash(4);
+    scene.pass(Duration::from_secs(60))?;
+    (0..4).try_for_each(|n| same("the cluster", id(scene, n), None))?;
+    scene.start(4);
+    scene.until(COMMIT_MAX, "an id is made up", |scene| id(scene, 0).is_some())?;
+    let first = id(scene, 0);
+    scene.restart(0);
+    scene.found()?;
+    scene.commit(1)?;
+    scene.restart_all();
+    scene.rest()?;
+    (0..5).try_for_each(|n| same("the cluster", &id(scene, n), &first))
+}
+
+/// The last group goes only with consent, and takes all rows along. In the next one versions go
+/// on, and a request from before is refused.
+fn last_group(scene: &mut Scene<'_, '_>) -> Held {
+    scene.found()?;
+    let id = scene.stand.node(0).running().ok_or("it is down")?.status().cluster_id;
+    let sent_at_ms = EPOCH_MS + millis(scene.stand.sim.elapsed());
+    let request_id = Some(OutsideId::Dated { id: RequestId::from_proxy(b"old"), sent_at_ms });
+    let (old, write) = (Call { request_id, ..PATIENT }, || put("c", "row", "x", Condition::Absent));
+    let first = scene.write(0, old, write())??.outcome;
+    for last in [None, Some("another cluster".to_owned())] {
+        let said = scene.answer(scene.stand.node(0).order(Order::RemoveGroup { gid: 1, last }))?;
+        ensure(matches!(said, Err(Failure::ChangeRefused(_))), || format!("{said:?}"))?;
+    }
+    scene.carry_out(Order::RemoveGroup { gid: 1, last: Some(id) })?;
+    scene.restart_all();
+    scene.rest()?;
+    same("a write", scene.write(1, PATIENT, write())?, Err(Failure::NoGroups))?;
+    same("the row", scene.read(2, PATIENT, get("c", "row"))??, None)?;
+    same("rows", scene.scan(2, PATIENT, "c", Range::Keys(Bounds::default()))??, vec![])?;
+    scene.carry_out(ADD)?;
+    same("the old request", scene.write(1, old, write())?, Err(Failure::IdExpired))?;
+    same("the row", scene.read(2, PATIENT, get("c", "row"))??, None)?;
+    let next = scene.write(1, PATIENT, write())??.outcome;
+    ensure(next.version > first.version, || format!("{next:?} follows {first:?}"))?;
+    scene.commit(1)
+}
+
+/// All shards go to a new group. A node that was away meanwhile deletes the old one.
+fn join_leave(scene: &mut Scene<'_, '_>) -> Held {
+    scene.crash(2);
+    scene.serves(0)?;
+    let probe = scene.probe(0, scene.staying_row(GROUP)?);
+    scene.carry_out(ADD)?;
+    scene.carry_out(remove(1))?;
+    probe.end(scene, WAIT_MAX)?;
+    same("it has the ended group", scene.stand.node(2).stores(GROUP), true)?;
+    scene.start(2);
+    scene.rest()?;
+    scene.serves(2)
+}
+
+/// One source of a new group dies in its move. That holds up its shards and scans; the other
+/// shards serve and move.
+fn group_down(scene: &mut Scene<'_, '_>) -> Held {
+    let (trip, [meta, down, _]) = scene.lone_trip()?;
+    let add = scene.order(ADD)?;
+    scene.until(CHANGE_MAX, "it is a source", |scene| {
+        scene.meta().sharding.undecided().any(|(_, it)| it.from == trip.from)
+    })?;
+    scene.crash(down);
+    let probe = scene.probe(meta, scene.staying_row(trip.to)?);
+    scene.until(COMMIT_MAX, "the others give their shares", |scene| {
+        let is_even = |(gid, it): (_, ShardSet)| gid == trip.from || it.len() <= 256;
+        scene.stand.is_time_to_poll() && scene.meta().owners().into_iter().all(is_even)
+    })?;
+    probe.end(scene, WAIT_MAX)?;
+    for gid in (1..=4).map(GroupId) {
+        let read = scene.read(meta, BRIEF, get(COLLECTION, &scene.staying_row(gid)?))?;
+        ensure(read.is_err() == (gid == trip.from), || format!("group {gid} says {read:?}"))?;
+    }
+    let scan = scene.scan(meta, BRIEF, COLLECTION, Range::Keys(Bounds::default()))?;
+    same("scanned, and added", (scan.ok(), add.is_done(scene.stand)), (None, false))
+}
+
+/// One founder of a new group dies, then all do and come back. A group whose only founder stays
+/// dead is given up for the next id.
+fn founders_die(scene: &mut Scene<'_, '_>) -> Held {
+    let life = |scene: &Scene<'_, '_>, gid| scene.meta().topology.life(GroupId(gid));
+    scene.pin_unused()?;
+    scene.stand.node(1).order(ADD);
+    scene.until(COMMIT_MAX, "it opens", |scene| scene.stand.node(0).stores(GroupId(2)))?;
+    scene.crash(0);
+    scene.until(COMMIT_MAX, "two form it", |scene| life(scene, 2) == Some(Life::Active))?;
+    scene.start(0);
+    scene.rest()?;
+    scene.order(ADD)?;
+    scene.pass_some(0..10)?;
+    scene.restart_all();
+    scene.rest()?;
+    scene.order(Order::Set(vec![Setting::ReplaceAfterMs(Some(1_000))]))?;
+    scene.stand.node(1).order(Order::AddGroup { replicas: Some(1) });
+    scene.until(COMMIT_MAX, "it is made", |scene| life(scene, 4) == Some(Life::Forming))?;
+    let (mut nodes, meta) = (scene.connected(), scene.meta());
+    nodes.retain(|n| scene.id(*n).and_then(|id| meta.topology.replica(GroupId(4), id)).is_some());
+    scene.crash(one_of(&nodes, &[])?);
+    scene.until(CHANGE_MAX, "another forms", |scene| life(scene, 5) == Some(Life::Active))?;
+    same("the group that was given up", life(scene, 4), None)
+}
+
+/// Six groups are added at once, through all nodes. Then five go while two more come.
+fn concurrent_join_leave(scene: &mut Scene<'_, '_>) -> Held {
+    scene.pin_unused()?;
+    for orders in [vec![ADD; 6], (2..7).map(remove).chain([ADD; 2]).collect()] {
+        let asked = orders.into_iter().zip(scene.stand.nodes.iter().cycle());
+        let mut named = BTreeSet::new();
+        for asked in Vec::from_iter(asked.map(|(order, node)| node.order(order))) {
+            let group = scene.answer(asked)??.group;
+            ensure(named.insert(group), || format!("two orders got {group:?}"))?;
+        }
+    }
+    scene.rest()?;
+    same("groups", &*scene.meta().groups, &[1, 7, 8, 9].map(GroupId).into())
+}
+
+/// Every map stays what it was as the latest, while each node in turn dies as the leader.
+fn historical_maps(scene: &mut Scene<'_, '_>) -> Held {
+    let map = |scene: &mut Scene<'_, '_>, n, number| -> Held<Map> {
+        Ok(scene.call(n, async move |it| Service::map(&*it, PATIENT, number).await)??)
+    };
+    let (shards, mut maps) = (scene.pin_unused()?, Vec::new());
+    for order in [ADD, ADD, Order::Pin { shards, to: 2 }, remove(2)] {
+        scene.order(order)?;
+        maps.push(map(scene, 0, None)?);
+        scene.rest()?;
+        maps.push(map(scene, 0, None)?);
+    }
+    for dead in 0..3 {
+        scene.seat(&[(GroupId::META, dead)])?;
+        scene.crash(dead);
+        let n = scene.after(dead, 1);
+        same("the latest map", Some(&map(scene, n, None)?), maps.last())?;
+        maps.iter().try_for_each(|old| same("a map", &map(scene, n, Some(old.number))?, old))?;
+        scene.start(dead);
+        scene.rest()?;
+    }
+    Ok(())
+}

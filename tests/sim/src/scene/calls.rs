@@ -1,0 +1,104 @@
+//! Calls: what a scenario asks of a node's router directly. The history knows nothing of it.
+
+use std::time::Duration;
+
+use api::service::{Call, Consistency, Failure, Get, Range, Row, Scan, Service, Write, Written};
+use api::{Condition, Operation};
+use rand::distr::{Alphanumeric, SampleString};
+use tokio::sync::oneshot::Receiver;
+
+use crate::node::Ask;
+use crate::scene::members::CHANGE_MAX;
+use crate::scene::{Held, Scene};
+
+/// A call that should be answered.
+pub const PATIENT: Call = Call { request_id: None, timeout: Duration::from_secs(5) };
+
+/// One that should not.
+pub const BRIEF: Call = Call { request_id: None, timeout: Duration::from_millis(300) };
+
+const PAGE_ROWS: usize = 16;
+
+/// What a node that stayed alive answered.
+pub type Said<T> = Held<Result<T, Failure>>;
+
+/// A put.
+#[must_use]
+pub fn put(collection: &str, key: &str, value: &str, condition: Condition) -> Write {
+    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    Write { collection: collection.to_owned(), operation: Operation::Put { key, value, condition } }
+}
+
+/// A linearizable get.
+#[must_use]
+pub fn get(collection: &str, key: &str) -> Get {
+    let (collection, key) = (collection.to_owned(), key.to_owned().into());
+    Get { collection, key, consistency: Consistency::Linearizable }
+}
+
+impl Scene<'_, '_> {
+    /// Waits for the answer to a call.
+    pub fn answer<T>(&mut self, mut asked: Receiver<T>) -> Held<T> {
+        self.until(CHANGE_MAX, "a call ends", |_| !asked.is_empty())?;
+        Ok(asked.try_recv().or(Err("a call has no answer"))?)
+    }
+
+    /// Asks node `n`, and waits.
+    pub fn call<T: Send + 'static>(&mut self, n: usize, ask: impl Ask<T>) -> Held<T> {
+        self.answer(self.stand.node(n).call(ask))
+    }
+
+    /// Writes through node `n`.
+    pub fn write(&mut self, n: usize, call: Call, write: Write) -> Said<Written> {
+        self.call(n, async move |it| it.write(call, write).await)
+    }
+
+    /// Makes all writes at once, through the nodes in turn.
+    pub fn write_all(&mut self, writes: Vec<Write>) -> Held<Vec<Written>> {
+        let nodes = self.connected().into_iter().cycle();
+        let asked = Vec::from_iter(nodes.zip(writes).map(|(n, write)| {
+            self.stand.node(n).call(async move |it| it.write(PATIENT, write).await)
+        }));
+        asked.into_iter().map(|asked| Ok(self.answer(asked)??)).collect()
+    }
+
+    /// Gives each row a value of so many random letters.
+    pub fn fill(&mut self, collection: &str, rows: &[String], bytes: usize) -> Held {
+        let writes = Vec::from_iter(rows.iter().map(|row| {
+            put(
+                collection,
+                row,
+                &Alphanumeric.sample_string(&mut self.dice, bytes),
+                Condition::Always,
+            )
+        }));
+        self.write_all(writes).map(drop)
+    }
+
+    /// Reads through node `n`.
+    pub fn read(&mut self, n: usize, call: Call, get: Get) -> Said<Option<Row>> {
+        self.call(n, async move |it| Ok(it.get(call, get).await?.row))
+    }
+
+    /// Reads a range through node `n`, page by page.
+    pub fn scan(&mut self, n: usize, call: Call, collection: &str, range: Range) -> Said<Vec<Row>> {
+        let (collection, consistency) = (collection.to_owned(), Consistency::Linearizable);
+        let mut scan = Scan { collection, range, limit: PAGE_ROWS, cursor: None, consistency };
+        self.call(n, async move |it| {
+            let mut rows = Vec::new();
+            loop {
+                let page = it.scan(call, scan.clone()).await?;
+                rows.extend(page.rows);
+                scan.cursor = page.cursor;
+                if scan.cursor.is_none() {
+                    return Ok(rows);
+                }
+            }
+        })
+    }
+
+    /// Drops a collection through node `n`.
+    pub fn drop_collection(&mut self, n: usize, call: Call, name: &'static str) -> Said<()> {
+        self.call(n, async move |it| it.drop_collection(call, name.to_owned()).await.map(drop))
+    }
+}

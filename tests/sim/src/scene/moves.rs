@@ -1,0 +1,191 @@
+//! Moves: how a scenario moves the shard of its row, and finds the tick of each step.
+
+use std::sync::Arc;
+
+use api::cluster::Order;
+use api::shard::of_key;
+use api::{GroupId, ShardId, ShardSet};
+use state::MetaState;
+use state::data::moves::Stage;
+
+use crate::door::COLLECTION;
+use crate::scene::members::{CHANGE_MAX, load_rows, one_of};
+use crate::scene::writing::{COMMIT_MAX, ROW};
+use crate::scene::{Held, Scene};
+
+/// The entry of a move that a first replica has just applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`api::moves` explains them")]
+pub enum At {
+    Begin,
+    Receive,
+    Send,
+    Import,
+    Freeze,
+    LastImport,
+    Commit,
+    Activate,
+    Release,
+    Clear,
+}
+
+impl At {
+    /// In their order.
+    pub const ALL: [Self; 10] = {
+        use At::*;
+        [Begin, Receive, Send, Import, Freeze, LastImport, Commit, Activate, Release, Clear]
+    };
+}
+
+/// A move of [`shard`].
+#[derive(Clone, Copy, Debug)]
+pub struct Trip {
+    /// The source.
+    pub from: GroupId,
+    /// The target.
+    pub to: GroupId,
+    /// The number of a map from before it.
+    since: u64,
+}
+
+/// The shard of the scenario's row.
+#[must_use]
+pub fn shard() -> ShardId {
+    of_key(COLLECTION, ROW.as_bytes())
+}
+
+/// So many rows of a collection that are in it.
+#[must_use]
+pub fn moving_rows(collection: &str, prefix: &str, count: usize) -> Vec<String> {
+    let (rows, shard) = ((0_u64..).map(|n| format!("{prefix}-{n}")), shard());
+    rows.filter(|row| of_key(collection, row.as_bytes()) == shard).take(count).collect()
+}
+
+/// One for a probe.
+#[must_use]
+pub fn moving_row() -> String {
+    moving_rows(COLLECTION, "probe", 1).concat()
+}
+
+impl Scene<'_, '_> {
+    /// The newest view of the meta group that any node has.
+    #[must_use]
+    pub fn meta(&self) -> Arc<MetaState> {
+        let views = self.stand.nodes.iter().filter_map(|node| node.meta());
+        views.max_by_key(|meta| meta.config).unwrap_or_default()
+    }
+
+    /// A row of the group that is not in [`shard`].
+    pub fn staying_row(&self, gid: GroupId) -> Held<String> {
+        let shards = self.meta().owned_by(gid) - ShardSet::from_iter([shard()]);
+        let mut rows = (0..u16::MAX).map(|n| format!("probe-{n}"));
+        let found = rows.find(|row| shards.contains(of_key(COLLECTION, row.as_bytes())));
+        Ok(found.ok_or("a group has no shards")?)
+    }
+
+    /// Plays something while a client reads and writes rows of [`shard`].
+    pub fn under_moving_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
+        let rows = ["list", "row"].map(|kind| moving_rows(COLLECTION, kind, 2));
+        self.under_load_of(1, &rows.concat(), play)
+    }
+
+    /// Pins the shards where they are, but those of the load's rows: groups then fill quickly.
+    pub fn pin_unused(&mut self) -> Held<ShardSet> {
+        let used = load_rows().iter().map(|row| of_key(COLLECTION, row.as_bytes())).collect();
+        for (gid, owned) in self.meta().owners() {
+            self.order(Order::Pin { shards: owned - used, to: gid.0 })?;
+        }
+        Ok(used)
+    }
+
+    /// Has these nodes lead these groups.
+    pub fn seat(&mut self, seats: &[(GroupId, usize)]) -> Held {
+        for &(gid, n) in seats {
+            let (old, id) = (self.leader_of(gid)?, self.id(n).ok_or("a dead node is to lead")?);
+            if let Some(group) = self.stand.node(old).replica(gid).filter(|_| old != n) {
+                self.stand.node(old).call(async move |_| group.handle.transfer_to(id).await);
+            }
+        }
+        let leads = |scene: &Self| seats.iter().all(|it| scene.newest_leader(it.0) == Some(it.1));
+        self.until(COMMIT_MAX, "the chosen nodes lead", leads).map(drop)
+    }
+
+    /// The next trip between two groups, with nodes 0, 1 and 2 as the leaders of the meta group,
+    /// the source and the target.
+    pub fn next_trip(&mut self) -> Held<Trip> {
+        let from = self.meta().owner(shard()).ok_or("the shard has no group")?;
+        let to = GroupId(3 - from.0);
+        self.seat(&[(GroupId::META, 0), (from, 1), (to, 2)])?;
+        self.commit(1)?;
+        Ok(Trip { from, to, since: self.meta().config.0 })
+    }
+
+    /// Where groups have one replica: a trip between two that are not on the meta group's node.
+    /// With the nodes of the meta group, the source and the target.
+    pub fn lone_trip(&mut self) -> Held<(Trip, [usize; 3])> {
+        let meta = self.leader_of(GroupId::META)?;
+        let groups = Arc::clone(&self.meta().groups);
+        let mut led = groups.iter().filter_map(|gid| Some((*gid, self.newest_leader(*gid)?)));
+        let (from, source) = led.find(|it| it.1 != meta).ok_or("no source")?;
+        let (to, target) = led.find(|it| ![meta, source].contains(&it.1)).ok_or("no target")?;
+        self.move_to(from)?;
+        Ok((Trip { from, to, since: self.meta().config.0 }, [meta, source, target]))
+    }
+
+    /// Moves the shard, and waits until all is at rest.
+    pub fn move_to(&mut self, to: GroupId) -> Held {
+        self.order(pin(to))?;
+        self.rest()
+    }
+
+    /// Orders a trip, and returns in the tick of that step.
+    pub fn travel(&mut self, trip: Trip, at: At) -> Held {
+        // The first steps may come before the answer.
+        self.stand.node(one_of(&self.connected(), &[])?).order(pin(trip.to));
+        self.reach(trip, at)
+    }
+
+    /// Waits for a step of a trip that is ordered.
+    pub fn reach(&mut self, trip: Trip, at: At) -> Held {
+        let is_there = |scene: &Self| (0..scene.size()).any(|n| scene.is_at(n, trip, at));
+        self.until(CHANGE_MAX, &format!("{trip:?} is at {at:?}"), is_there).map(drop)
+    }
+
+    /// Whether node `n` shows the trip at that step.
+    #[must_use]
+    pub fn is_at(&self, n: usize, trip: Trip, at: At) -> bool {
+        let node = self.stand.node(n);
+        let (gid, stage) = match at {
+            At::Begin => return node.meta().is_some_and(|it| it.sharding.is_undecided(shard())),
+            At::Commit => return node.meta().is_some_and(|it| it.owner(shard()) == Some(trip.to)),
+            At::Receive | At::Import => (trip.to, Some(Stage::Receiving)),
+            At::Send => (trip.from, Some(Stage::Sending)),
+            At::Freeze => (trip.from, Some(Stage::Frozen)),
+            At::LastImport => (trip.to, Some(Stage::Complete)),
+            At::Activate => (trip.to, None),
+            At::Release => (trip.from, Some(Stage::Clearing)),
+            At::Clear => (trip.from, None),
+        };
+        let Some(Ok(state)) = node.replica(gid).map(|it| it.store.view()) else { return false };
+        match state.sides().into_iter().flatten().find(|(_, it)| it.shards.contains(shard())) {
+            Some((_, it)) => Some(it.stage) == stage && (at != At::Import || it.cursor.parts > 0),
+            None => stage.is_none() && state.epoch(shard()).is_ok_and(|it| it.0 > trip.since),
+        }
+    }
+
+    /// Has every connected replica of these groups take a snapshot and purge its log.
+    pub fn trim_groups(&mut self, groups: &[GroupId]) -> Held {
+        let nodes = self.connected().into_iter().map(|n| self.stand.node(n));
+        let replicas = nodes.flat_map(|node| groups.iter().filter_map(|gid| node.replica(*gid)));
+        let goals = Vec::from_iter(replicas.map(|it| (Some(it.applied_index()), it)));
+        self.ask_snapshots();
+        self.until(COMMIT_MAX, "logs are trimmed", |_| {
+            goals.iter().all(|(goal, it)| it.handle.metrics().purged.map(|at| at.index) >= *goal)
+        })?;
+        Ok(())
+    }
+}
+
+fn pin(to: GroupId) -> Order {
+    Order::Pin { shards: ShardSet::from_iter([shard()]), to: to.0 }
+}

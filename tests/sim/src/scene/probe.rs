@@ -1,0 +1,85 @@
+//! Probe: how long does a row wait? A caller on a node that asks again and again, and takes no
+//! failure for an answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::service::Service;
+use api::{Condition, Verdict};
+use parking_lot::Mutex;
+use raft::Router;
+use tokio::sync::oneshot::Receiver;
+use tokio::time::{Instant, sleep};
+
+use crate::door::COLLECTION;
+use crate::scene::calls::{PATIENT, get, put};
+use crate::scene::{Held, Scene, ensure, same};
+
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// One that is at work.
+pub struct Probe {
+    /// The caller ends when nobody else holds this.
+    longest: Arc<Mutex<Duration>>,
+    ended: Receiver<Held<Duration>>,
+}
+
+impl Probe {
+    /// The longest call so far.
+    #[must_use]
+    pub fn longest(&self) -> Duration {
+        *self.longest.lock()
+    }
+
+    /// Lets it end the call that it has in hand. Returns the longest, which took at most `most`.
+    pub fn end(self, scene: &mut Scene<'_, '_>, most: Duration) -> Held<Duration> {
+        drop(self.longest);
+        let longest = scene.answer(self.ended)??;
+        ensure(longest <= most, || format!("a call took {longest:?}, over {most:?}"))?;
+        Ok(longest)
+    }
+}
+
+impl Scene<'_, '_> {
+    /// Repeats a call on node `n`.
+    pub fn repeat(
+        &self,
+        n: usize,
+        mut ask: impl AsyncFnMut(&Router) -> Held + Send + 'static,
+    ) -> Probe {
+        let longest = Arc::new(Mutex::new(Duration::ZERO));
+        let (shared, mut own) = (Arc::downgrade(&longest), Duration::ZERO);
+        let ended = self.stand.node(n).call(async move |router| {
+            loop {
+                let begun = Instant::now();
+                ask(&router).await?;
+                own = own.max(begun.elapsed());
+                match shared.upgrade() {
+                    Some(longest) => *longest.lock() = own,
+                    None => return Ok(own),
+                }
+                sleep(PAUSE).await;
+            }
+        });
+        Probe { longest, ended }
+    }
+
+    /// Reads and writes a row that nobody else writes. Each read must find the last write, and
+    /// each write, which would fail if it ran twice, must raise the version.
+    #[must_use]
+    pub fn probe(&self, n: usize, row: String) -> Probe {
+        let (mut read, mut written) = (None, None);
+        self.repeat(n, async move |router| {
+            let Some(version) = read.take() else {
+                let found = router.get(PATIENT, get(COLLECTION, &row)).await?;
+                read = Some(found.row.map_or(0, |row| row.version));
+                return same("a version", read, written.or(read));
+            };
+            let write = put(COLLECTION, &row, &format!("{version}"), Condition::version(version));
+            let outcome = router.write(PATIENT, write).await?.outcome;
+            written = Some(outcome.version);
+            let is_next = outcome.verdict == Verdict::Done && outcome.version > version;
+            ensure(is_next, || format!("{outcome:?} follows version {version}"))
+        })
+    }
+}
