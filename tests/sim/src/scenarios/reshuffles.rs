@@ -26,7 +26,7 @@ pub const ALL: [Scenario; 7] = [
     Scenario::new("partition_controller", 3, partition_controller),
     Scenario::new("partition_controller_unreliable", 3, |scene| {
         scene.unreliable();
-        scene.under_load(partition_controller)
+        partition_controller(scene)
     })
     .with_snapshots(),
 ];
@@ -90,10 +90,16 @@ fn many_join_leave(scene: &mut Scene<'_, '_>) -> Held {
     })
 }
 
-/// The meta group's leader is cut off when it has begun a move, and is back when that is over.
+/// Without clients, and then with one.
 fn partition_controller(scene: &mut Scene<'_, '_>) -> Held {
     scene.pin_unused()?;
-    for order in [ADD, remove(2)] {
+    cut_meta_leader(scene, 2)?;
+    scene.under_load(|scene| cut_meta_leader(scene, 3))
+}
+
+/// The meta group's leader is cut off when it has begun a move, and is back when that is over.
+fn cut_meta_leader(scene: &mut Scene<'_, '_>, gid: u32) -> Held {
+    for order in [ADD, remove(gid)] {
         let asking = scene.order(order)?;
         scene.until(CHANGE_MAX, "a move begins", |it| !it.meta().sharding.moves.is_empty())?;
         let leader = scene.leader_of(GroupId::META)?;
