@@ -179,6 +179,15 @@ mod tests {
     }
 
     #[test]
+    fn a_move_needs_a_majority_with_plenty() {
+        let just = SpaceFigures { free_bytes: 999, ..ROOM };
+        let disks = heard([ROOM, ROOM, just, just].map(Some));
+        assert_eq!(disks.admit_move(NodeId(1), ROOM, &five()), Ok(()));
+        assert!(disks.admit_move(NodeId(1), just, &five()).is_err());
+        assert_eq!(disks.admit(NodeId(1), just, &five()), Ok(()));
+    }
+
+    #[test]
     fn plenty_is_more_than_just_enough() {
         let just = SpaceFigures { free_bytes: 999, ..ROOM };
         let disks = heard([Some(ROOM), Some(just), Some(SHORT), None]);

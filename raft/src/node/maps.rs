@@ -148,6 +148,17 @@ mod tests {
     }
 
     #[test]
+    fn a_move_needs_twice_the_room_in_its_target_and_the_log_but_none_in_other_states() {
+        let maps = Maps::of(MAP_BYTES);
+        maps.note_used(6000, MAP_BYTES);
+        assert_eq!(maps.admit_move(6000), Ok(()));
+        let full = Err(Refusal::MapFull { used_bytes: 6001, map_bytes: MAP_BYTES });
+        assert_eq!(maps.admit_move(6001), full);
+        maps.note_used(6001, 0);
+        assert_eq!((maps.admit_move(0), maps.admit()), (full, Ok(())));
+    }
+
+    #[test]
     fn a_log_that_is_half_full_is_long_however_full_the_states_are() {
         let maps = Maps::of(MAP_BYTES);
         maps.note_used(3999, 7999);

@@ -14,7 +14,7 @@ use api::cluster::Handover;
 use api::topology::{LEVEL, State, Topology};
 use api::{GroupId, NodeId};
 
-use super::policy::Health;
+use super::health::Health;
 use crate::campaign::handover;
 use crate::membership::view::Cluster;
 use crate::node::Node;

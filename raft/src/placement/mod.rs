@@ -5,7 +5,7 @@
 //! takes over after a crash goes on from there.
 //!
 //! * `planner`, on the meta group's leader, says where replicas shall be, by the rules of
-//!   `policy`.
+//!   `policy` and the nodes' `health`.
 //! * `driver`, on each group's leader, changes the group's membership to that.
 //! * `keeper`, on every node, opens, closes and deletes that node's replicas.
 //!
@@ -13,6 +13,7 @@
 //! `orders` are what operators ask for, and `overview` is what they see.
 
 pub(crate) mod driver;
+pub(crate) mod health;
 pub(crate) mod keeper;
 pub(crate) mod leaders;
 mod orders;

@@ -11,7 +11,8 @@ use api::service::{Call, Failure};
 use api::topology::{Change, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
-use super::policy::{self, Health};
+use super::health::Health;
+use super::policy;
 use super::{leaders, overview};
 use crate::membership::view::Cluster;
 use crate::request::router::Router;

@@ -10,8 +10,9 @@ use api::topology::{LEVEL, Life, NODES_LEVEL, Phase, Placement, State, Topology}
 use api::{GroupId, Member, NodeId, ShardSet};
 use state::MetaState;
 
+use super::health::Health;
 use super::leaders;
-use super::policy::{self, Health};
+use super::policy;
 use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::sharding::progress;

@@ -8,7 +8,8 @@ use api::GroupId;
 use api::service::Failure;
 use api::topology::{Change, LEVEL, NODES_LEVEL, Topology};
 
-use super::policy::{self, Health};
+use super::health::Health;
+use super::policy;
 use crate::membership::view::Cluster;
 use crate::node::{Node, disks};
 use crate::request::router::Router;

@@ -9,79 +9,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::topology::{Change, Life, Move, Phase, Placement, State, Topology, VOTERS_MIN};
+use api::topology::{Change, Life, Move, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
 use api::{GroupId, NodeId, majority};
+
+use super::health::Health;
 
 /// A new replica takes so many times its state's size: a snapshot lies beside it.
 const ROOM_FACTOR: u64 = 2;
 
-/// Far more rounds of a forecast than one group takes.
+/// Far more rounds than a forecast takes.
 const ROUNDS_MAX: usize = 64;
-
-/// What one node has heard of the others. It is in no log.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Health {
-    /// The nodes that answer, and the bytes that each has free above its reserve.
-    pub(super) room: BTreeMap<NodeId, u64>,
-    /// Those that have been silent for longer than a restart takes.
-    pub(super) away: BTreeSet<NodeId>,
-    /// Those that have been silent for `cluster.replace_after`.
-    pub(super) dead: BTreeSet<NodeId>,
-    /// The size of each group's state.
-    pub(crate) bytes: BTreeMap<GroupId, u64>,
-    /// The boot id of each node's machine, as it was heard last.
-    pub(super) machines: BTreeMap<NodeId, String>,
-    /// The nodes that answer, and whose disks are neither nearly full nor slow.
-    pub(super) fit_to_lead: BTreeSet<NodeId>,
-}
-
-impl Health {
-    pub(super) fn answers(&self, node: NodeId) -> bool {
-        self.room.contains_key(&node)
-    }
-
-    pub(super) fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
-        majority::agrees(std::slice::from_ref(voters), |id| self.answers(id))
-    }
-
-    /// Whether a majority of the group's voters answers.
-    pub(crate) fn serves(&self, topology: &Topology, group: GroupId) -> bool {
-        topology.groups.get(&group).is_some_and(|it| self.has_majority(&it.settled_voters))
-    }
-
-    /// Whether too many of these voters are dead, wiped or removed to wait for a majority.
-    pub(crate) fn has_lost(&self, topology: &Topology, voters: &BTreeSet<NodeId>) -> bool {
-        let stays = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
-        !majority::agrees(std::slice::from_ref(voters), |id| self.answers(id) || stays(id))
-    }
-
-    /// How many of `others` are on the node's machine. One that was never heard is alone on its.
-    pub(super) fn beside(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) -> usize {
-        let machine = self.machines.get(&node);
-        let is_beside =
-            |id: &NodeId| *id == node || machine.is_some() && self.machines.get(id) == machine;
-        others.into_iter().filter(is_beside).count()
-    }
-
-    /// The best `count` of the nodes, one after the other. `rank` is told how many were chosen
-    /// on a node's machine.
-    fn choose<R: Ord>(
-        &self,
-        mut nodes: Vec<NodeId>,
-        count: usize,
-        rank: impl Fn(NodeId, usize) -> R,
-    ) -> Vec<NodeId> {
-        let mut chosen = Vec::new();
-        while chosen.len() < count {
-            let best =
-                nodes.iter().min_by_key(|id| rank(**id, self.beside(**id, chosen.iter().copied())));
-            let Some(&best) = best else { break };
-            nodes.retain(|id| *id != best);
-            chosen.push(best);
-        }
-        chosen
-    }
-}
 
 /// How many replicas of data groups each node has or is about to have.
 type Loads = BTreeMap<NodeId, usize>;
@@ -110,21 +47,48 @@ fn size(topology: &Topology, own: Option<usize>) -> Option<usize> {
 
 /// The next step of some group. The meta group comes last: its voters follow the data.
 pub(super) fn next(topology: &Topology, health: &Health) -> Option<Move> {
-    let loads = &loads(topology);
-    let formed = topology.groups.iter().rev().filter(|(_, it)| it.life != Life::Forming);
-    let choices = Vec::from_iter(formed.filter_map(|(&group, placement)| {
-        let size = size(topology, placement.size)?;
-        Some(Choice { topology, health, loads, group, placement, size })
-    }));
-    let needed = choices.iter().filter(|it| !it.is_whole()).find_map(Choice::step);
-    // Spreading waits for all other changes, so that it goes by loads that stay.
-    if needed.is_some() || choices.iter().any(Choice::is_changing) {
-        return needed;
+    let loads = loads(topology);
+    let choices = choices(topology, health, &loads);
+    choices.iter().find_map(Choice::step).or_else(|| {
+        let (&Choice { group, placement, .. }, to) = spread(&choices)?;
+        let (version, voters) = (placement.version, placement.voters.clone());
+        Some(Move { group, version, voters, add: [to].into(), drop: [].into() })
+    })
+}
+
+fn choices<'a>(topology: &'a Topology, health: &'a Health, loads: &'a Loads) -> Vec<Choice<'a>> {
+    let groups = topology.groups.keys().rev();
+    groups.filter_map(|group| Choice::of(topology, health, loads, *group)).collect()
+}
+
+/// The group and the node to which moving one replica gains most: first in the group's replicas
+/// on one machine, then in all replicas on one node. `step` finds the one that is then too many.
+fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
+    // It waits for all other changes, so that it goes by loads that stay.
+    if choices.iter().any(Choice::is_changing) {
+        return None;
     }
-    let best = choices.iter().filter_map(|it| Some((it.spread()?, it))).min_by_key(|it| it.0);
-    let ((_, to), &Choice { group, placement, .. }) = best?;
-    let (version, voters) = (placement.version, placement.voters.clone());
-    Some(Move { group, version, voters, add: [to].into(), drop: [].into() })
+    let &Choice { topology, health, loads, .. } = choices.first()?;
+    let nodes = Vec::from_iter(topology.active().filter(|id| health.answers(*id)).map(|id| {
+        let machine = topology.active().find(|first| health.beside(id, [*first]) > 0);
+        (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
+    }));
+    let (mut most, mut best) = ((0, 0), None);
+    for choice in choices.iter().filter(|it| it.placement.life == Life::Active && it.is_whole()) {
+        let (holders, others): (Vec<_>, Vec<_>) =
+            nodes.iter().copied().partition(|(id, ..)| choice.holds(*id));
+        let on =
+            |machine| holders.iter().filter(|(_, its, _)| *its == machine).count().cast_signed();
+        for (to, there, its_load) in others {
+            let gains = holders.iter().map(|&(_, here, load)| {
+                (on(here) - on(there) - isize::from(here != there), load - its_load - 1)
+            });
+            if let Some(gain) = gains.max().filter(|gain| *gain > most && choice.can_take(to)) {
+                (most, best) = (gain, Some((choice, to)));
+            }
+        }
+    }
+    best
 }
 
 /// The first voters of a new group, if a majority of them answers and has room.
@@ -142,19 +106,48 @@ pub(crate) fn founders(
 }
 
 /// Where the topology comes to rest if the nodes stay as they are, and groups have majorities.
+///
+/// Every status request asks for it, so each round takes a step of all groups.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = topology.clone();
-    for _ in 0..ROUNDS_MAX * topology.groups.len() {
-        let version = future.version;
-        let planned = next(&future, health).map(|step| vec![Change::Place(step)]);
-        for change in planned.unwrap_or_else(|| reports(&future, health)) {
-            future.apply(&change);
+    future.groups.values_mut().for_each(|it| it.life = it.life.max(Life::Active));
+    for _ in 0..ROUNDS_MAX {
+        let (version, mut loaded) = (future.version, loads(&future));
+        for &group in topology.groups.keys().rev() {
+            if let Some(step) = Choice::of(&future, health, &loaded, group).and_then(|it| it.step())
+            {
+                future.apply(&Change::Place(step));
+                loaded = loads(&future);
+            }
+        }
+        for report in reports(&future, health) {
+            future.apply(&report);
+        }
+        if future.version == version {
+            while spread_at_once(&mut future, health).is_some() {}
         }
         if future.version == version {
             break;
         }
     }
     future
+}
+
+/// Moves one replica as `spread` and the steps after it would.
+fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
+    let (group, to) =
+        spread(&choices(future, health, &loads(future))).map(|(it, to)| (it.group, to))?;
+    future.version += 1;
+    let replica = Replica { stay: future.version, phase: Phase::Ready };
+    future.groups.get_mut(&group)?.replicas.insert(to, replica);
+    let loads = loads(future);
+    let choice = Choice::of(future, health, &loads, group)?;
+    let chosen = choice.chosen();
+    let voters = choice.voters(&chosen);
+    let placement = future.groups.get_mut(&group)?;
+    placement.replicas.retain(|id, it| chosen.contains(id) || it.phase != Phase::Ready);
+    (placement.settled_voters, placement.voters) = (voters.clone(), voters);
+    chosen.contains(&to).then_some(())
 }
 
 /// What leaders and nodes report next.
@@ -202,8 +195,29 @@ struct Choice<'a> {
     size: usize,
 }
 
-impl Choice<'_> {
+impl<'a> Choice<'a> {
+    /// `None`: the group stays as it is.
+    fn of(
+        topology: &'a Topology,
+        health: &'a Health,
+        loads: &'a Loads,
+        group: GroupId,
+    ) -> Option<Self> {
+        let placement = topology.groups.get(&group).filter(|it| it.life != Life::Forming)?;
+        Some(Self {
+            topology,
+            health,
+            loads,
+            group,
+            placement,
+            size: size(topology, placement.size)?,
+        })
+    }
+
     fn step(&self) -> Option<Move> {
+        if self.is_whole() {
+            return None;
+        }
         let Self { topology, group, placement, .. } = *self;
         let chosen = self.chosen();
         let voters = self.voters(&chosen);
@@ -239,26 +253,6 @@ impl Choice<'_> {
         let Self { topology, health, placement, .. } = *self;
         let moves = || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.answers(id));
         (!placement.settled || moves()) && health.serves(topology, self.group)
-    }
-
-    /// A node where one of its replicas would be better off, after what that would add to the
-    /// replicas on one machine and on one node. `step` then finds the one that is too many.
-    fn spread(&self) -> Option<((isize, isize), NodeId)> {
-        if !self.is_whole() || self.placement.life != Life::Active {
-            return None;
-        }
-        let cost = |node, from| {
-            let beside = self.health.beside(node, self.holders().filter(|id| *id != from));
-            (beside.cast_signed(), self.load(node).cast_signed())
-        };
-        let others = self.topology.active().filter(|id| !self.holds(*id));
-        let swaps = others.flat_map(|to| self.holders().map(move |from| (from, to)));
-        let mut swaps = Vec::from_iter(swaps.map(|(from, to)| {
-            let (old, new) = (cost(from, from), cost(to, from));
-            ((new.0 - old.0, new.1 - old.1), to)
-        }));
-        swaps.sort_unstable();
-        swaps.into_iter().find(|(more, to)| *more < (0, 0) && self.can_take(*to))
     }
 
     /// The nodes that shall hold it in the end; of the meta group, those that may vote.
@@ -327,7 +321,7 @@ impl Choice<'_> {
     }
 
     fn holds(&self, node: NodeId) -> bool {
-        self.holders().any(|id| id == node)
+        self.placement.phase(node).is_some_and(|phase| phase <= Phase::Ready)
     }
 
     /// Whether the node has room for this group, beside those that it is about to take.

@@ -1,5 +1,7 @@
 //! Tests: the topology's rules, the policy and the driver's steps together, without a network.
 
+mod spreading;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::Setting;
@@ -10,11 +12,12 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::driver::{self, Next};
+use super::health::Health;
 use super::orders::try_out;
 use super::overview::steps;
-use super::policy::{self, Health};
+use super::policy;
 
-const GROUP: GroupId = GroupId(2);
+const GROUP: GroupId = GroupId(1);
 
 fn member(name: u64, life: u64) -> Member {
     let incarnation = Incarnation(u128::from(life).to_be_bytes());
@@ -32,15 +35,20 @@ struct Model {
 
 impl Model {
     /// As release 0.1.0 founds it.
-    fn old(nodes: u64) -> Self {
+    fn old(nodes: u64, groups: u32) -> Self {
         let founders: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
         let room = founders.keys().map(|id| (*id, 1000)).collect();
         let health = Health { room, ..Health::default() };
-        Self { topology: Topology::default().founded(founders, 2), health }
+        Self { topology: Topology::default().founded(founders, groups), health }
     }
 
+    /// With one data group, so that there is nothing to spread.
     fn new(nodes: u64, replicas: usize) -> Self {
-        let mut model = Self::old(nodes);
+        Self::with_groups(nodes, replicas, 1)
+    }
+
+    fn with_groups(nodes: u64, replicas: usize, groups: u32) -> Self {
+        let mut model = Self::old(nodes, groups);
         model.topology.apply(&Change::Set(vec![Setting::Replicas(replicas)]));
         model.rest();
         model
@@ -53,6 +61,11 @@ impl Model {
         self.health.room.retain(|id, _| Some(*id) != replaces);
         self.health.room.insert(NodeId(id), 1000);
         self.topology.apply(&Change::Register { member: member(name, id), replaces })
+    }
+
+    /// Nodes take turns at so many machines, later ones too.
+    fn put_on_machines(&mut self, count: u64) {
+        self.health.machines = (1..32).map(|id| (NodeId(id), format!("m{}", id % count))).collect();
     }
 
     fn kill(&mut self, id: u64) {
@@ -184,7 +197,7 @@ fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
 
 #[test]
 fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
-    let mut model = Model::old(6);
+    let mut model = Model::old(6, 1);
     assert_eq!(model.topology.apply(&Change::Raise), Verdict::Done);
     assert_eq!(model.rest(), "1 2 3 4 5 6");
     model.start(7);
@@ -214,7 +227,9 @@ fn m7_a_group_takes_a_node_in_again_only_after_that_very_stay_is_deleted() {
 fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_comes_to_rest() {
     for seed in 0..200 {
         let mut dice = SmallRng::seed_from_u64(seed);
-        let mut model = Model::new(dice.random_range(1..=7), dice.random_range(1..=6));
+        let (nodes, replicas) = (dice.random_range(1..=7), dice.random_range(1..=6));
+        let mut model = Model::with_groups(nodes, replicas, dice.random_range(1..=4));
+        model.put_on_machines(dice.random_range(1..=9));
         let mut proposed = Vec::new();
         for _ in 0..200 {
             let id = dice.random_range(1..=model.topology.nodes.len() as u64);
@@ -276,7 +291,7 @@ fn check(topology: &Topology) {
 fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() {
     let sets =
         || (1..16).map(|bits| (1..=4).filter(|id| bits >> (id - 1) & 1 == 1).map(NodeId).collect());
-    let mut placement = Model::old(4).topology.groups[&GROUP].clone();
+    let mut placement = Model::old(4, 1).topology.groups[&GROUP].clone();
     let pairs = sets().flat_map(|old: BTreeSet<_>| sets().map(move |new| vec![old.clone(), new]));
     for (mut voters, wanted) in
         pairs.flat_map(|now| sets().map(move |wanted| (now.clone(), wanted)))

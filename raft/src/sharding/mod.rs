@@ -20,6 +20,8 @@ mod policy;
 pub(crate) mod progress;
 pub(crate) mod source;
 mod target;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

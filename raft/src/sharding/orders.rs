@@ -19,7 +19,8 @@ use state::MetaState;
 use super::progress;
 use crate::membership::view::Cluster;
 use crate::node::maps;
-use crate::placement::policy::{self, Health};
+use crate::placement::health::Health;
+use crate::placement::policy;
 use crate::request::router::Router;
 
 impl Router {

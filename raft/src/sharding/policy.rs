@@ -12,10 +12,10 @@ use api::{GroupId, ShardSet};
 use state::MetaState;
 
 /// Moves that copy at once in a cluster. A group sends one and receives one at most.
-const MOVES_MAX: usize = 4;
+pub(super) const MOVES_MAX: usize = 4;
 
 /// Shards in one move. They share its entries, and one pass over the remembered requests.
-const SHARDS_MAX: usize = 32;
+pub(super) const SHARDS_MAX: usize = 32;
 
 /// Large shards go in smaller moves of about this size, so that an abort loses little.
 const MOVE_BYTES: u64 = 64 << 20;
@@ -71,15 +71,16 @@ pub(super) fn next(
     }
     let sends = |gid| sharding.moves.values().any(|it| it.from == gid && it.occupies(gid));
     let receives = |gid| sharding.undecided().any(|(_, it)| it.to == gid);
-    let mut wanted = Vec::from_iter(wanted(meta));
+    let (mut wanted, pinned) = (Vec::from_iter(wanted(meta)), sharding.pinned());
     // What an operator named comes first; then sources take turns.
-    wanted.sort_by_key(|(_, shards)| (!shards.overlaps(sharding.pinned()), Reverse(shards.len())));
+    wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
     wanted.into_iter().find_map(|((from, to), shards)| {
         let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
         let owned = is_free.then(|| meta.owned_by(from))?;
         // Shards that are still being activated in the source, or deleted in the target, wait.
         let busy = sharding.moves.values().filter(|it| it.occupies(from) || it.occupies(to));
         let shards = busy.fold(shards & owned, |shards, it| shards - it.shards);
+        let shards = if shards.overlaps(pinned) { shards & pinned } else { shards };
         let each = bytes.get(&from).copied().unwrap_or(0) / owned.len().max(1) as u64;
         let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(SHARDS_MAX);
         // Fewer shards may fit, or be caught up with.

@@ -18,7 +18,7 @@ use state::MetaState;
 use super::policy;
 use crate::membership::view::Cluster;
 use crate::node::group::Group;
-use crate::placement::policy::Health;
+use crate::placement::health::Health;
 use crate::request::access::Access;
 use crate::request::router::Router;
 

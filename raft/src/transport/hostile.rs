@@ -17,6 +17,8 @@ use openraft::raft::{
 };
 use prost::Message;
 
+use api::codec::Reader;
+use api::moves::{self, Cursor, End, Part};
 use api::service::{Bounds, Range, Row};
 use api::wire::{BadMessage, peer};
 use api::{
@@ -248,6 +250,8 @@ fn fuzz_other_messages() {
         propose.encode_to_vec(),
         peer::ProposeResponse { result }.encode_to_vec(),
         hello.encode_to_vec(),
+        peer::HandOverRequest { route: Some(route()), to: 3 }.encode_to_vec(),
+        peer::ShardSizes { rows: vec![0, 7], bytes: vec![0, 700] }.encode_to_vec(),
     ];
     Target::new("other messages", seeds).memory(MESSAGE_MEMORY).run(|input| {
         let taken = [
@@ -255,6 +259,8 @@ fn fuzz_other_messages() {
             converted(input, whole, peer::ProposeRequest::clone),
             converted(input, whole, peer::HelloResponse::clone),
             converted(input, whole, peer::ReadIndexResponse::clone),
+            converted(input, whole, peer::HandOverRequest::clone),
+            converted(input, whole, peer::ShardSizes::clone),
             converted(
                 input,
                 |message: peer::ProposeResponse| match message.result {
@@ -297,6 +303,31 @@ fn fuzz_reads_of_other_nodes() {
         let read = |reply| query::decode_reply(reply).ok_or("no reply");
         converted(input, read, |reply| query::encode_reply(reply.clone()))
     });
+}
+
+#[test]
+fn fuzz_pulls_and_parts_of_moves() {
+    let next = Cursor { parts: 2, row: "shard and key".into(), ..Cursor::default() };
+    let write = |cursor: &Cursor| {
+        let mut form = BytesMut::new();
+        cursor.encode(&mut form);
+        peer::PullRequest { route: Some(route()), id: 9, cursor: form.freeze(), mode: 2 }
+    };
+    let read = |pull: peer::PullRequest| Cursor::decode(&mut Reader::new(pull.cursor));
+    let pulls = Target::new("pulls", [write(&next).encode_to_vec()]);
+    pulls.memory(MESSAGE_MEMORY).run(|input| converted(input, read, write));
+
+    let rows = vec![moves::Row { key: next.row.clone(), version: 3, value: "v".into() }];
+    let end = Some(End { sequences: vec![(7.into(), 3)], ..End::default() });
+    let write = |part: &Part| {
+        let mut form = BytesMut::new();
+        part.encode(&mut form);
+        peer::PullResponse { part: form.freeze(), behind: Some(4) }
+    };
+    let read = |answer: peer::PullResponse| Part::decode(&mut Reader::new(answer.part));
+    let seeds = [Part::default(), Part { next, rows, end, ..Part::default() }];
+    let parts = Target::new("parts", seeds.map(|part| write(&part).encode_to_vec()));
+    parts.memory(MESSAGE_MEMORY).run(|input| converted(input, read, write));
 }
 
 fn adopted() -> Adopted {

@@ -1,0 +1,224 @@
+//! Spreading: replicas and leaders of many groups, over nodes and machines.
+
+use api::topology::{Life, Placement};
+
+use super::*;
+use crate::placement::leaders;
+
+fn dice(seed: u64) -> SmallRng {
+    SmallRng::seed_from_u64(seed)
+}
+
+fn differ_by(counts: impl IntoIterator<Item = usize>) -> usize {
+    let counts = BTreeSet::from_iter(counts);
+    counts.last().unwrap() - counts.first().unwrap()
+}
+
+impl Model {
+    fn load(&self, node: NodeId) -> usize {
+        self.topology.data_groups().filter(|(_, it)| it.phase(node) == Some(Phase::Ready)).count()
+    }
+
+    fn loads(&self) -> Vec<usize> {
+        self.topology.active().map(|id| self.load(id)).collect()
+    }
+
+    fn add_group(&mut self, size: Option<usize>, life: Life) -> GroupId {
+        let voters = policy::founders(&self.topology, &self.health, size).unwrap();
+        let gid = GroupId(self.topology.last_group().0 + 1);
+        self.topology.groups.insert(gid, Placement { size, life, ..Placement::founded(voters, 0) });
+        gid
+    }
+
+    /// Comes to rest by single steps and reports in any order. Returns how many copies that took.
+    fn walk(&mut self, dice: &mut SmallRng) -> usize {
+        let Self { topology, health } = self;
+        let mut copies = 0;
+        for _ in 0..10_000 {
+            let mut reports = policy::reports(topology, health);
+            let plans = reports.is_empty() || dice.random_bool(0.5);
+            if let Some(step) = plans.then(|| policy::next(topology, health)).flatten() {
+                let it = &topology.groups[&step.group];
+                let size = it.size.or(topology.settings.replicas).unwrap();
+                let wanted = (size.min(topology.active().count()) - 1) | 1;
+                assert!(step.voters.len() >= it.voters.len().min(wanted), "{step:?} of {it:?}");
+                copies += step.add.len();
+                assert_eq!(topology.apply(&Change::Place(step)), Verdict::Done);
+            } else if reports.is_empty() {
+                assert_eq!(steps(topology, &policy::forecast(topology, health)), []);
+                return copies;
+            } else {
+                topology.apply(&reports.swap_remove(dice.random_range(..reports.len())));
+            }
+            check(topology);
+        }
+        panic!("it never rests: {topology:?}");
+    }
+
+    /// No group could be on more machines, and the nodes of a machine differ by at most one.
+    fn is_spread(&self) -> bool {
+        let Self { topology, health } = self;
+        let is_apart = |it: &Placement| {
+            let beside = |id| health.beside(id, it.nodes(Phase::is_member));
+            let most = it.nodes(Phase::is_member).map(beside).max().unwrap();
+            topology.active().all(|id| it.phase(id).is_some() || beside(id) + 1 >= most)
+        };
+        let is_even = |node| {
+            let neighbours = topology.active().filter(|id| health.beside(node, [*id]) > 0);
+            differ_by(neighbours.map(|id| self.load(id))) <= 1
+        };
+        topology.data_groups().all(|(_, it)| is_apart(it)) && topology.active().all(is_even)
+    }
+
+    /// The handovers if node 1 leads every data group.
+    fn handovers(&self) -> BTreeMap<GroupId, NodeId> {
+        let mut now = self.topology.data_groups().map(|(gid, _)| (gid, NodeId(1))).collect();
+        let changes = leaders::spread(&self.topology, &self.health, &now);
+        now.extend(changes.clone());
+        assert_eq!(leaders::spread(&self.topology, &self.health, &now), [].into(), "it rests");
+        changes
+    }
+}
+
+#[test]
+fn a_new_cluster_spreads_its_replicas_without_a_copy() {
+    for (nodes, replicas) in (1..=9).flat_map(|nodes| (1..=nodes).map(move |size| (nodes, size))) {
+        for groups in [2, 7] {
+            let mut model = Model::old(nodes, groups);
+            model
+                .topology
+                .apply(&Change::Set(vec![Setting::Replicas(replicas.try_into().unwrap())]));
+            assert_eq!(model.walk(&mut dice(nodes)), 0, "{groups} x {replicas} on {nodes}");
+            assert!(differ_by(model.loads()) <= 1, "{:?}", model.loads());
+        }
+    }
+}
+
+#[test]
+fn a_node_that_joins_takes_its_share_as_forecast_and_nothing_else_is_copied() {
+    for (groups, replicas) in [(2, 5), (3, 1), (5, 4), (7, 2), (16, 3)] {
+        let mut model = Model::with_groups(1, replicas, groups);
+        for name in 2..=9 {
+            model.start(name);
+            let before = model.topology.clone();
+            let planned = steps(&before, &policy::forecast(&before, &model.health));
+            let (copies, loads) = (model.walk(&mut dice(name)), model.loads());
+            assert_eq!(copies, loads.iter().sum::<usize>() / loads.len(), "{loads:?}");
+            assert!(differ_by(loads) <= 1);
+            assert_eq!(steps(&before, &model.topology), planned);
+        }
+    }
+}
+
+#[test]
+fn groups_of_any_size_come_to_rest_spread_over_machines_and_then_over_nodes() {
+    for seed in 0..60 {
+        let dice = &mut dice(seed);
+        let mut model = Model::new(dice.random_range(1..=9), dice.random_range(1..=6));
+        let machines = [1, 2, 3, 4, 32].into_iter().choose(dice).unwrap();
+        model.put_on_machines(machines);
+        for _ in 1..if seed == 0 { 64 } else { dice.random_range(1..12) } {
+            model.add_group(dice.random_bool(0.5).then(|| dice.random_range(1..=9)), Life::Active);
+        }
+        for _ in 0..4 {
+            model.walk(dice);
+            assert!(model.is_spread(), "seed {seed}: {:?}", model.topology);
+            assert!(machines < 32 || differ_by(model.loads()) <= 1, "seed {seed}");
+            match dice.random_range(0..3) {
+                0 => drop(
+                    model.mark(model.topology.active().choose(dice).unwrap().0, State::Draining),
+                ),
+                _ => drop(model.start(dice.random_range(1..=9))),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_wiped_node_among_many_groups_gets_back_what_it_had() {
+    for node in 1..=7 {
+        let mut model = Model::with_groups(7, 3, 5);
+        let had = model.load(NodeId(node));
+        model.start(node);
+        assert_eq!((model.walk(&mut dice(node)), model.load(NodeId(8))), (0, had));
+    }
+}
+
+#[test]
+fn nothing_is_spread_to_a_full_node_or_while_a_holder_is_silent_or_the_group_leaves() {
+    let obstacles: [fn(&mut Model); 3] = [
+        |model| model.health.room.extend([(NodeId(4), 0)]),
+        |model| model.health.room.retain(|id, _| id.0 != 2),
+        |model| model.topology.groups.values_mut().skip(1).for_each(|it| it.life = Life::Leaving),
+    ];
+    for obstacle in obstacles {
+        let mut model = Model::with_groups(3, 3, 4);
+        model.start(4);
+        obstacle(&mut model);
+        assert_eq!(model.walk(&mut dice(0)), 0);
+    }
+}
+
+#[test]
+fn founders_are_apart_and_least_loaded_and_most_of_them_answer_and_have_room() {
+    let mut model = Model::new(6, 3);
+    let founders = |model: &Model, size| policy::founders(&model.topology, &model.health, size);
+    assert_eq!(founders(&model, None), Some(ids([4, 5, 6])));
+    assert_eq!(founders(&model, Some(2)), Some(ids([4])));
+    assert_eq!(founders(&model, Some(9)), Some(ids([1, 2, 4, 5, 6])));
+    model.health.machines = [4, 5].map(|id| (NodeId(id), "one".to_owned())).into();
+    assert_eq!(founders(&model, None), Some(ids([1, 4, 6])));
+    [1, 2, 4].into_iter().for_each(|id| model.kill(id));
+    model.health.room.insert(NodeId(6), 0);
+    assert_eq!(founders(&model, None), Some(ids([3, 5, 6])));
+    assert_eq!(founders(&model, Some(5)), None);
+}
+
+#[test]
+fn a_forming_group_keeps_its_founders_and_a_drain_waits_for_it() {
+    let mut model = Model::new(6, 3);
+    let gid = model.add_group(None, Life::Forming);
+    model.mark(4, State::Draining).unwrap();
+    assert_eq!(policy::next(&model.topology, &model.health), None);
+    model.topology.groups.get_mut(&gid).unwrap().life = Life::Active;
+    assert_eq!(model.walk(&mut dice(0)), 1);
+    assert!(!policy::is_needed(&model.topology, NodeId(4)));
+}
+
+/// What a forecast costs is the changes that it makes.
+#[test]
+fn a_forecast_for_64_groups_makes_one_change_for_a_replica_that_is_spread() {
+    let mut model = Model::with_groups(5, 5, 64);
+    assert_eq!([6, 7, 8, 9].map(|name| model.start(name)), [Verdict::Done; 4]);
+    let before = model.topology.version;
+    model.rest();
+    assert_eq!(model.loads(), [36, 36, 36, 36, 36, 35, 35, 35, 35]);
+    assert!(model.topology.version - before < 4 * 35 + 10);
+}
+
+#[test]
+fn leaders_are_spread_over_machines_by_the_fewest_handovers_and_stay_on_one_machine() {
+    for groups in [1, 2, 7, 64] {
+        let mut model = Model::with_groups(5, 5, groups);
+        model.health.fit_to_lead = model.topology.active().collect();
+        for machines in 1..=5 {
+            model.put_on_machines(machines.into());
+            let (changes, kept) = (model.handovers(), groups.div_ceil(machines) as usize);
+            assert_eq!(changes.len(), groups as usize - kept);
+            // One node of each machine leads for it.
+            let led = |id: u32| changes.values().filter(|to| to.0 == u64::from(id)).count();
+            assert!(differ_by((2..=machines).map(led).chain([kept])) <= 1, "{changes:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_fit_voter_that_stays_is_given_a_group_to_lead_and_only_a_settled_one() {
+    let mut model = Model::with_groups(6, 6, 4);
+    model.topology.groups.values_mut().for_each(|it| it.voters = ids([1, 2, 3, 4, 5]));
+    model.health.fit_to_lead = ids([1, 3, 5, 6]);
+    model.mark(3, State::Draining).unwrap();
+    assert_eq!(Vec::from_iter(model.handovers().into_values()), [NodeId(5); 2]);
+    model.topology.groups.values_mut().for_each(|it| it.settled = false);
+    assert_eq!(model.handovers(), [].into());
+}

@@ -1,0 +1,364 @@
+//! Tests: the policy against the meta group's own rules, and what a source refuses early.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use rand::rngs::SmallRng;
+use rand::seq::IteratorRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::time::advance;
+
+use api::limits::SHARDS;
+use api::reshard::{LEVEL, Reshard, Size};
+use api::topology::{Life, Topology};
+use api::{
+    Answer, ClusterId, CollectionId, Epoch, Fingerprint, GroupId, Header, Member, MoveId, NodeId,
+    Rejection, RequestClass, RequestId, ShardId, ShardSet, Verdict,
+};
+use state::MetaState;
+use state::meta::{Founding, ShardOwner};
+
+use super::outbound::Outbound;
+use super::policy::{self, MOVES_MAX, SHARDS_MAX};
+
+fn shards(text: &str) -> ShardSet {
+    text.parse().unwrap()
+}
+
+struct Model {
+    meta: MetaState,
+    dice: SmallRng,
+    bytes: BTreeMap<GroupId, u64>,
+    dead: Option<GroupId>,
+    /// How likely a move is aborted.
+    aborts: f64,
+    /// Shards in committed moves.
+    moved: usize,
+}
+
+impl Model {
+    fn new(groups: u32, seed: u64) -> Self {
+        let topology = Topology::default().founded([(NodeId(1), Member::default())].into(), groups);
+        let gids = (1..=groups).map(GroupId);
+        let owners =
+            gids.clone().cycle().map(|gid| ShardOwner { group: Some(gid), epoch: Epoch(0) });
+        let meta = MetaState {
+            founding: Some(Founding { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
+            topology: Arc::new(Topology { level: LEVEL, ..topology }),
+            groups: Arc::new(gids.collect()),
+            shards: Arc::new(owners.take(SHARDS.into()).collect()),
+            ..MetaState::default()
+        };
+        let dice = SmallRng::seed_from_u64(seed);
+        Self { meta, dice, bytes: BTreeMap::new(), dead: None, aborts: 0.0, moved: 0 }
+    }
+
+    fn make(&mut self, change: &Reshard) {
+        assert_eq!(self.meta.reshard(change, 0).verdict, Verdict::Done, "{change:?}");
+    }
+
+    /// So many groups join, and these leave.
+    fn order(&mut self, joins: usize, leaves: &[u32]) {
+        for _ in 0..joins {
+            self.make(&Reshard::AddGroup {
+                voters: [NodeId(1)].into(),
+                size: None,
+                replaces: None,
+            });
+        }
+        for &gid in leaves {
+            self.make(&Reshard::RemoveGroup { group: GroupId(gid), last: false });
+        }
+    }
+
+    fn next(&self) -> Option<Reshard> {
+        policy::next(&self.meta, &self.bytes, |from, to| {
+            ![Some(from), Some(to)].contains(&self.dead)
+        })
+    }
+
+    /// The planner or some group takes a step. Returns whether any had one.
+    fn step(&mut self) -> bool {
+        let (mut steps, owners) = (Vec::from_iter(self.next()), self.meta.owners());
+        for (group, it) in self.meta.topology.data_groups() {
+            steps.extend((it.life == Life::Forming).then_some(Reshard::OpenGroup(group)));
+            let ends = it.life == Life::Leaving && !owners.contains_key(&group);
+            steps.extend(ends.then_some(Reshard::EndGroup { group, watermark: None }));
+        }
+        for (&id, it) in &self.meta.sharding.moves {
+            let acts = |gid: &GroupId| it.occupies(*gid) && Some(*gid) != self.dead;
+            let acting = [it.from, it.to].into_iter().filter(acts);
+            if it.committed.is_some() {
+                steps.extend(acting.map(|group| Reshard::Finish { id, group }));
+            } else if acting.count() < 2 || self.dice.random_bool(self.aborts) {
+                steps.push(Reshard::Abort { id, why: String::new() });
+            } else {
+                steps.push(Reshard::Commit { id, size: Size::default() });
+            }
+        }
+        let Some(step) = steps.into_iter().choose(&mut self.dice) else { return false };
+        self.make(&step);
+        if let Reshard::Commit { id, .. } = step {
+            self.moved += self.meta.sharding.moves[&id].shards.len();
+        }
+        self.check();
+        true
+    }
+
+    fn check(&self) {
+        let (mut sources, mut targets) = (BTreeSet::new(), BTreeSet::new());
+        for (_, it) in self.meta.sharding.undecided() {
+            assert!(
+                sources.insert(it.from) && targets.insert(it.to) && it.shards.len() <= SHARDS_MAX
+            );
+        }
+        assert!(sources.len() <= MOVES_MAX + 2 * usize::from(self.dead.is_some()));
+        for &gid in self.meta.groups.iter() {
+            let mut busy = ShardSet::default();
+            for it in self.meta.sharding.moves.values().filter(|it| it.occupies(gid)) {
+                assert!(!busy.overlaps(it.shards), "a shard is in two moves of group {gid}");
+                busy = busy | it.shards;
+            }
+        }
+    }
+
+    fn run(&mut self, steps: usize) -> bool {
+        (0..steps).all(|_| self.step())
+    }
+
+    /// Comes to rest, balanced and with its pins honoured. Returns how many shards have moved.
+    fn rest(&mut self) -> usize {
+        assert!(!self.run(10_000), "it never rests");
+        let meta = &self.meta;
+        assert!(policy::wanted(meta).is_empty() && meta.sharding.moves.is_empty());
+        assert!(meta.shards.iter().all(|it| meta.groups.contains(&it.group.unwrap())));
+        let counts = BTreeSet::from_iter(meta.topology.data_groups().map(|(gid, it)| {
+            let (owned, pinned) = (meta.owned_by(gid), meta.sharding.pinned_to(gid));
+            assert_eq!((it.life, owned & pinned), (Life::Active, pinned));
+            (owned - pinned).len()
+        }));
+        assert!(counts.last().unwrap() - counts.first().unwrap() <= 1, "{counts:?}");
+        std::mem::take(&mut self.moved)
+    }
+
+    /// The same with as few moves as any balanced map needs, and as many as were announced.
+    fn rest_minimally(&mut self) {
+        let staying = self.meta.topology.data_groups().filter(|(_, it)| it.life <= Life::Active);
+        let counts = Vec::from_iter(staying.map(|(gid, _)| self.meta.owned_by(gid).len()));
+        let all = usize::from(SHARDS);
+        let (share, rest) = (all / counts.len(), all % counts.len());
+        let stay = counts.iter().map(|count| share.min(*count)).sum::<usize>()
+            + counts.iter().filter(|count| **count > share).count().min(rest);
+        let announced: usize = policy::wanted(&self.meta).values().map(ShardSet::len).sum();
+        assert_eq!([announced, self.rest()], [all - stay; 2], "from {counts:?}");
+    }
+
+    fn groups(&self) -> Vec<u32> {
+        self.meta.groups.iter().map(|gid| gid.0).collect()
+    }
+}
+
+#[test]
+fn t02_basic_joins_and_leaves_stay_balanced_with_the_fewest_moves() {
+    let mut model = Model::new(1, 0);
+    for (joins, leaves, groups, moved) in [
+        (1, &[][..], &[1, 2][..], 512),
+        (1, &[], &[1, 2, 3], 341),
+        (0, &[3], &[1, 2], 341),
+        (0, &[1], &[2], 512),
+    ] {
+        model.order(joins, leaves);
+        assert_eq!((model.rest(), &*model.groups()), (moved, groups));
+    }
+}
+
+#[test]
+fn t02_a_move_puts_shards_exactly_there_until_they_are_unpinned() {
+    let mut model = Model::new(2, 0);
+    let halves = [(GroupId(1), shards("0-511")), (GroupId(2), shards("512-1023"))];
+    for (to, shards) in halves {
+        model.make(&Reshard::Pin { shards, to: Some(to) });
+    }
+    model.order(1, &[]);
+    assert_eq!((model.rest(), model.meta.owners()), (512, halves.into()));
+    model.make(&Reshard::Pin { shards: ShardSet::ALL, to: None });
+    model.rest_minimally();
+}
+
+#[test]
+fn minimal_transfers_after_joins_and_after_leaves() {
+    for groups in [5, 59] {
+        let mut model = Model::new(groups, 0);
+        for _ in 0..5 {
+            model.order(1, &[]);
+            model.rest_minimally();
+        }
+        for gid in [2, 7, 1, 10] {
+            model.order(0, &[gid]);
+            model.rest_minimally();
+        }
+    }
+}
+
+#[test]
+fn minimal_transfers_after_multi_joins_and_multi_leaves_though_moves_abort() {
+    let mut model = Model { aborts: 0.2, ..Model::new(1, 0) };
+    for (joins, leaves) in [(2, &[][..]), (7, &[]), (0, &[1, 5, 9]), (3, &[2, 3, 10, 12])] {
+        model.order(joins, leaves);
+        model.rest_minimally();
+    }
+    assert_eq!(model.groups(), [4, 6, 7, 8, 11, 13]);
+}
+
+#[test]
+fn concurrent_joins_and_leaves_single_and_multi_end_with_exactly_those_that_stay() {
+    for width in [1, 2] {
+        let (mut model, mut staying) = (Model::new(1, 0), vec![1]);
+        for _ in 0..10 {
+            let first = model.meta.topology.last_group().0 + 1;
+            staying.push(first);
+            model.order(1 + width, &[]);
+            model.run(10);
+            model.order(0, &Vec::from_iter((first + 1..).take(width)));
+        }
+        model.rest();
+        assert_eq!(model.groups(), staying);
+    }
+}
+
+#[test]
+fn a_storm_of_orders_and_aborts_ends_balanced_with_its_pins_honoured() {
+    for seed in 0..12 {
+        let mut dice = SmallRng::seed_from_u64(!seed);
+        let mut model = Model { aborts: 0.2, ..Model::new(dice.random_range(1..6), seed) };
+        for _ in 0..40 {
+            let (group, _) = model.meta.topology.data_groups().choose(&mut dice).unwrap();
+            let numbers = (dice.random_range(0..SHARDS)..).take(dice.random_range(1..200));
+            let shards = numbers.map(ShardId).collect();
+            let orders = [
+                Reshard::RemoveGroup { group, last: false },
+                Reshard::KeepGroup(group),
+                Reshard::Pin { shards, to: Some(group) },
+                Reshard::Pin { shards, to: None },
+            ];
+            match orders.get(dice.random_range(0..5)) {
+                Some(order) => drop(model.meta.reshard(order, 0)),
+                None => model.order(1, &[]),
+            }
+            model.run(dice.random_range(0..12));
+        }
+        model.rest();
+    }
+}
+
+#[test]
+fn several_moves_run_at_once_within_their_bound_and_pinned_shards_go_first() {
+    let mut model = Model::new(12, 0);
+    model.order(0, &[1, 2, 3, 4, 5, 6]);
+    model.make(&Reshard::Pin { shards: shards("11"), to: Some(GroupId(7)) });
+    while let Some(begin) = model.next() {
+        model.make(&begin);
+    }
+    let moves = Vec::from_iter(model.meta.sharding.undecided().map(|(_, it)| it.shards));
+    assert_eq!((moves.len(), moves[0]), (MOVES_MAX, shards("11")));
+}
+
+#[test]
+fn a_pinned_shard_goes_before_others_on_the_same_way() {
+    let mut model = Model::new(2, 0);
+    model.order(0, &[1]);
+    model.make(&Reshard::Pin { shards: shards("0"), to: Some(GroupId(2)) });
+    let (from, to) = (GroupId(1), GroupId(2));
+    assert_eq!(model.next(), Some(Reshard::Begin { from, to, shards: shards("0") }));
+}
+
+#[test]
+fn moves_are_smaller_for_large_shards_and_after_each_abort() {
+    for (bytes, sizes) in [(0, [32, 16, 8, 4]), (8 << 30, [4, 2, 1, 1]), (u64::MAX, [1; 4])] {
+        let mut model =
+            Model { aborts: 1.0, bytes: [(GroupId(1), bytes)].into(), ..Model::new(2, 0) };
+        model.order(0, &[1]);
+        for size in sizes {
+            assert!(
+                matches!(model.next(), Some(Reshard::Begin { shards, .. }) if shards.len() == size)
+            );
+            model.run(2);
+        }
+    }
+}
+
+#[test]
+fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
+    for dead in 1..=6 {
+        let mut model = Model::new(4, dead.into());
+        model.order(2, &[1]);
+        model.run(15);
+        model.dead = Some(GroupId(dead));
+        assert!(!model.run(10_000));
+        let left = policy::wanted(&model.meta);
+        assert!(left.keys().all(|(from, to)| [from.0, to.0].contains(&dead)), "{dead}: {left:?}");
+        model.dead = None;
+        model.rest();
+    }
+}
+
+fn command(shard: u16) -> Bytes {
+    let header = Header {
+        id: RequestId([1; 16]),
+        class: RequestClass::Client,
+        issued_at_ms: 1,
+        fingerprint: Fingerprint(1),
+        shard: ShardId(shard),
+        collection: CollectionId(1),
+    };
+    let mut form = BytesMut::new();
+    header.encode(&mut form);
+    form.freeze()
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_for_frozen_shards_are_not_proposed_and_answers_keep_their_places() {
+    let outbound = Outbound::default();
+    outbound.set_frozen(shards("0"));
+    let answer = |tag: u64| Answer::Rejected(Rejection::NotOwner { epoch: Epoch(tag) });
+    for (answered, known) in [(3, 7), (1, 4), (0, 1)] {
+        let mut batch = Vec::from([0, 1, 0, 0, 2, 0].map(command));
+        batch.insert(5, "malformed".into());
+        let refused = outbound.filter(&mut batch);
+        assert_eq!(batch, [command(1), command(2), "malformed".into()]);
+        let answers = refused.among((1..=answered).map(answer).collect());
+        assert_eq!(answers, [0, 1, 0, 0, 2, 3, 0].map(answer)[..known]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time() {
+    let outbound = Outbound::default();
+    let proposed = || {
+        let mut batch = vec![command(0)];
+        outbound.filter(&mut batch);
+        batch.len()
+    };
+    outbound.set_frozen(ShardSet::ALL);
+    assert_eq!(proposed(), 0);
+    advance(Duration::from_secs(2)).await;
+    assert_eq!(proposed(), 1);
+    let mut served = 0;
+    for _ in 0..500 {
+        outbound.throttle(ShardSet::ALL);
+        served += proposed();
+        advance(Duration::from_millis(1)).await;
+    }
+    assert_eq!(served, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_further_part_or_a_later_move_is_progress() {
+    let outbound = Outbound::default();
+    for (id, parts, seconds) in [(5, 1, 0), (5, 1, 1), (5, 0, 2), (5, 2, 0), (6, 0, 0)] {
+        assert_eq!(outbound.progress(MoveId(id), parts).as_secs(), seconds);
+        advance(Duration::from_secs(1)).await;
+    }
+}
