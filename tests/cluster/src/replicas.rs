@@ -64,8 +64,9 @@ pub async fn compare(cluster: &Cluster) {
                 assert_eq!(replica, *first, "group {gid} differs on {}", node.name);
             }
         }
-        assert_eq!(firsts.len(), cluster.groups_in(&cluster.statuses().await).len());
-        Ok(())
+        // The folder of a group that has ended goes a moment later.
+        let groups = cluster.groups_in(&cluster.statuses().await);
+        if firsts.len() == groups.len() { Ok(()) } else { Err(format!("{groups:?}: {firsts:?}")) }
     })
     .await;
 }

@@ -17,6 +17,8 @@ mod early;
 #[cfg(test)]
 mod flips;
 #[cfg(test)]
+mod groups;
+#[cfg(test)]
 mod hostile;
 #[cfg(test)]
 mod idempotency;

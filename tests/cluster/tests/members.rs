@@ -39,9 +39,12 @@ async fn is_refused(through: &Node, order: Order) {
 async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_returns() {
     let mut cluster = Cluster::start_with(Options::default().replicas(3)).await;
     let load = Workload::without_failures(&cluster.library(), "replaced");
-    let sixth = cluster.add_node(3);
-    cluster.node(sixth).wait_ready(READY_MAX).await;
-    assert_eq!(state(&cluster.wait_at_rest().await, cluster.node(sixth)), NodeState::Spare);
+    // Six replicas: one for the sixth node, and none for the seventh.
+    for expected in [NodeState::Active, NodeState::Spare] {
+        let added = cluster.add_node(3);
+        cluster.node(added).wait_ready(READY_MAX).await;
+        assert_eq!(state(&cluster.wait_at_rest().await, cluster.node(added)), expected);
+    }
     cluster.order(Order::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
     load.wait_acknowledged(50, READY_MAX).await;
 
@@ -142,6 +145,9 @@ async fn a_node_without_replicas_answers_every_action() {
     let spare = cluster.add_node(0);
     let spare = cluster.node(spare);
     spare.wait_ready(READY_MAX).await;
+    cluster.order(Order::Drain(spare.name.clone())).await;
+    cluster.wait_at_rest().await;
+    deletes_its_rows(spare).await;
     let (ask, other) = (&spare.client, &cluster.node(0).client);
     for (ask, other, name) in [(ask, other, "asked"), (other, ask, "other")] {
         dialect::sets_of_values(ask, other, name).await;

@@ -128,12 +128,36 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     assert!(cluster.node(0).client.ok(&bare).await.is_replay());
     has_voters(&cluster, NODES).await;
     compare(&cluster).await;
+
+    // Every row, index entry and request leaves the group in which the release put it.
+    let (library, ask) = (cluster.library(), &cluster.node(0).client);
+    let first = library.map(Some(1)).await.unwrap();
+    assert!(first.groups.iter().map(|it| (it.shards.len(), it.nodes.len())).eq([(512, NODES); 2]));
+    cluster.order(Order::AddGroup { replicas: None }).await;
+    for gid in [1, 2] {
+        cluster.order(Order::RemoveGroup { gid, last: None }).await;
+        assert_eq!(ask.ok(&all).await.json(), before);
+    }
+    let again = ask.ok(&once).await;
+    assert_eq!((again.is_replay(), again.group(), &*again.triple().value), (true, Some(3), "x"));
+    quoted_keys_run_once(&cluster, "before", 0).await;
+    assert_eq!(ask.ok(&Command::find("kept-1", "two")).await.json()["entries"][0]["key"], "k4");
+    assert_eq!(library.map(Some(1)).await.unwrap(), first);
+    cluster.wait_at_rest().await;
+    compare(&cluster).await;
 }
 
-/// Neither a join nor a drain is taken while `old` runs the release.
+/// No change of nodes, groups or shards is taken while `old` runs the release.
 async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     let name = cluster.node(old).name.clone();
-    waits_for(cluster, Order::Drain(cluster.node(1).name.clone()), &name).await;
+    for order in [
+        Order::Drain(cluster.node(1).name.clone()),
+        Order::AddGroup { replicas: None },
+        Order::RemoveGroup { gid: 1, last: None },
+        Order::Pin { shards: api::ShardSet::ALL, to: 2 },
+    ] {
+        waits_for(cluster, order, &name).await;
+    }
     cluster.add_node(0);
     let joiner = cluster.nodes.pop().unwrap();
     joiner.wait_reason(&[&name], READY_MAX).await;
@@ -161,8 +185,8 @@ async fn restart(nodes: &[Node]) {
 }
 
 async fn has_voters(cluster: &Cluster, voters: usize) {
+    cluster.wait_overview("the highest level", |it| it.level == api::topology::LEVEL).await;
     let overview = cluster.wait_at_rest().await;
-    assert_eq!(overview.level, 1);
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");
     }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
+use api::cluster::Order;
+use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::{Client, Cluster, Command, Options};
 
@@ -163,6 +165,25 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
     for n in 0..2 * rows {
         assert!(written(&cluster.node(1).client, &put(n)).await, "{n} of {rows} rows");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
+    const BULK: Bulk = Bulk { rows: 320, value_bytes: 50_000, writers: 4 };
+    let options = long_values("4MiB").nodes(1).set("storage.log_keep_entries", "10");
+    let cluster = Cluster::start_with(options).await;
+    BULK.load(&cluster.clients()).await;
+    let (node, put) = (cluster.node(0), Command::put_key("bulk", "one more", "v"));
+    node.terminate();
+    node.start_through(&["env", "RDB_STORAGE_MAP_SIZE=16MiB"].map(str::to_owned));
+    let is_full = async || node.client.is_map_full().await.then_some(()).ok_or("room".into());
+    until("a full map", REFUSED_MAX, is_full).await;
+    assert!(!written(&node.client, &put).await);
+
+    cluster.order(Order::AddGroup { replicas: None }).await;
+    let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("no room".into());
+    until("a write after the moves", REFUSED_MAX, is_taken).await;
+    BULK.verify(&cluster.clients(), BULK.rows).await;
 }
 
 /// What is committed has to be taken by every replica, however small the map it was given.
