@@ -2,6 +2,8 @@
 //!
 //! These forms are canonical: what is read is, byte for byte, what is written.
 
+mod resharding;
+
 use bytes::Bytes;
 use fuzz::{Taken, Target};
 
@@ -58,7 +60,10 @@ fn meta_commands() -> Vec<Bytes> {
         MetaOperation::Change(Change::Register { member: member(3).1, replaces: Some(NodeId(1)) }),
         MetaOperation::Change(Change::Advance { group, node: NodeId(3), stay: 2, to: None }),
     ];
-    operations.map(|operation| MetaCommand { header: Header::sample(), operation }.encode()).into()
+    let operations = operations.into_iter().chain(resharding::decisions());
+    operations
+        .map(|operation| MetaCommand { header: Header::sample(), operation }.encode())
+        .collect()
 }
 
 #[test]
@@ -100,6 +105,7 @@ fn fuzz_payloads() {
         Content::Sweep { collection: CollectionId(3), rows_max: 10 },
         Content::Index { collection: CollectionId(3), rows_max: 10 },
     ];
+    let contents = contents.into_iter().chain(resharding::entries().map(|(content, ..)| content));
     let seeds = contents.map(|content| Payload::encode(42, &content).0);
     Target::new("payloads", seeds).memory(BATCH_MEMORY).run(|input| {
         let payload = Payload(Bytes::copy_from_slice(input.bytes));

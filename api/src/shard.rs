@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_of_known_keys_never_change() {
+    fn t01_shards_of_known_keys_never_change() {
         let golden = [
             ("test", "a", 968),
             ("test", "b", 58),
@@ -88,6 +88,17 @@ mod tests {
         for (collection, key, shard) in golden {
             assert_eq!(of_key(collection, key.as_bytes()), ShardId(shard), "{collection}/{key}");
         }
+    }
+
+    #[test]
+    fn t01_keys_spread_evenly_and_braces_mean_nothing() {
+        let mut keys = [0_u32; SHARDS as usize];
+        // With 2,000 for each shard, a tenth is 4.5 standard deviations.
+        for number in 0..2_000 * u32::from(SHARDS) {
+            let [a, b, c, d] = number.to_be_bytes();
+            keys[usize::from(of_key("test", &[b'{', b'k', b'}', a, b, c, d]).0)] += 1;
+        }
+        assert!(keys.iter().all(|count| (1_800..=2_200).contains(count)), "{keys:?}");
     }
 
     #[test]

@@ -1,0 +1,106 @@
+//! Resharding: one sample of each form of level 2, pinned here and a seed for fuzzing.
+
+use fuzz::{Taken, Target};
+
+use crate::moves::{Cursor, End, Part, Row, Step};
+use crate::payload::Prepare;
+use crate::reshard::{Size, Watermark};
+use crate::topology::{self, Change};
+use crate::{
+    CollectionId, ConfigVersion, Content, Epoch, Header, MetaCommand, MetaOperation, MoveId,
+    Outcome, Payload, ShardId, ShardSet, Verdict,
+};
+
+const DECISIONS: [&str; 12] = [
+    r#"{"add_group":{"voters":[1,2,3],"size":3,"replaces":null}}"#,
+    r#"{"open_group":3}"#,
+    r#"{"remove_group":{"group":3,"last":false}}"#,
+    r#"{"keep_group":3}"#,
+    r#"{"end_group":{"group":3,"watermark":null}}"#,
+    r#"{"end_group":{"group":3,"watermark":{"sequence":4,"time_ms":5}}}"#,
+    r#"{"pin":{"shards":"17,40-63","to":3}}"#,
+    r#"{"pin":{"shards":"17","to":null}}"#,
+    r#"{"begin":{"from":1,"to":3,"shards":"17,40-63"}}"#,
+    r#"{"commit":{"id":9,"size":{"rows":1,"bytes":2}}}"#,
+    r#"{"abort":{"id":9,"why":"no room"}}"#,
+    r#"{"finish":{"id":9,"group":1}}"#,
+];
+
+const LAST_PART: &str = "03 0000000000000001 0000000172 0000000169 0000000163 000000016e \
+    0000000000000002 00000001 000000016b 0000000000000003 0000000176 \
+    00000001 09090909090909090909090909090909 01 000000000000004d 0000000000000005 0003 00000008 \
+    00 0000000000000004 00 \
+    01 0000000000000005 0000000000000006 00000001 0007 0000000000000008 \
+    00000001 00000009 000000000000000a 000000000000000b 0000000000000000000000000000000c";
+
+pub(super) fn decisions() -> [MetaOperation; 12] {
+    DECISIONS.map(|json| MetaOperation::Reshard(topology::decode(json.as_bytes()).expect(json)))
+}
+
+/// Each with its kind and its body in hex.
+pub(super) fn entries() -> [(Content, u8, String); 11] {
+    let requests = ["i".into(), "c".into()];
+    let part = Part {
+        next: Cursor { parts: 1, row: "r".into(), requests, change: "n".into() },
+        time_ms: 2,
+        rows: vec![Row { key: "k".into(), version: 3, value: "v".into() }],
+        requests: vec![(Header::sample(), Outcome::bare(Verdict::Done, 4))],
+        end: Some(End {
+            floors_ms: [5, 6],
+            sequences: vec![(ShardId(7), 8)],
+            counts: vec![(CollectionId(9), Size { rows: 10, bytes: 11 }, 12)],
+        }),
+    };
+    let prepare = Prepare {
+        config: ConfigVersion(1),
+        watermark: Watermark { sequence: 2, time_ms: 3 },
+        first: CollectionId(4),
+        collections: vec![Some(false), Some(true), None],
+    };
+    let shards = "0,9,1023".parse().unwrap();
+    let set = format!("0000000000000201 {:0224} 8000000000000000", 0);
+    let step = |step, body: &str| (Content::Move(MoveId(9), step), 6, format!("{:016}{body}", 9));
+    [
+        step(Step::Send(shards), &format!("01 {set}")),
+        step(Step::Receive(shards), &format!("02 {set}")),
+        step(Step::Import(Box::default()), &format!("03 {:082}", 0)),
+        step(Step::Import(Box::new(part)), LAST_PART),
+        step(Step::Freeze, "04"),
+        step(Step::Activate(Epoch(10)), "05 000000000000000a"),
+        step(Step::Release(Epoch(10)), "06 000000000000000a"),
+        step(Step::Cancel, "07"),
+        step(Step::Clear(2_000), "08 000007d0"),
+        (Content::Prepare(prepare), 7, format!("{:016}{:016}{:016} 00000004 000102", 1, 2, 3)),
+        (Content::Close, 8, String::new()),
+    ]
+}
+
+#[test]
+fn the_entries_of_level_two_never_change() {
+    for (content, kind, body) in entries() {
+        let payload = Payload::encode(7, &content);
+        assert_eq!(hex::encode(&payload.0), format!("01{kind:02}{:016}{body}", 7).replace(' ', ""));
+        assert_eq!(payload.decode(), Ok((7, content)));
+    }
+    for (operation, json) in decisions().into_iter().zip(DECISIONS) {
+        let form = MetaCommand { header: Header::sample(), operation }.encode();
+        let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
+        assert_eq!(form[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
+    }
+    assert_eq!(topology::encode(&Change::RaiseToReshard), r#""raise_to_reshard""#);
+}
+
+#[test]
+fn fuzz_shard_lists() {
+    let seeds = ["17,40-63", " 0 - 1023,"].map(str::to_owned);
+    Target::new("shard lists", seeds).words([",", "-", "64", "1024", "\u{fc}"]).run(|input| {
+        let text = String::from_utf8_lossy(input.bytes);
+        match input.decode(|_| text.parse::<ShardSet>()) {
+            Ok(set) => {
+                assert_eq!(set.to_string().parse(), Ok(set));
+                Taken::Read
+            }
+            Err(error) => Taken::refused(error),
+        }
+    });
+}
