@@ -123,6 +123,9 @@ struct ItemAddress {
     offset: u32,
 }
 
+/// The row whose seal was checked last: thousands of imported requests may be in one row.
+type Opened<'t> = Option<(RequestClass, u32, &'t [u8])>;
+
 impl Dedup {
     /// Reads all rows and builds the map.
     pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
@@ -167,7 +170,7 @@ impl Dedup {
         };
         let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
         let rejection = if class.places.contains_key(&header.id) {
-            if let Some((_, outcome)) = class.recall(header, tables, txn)? {
+            if let Some((_, outcome)) = class.recall(header, tables, txn, &mut None)? {
                 return Ok(Some(Answer::Executed { outcome, replay: true }));
             }
             Rejection::IdReused
@@ -191,21 +194,24 @@ impl Dedup {
         Answer::Executed { outcome, replay: false }
     }
 
-    /// Remembers a request that ran in another group, unless it is remembered from an earlier
-    /// stay of its shard here.
+    /// Remembers requests that ran in another group, but not those that are remembered from an
+    /// earlier stay of their shard here.
     pub(crate) fn import(
         &mut self,
         tables: &Tables,
         txn: &RoTxn<'_>,
-        header: &Header,
-        outcome: &Outcome,
+        requests: &[(Header, Outcome)],
     ) -> Result<(), Fault> {
-        let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
-        let is_known = class.recall(header, tables, txn)?.is_some_and(|(place, known)| {
-            known == *outcome && class.mark(place).is_none_or(|row| class.keeps(row, now_ms))
-        });
-        if !is_known {
-            class.push(header, outcome);
+        let mut opened = None;
+        for (header, outcome) in requests {
+            let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
+            let known = class.recall(header, tables, txn, &mut opened)?;
+            let is_known = known.is_some_and(|(place, known)| {
+                known == *outcome && class.mark(place).is_none_or(|row| class.keeps(row, now_ms))
+            });
+            if !is_known {
+                class.push(header, outcome);
+            }
         }
         Ok(())
     }
@@ -317,15 +323,16 @@ impl Class {
     }
 
     /// The last item with the header's id and fingerprint.
-    fn recall(
+    fn recall<'t>(
         &self,
         header: &Header,
         tables: &Tables,
-        txn: &RoTxn<'_>,
+        txn: &'t RoTxn<'_>,
+        opened: &mut Opened<'t>,
     ) -> Result<Option<(ItemAddress, Outcome)>, Fault> {
         let older = self.older.get(&header.id).into_iter().flatten();
         for place in older.chain(self.places.get(&header.id)).rev() {
-            let item = self.item(*place, tables, txn)?;
+            let item = self.item(*place, tables, txn, opened)?;
             if item.id != header.id {
                 let what = format!("item of request {} is another's", header.id);
                 return Err(Fault::corrupt("recall request", tables.path(), what));
@@ -352,15 +359,25 @@ impl Class {
         self.first_row.wrapping_add(rows)
     }
 
-    fn item(&self, place: ItemAddress, tables: &Tables, txn: &RoTxn<'_>) -> Result<Item, Fault> {
+    fn item<'t>(
+        &self,
+        place: ItemAddress,
+        tables: &Tables,
+        txn: &'t RoTxn<'_>,
+        opened: &mut Opened<'t>,
+    ) -> Result<Item, Fault> {
         let Some(mark) = self.mark(place) else {
             assert!(place.row == self.next_row(), "an item is in a row or in the open entry");
             let item = self.pending.item(place.offset);
             return item.map_err(|error| malformed(b"open entry", &error, tables.path()));
         };
         let key = row_key(self.class, mark.time_ms, mark.index);
-        let body = seal::read(tables.dedup, txn, &key, tables.path())?;
+        let body = match *opened {
+            Some((class, row, body)) if (class, row) == (self.class, place.row) => Some(body),
+            _ => seal::read(tables.dedup, txn, &key, tables.path())?,
+        };
         let body = body.ok_or_else(|| missing(&key, tables.path()))?;
+        *opened = Some((self.class, place.row, body));
         item_at(body, place.offset).map_err(|error| malformed(&key, &error, tables.path()))
     }
 

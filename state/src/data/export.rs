@@ -32,8 +32,8 @@ const ROW_BYTES: usize = 32;
 pub struct Export {
     /// The part.
     pub part: Part,
-    /// Over how many entries of the source's log changed rows are left to read; `None` while
-    /// other things are. With 0 the copy has caught up.
+    /// Over how many entries of the source's log the writers are ahead, summed over changed rows
+    /// and requests; `None` while what is older is read. With 0 the copy has caught up.
     pub behind: Option<u64>,
 }
 
@@ -75,8 +75,13 @@ impl View {
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
         let part = Part { next, time_ms: self.group_time_ms()?, ..Part::default() };
         let mut filling = Filling { part, shards: side.shards, bytes_left: bytes_max.max(1) };
-        let has_rest = self.export_rows(&mut filling)? && self.export_requests(&mut filling)?;
-        let behind = has_rest.then(|| self.export_changes(id, &mut filling)).transpose()?;
+        let behind = if !self.export_rows(&mut filling)? {
+            None
+        } else if self.export_requests(&mut filling)? {
+            Some(self.export_changes(id, &mut filling)?)
+        } else {
+            self.requests_behind(id, &filling.part.next)?
+        };
         let is_last = side.stage == Stage::Frozen && behind == Some(0);
         let end = is_last.then(|| self.end(side.shards)).transpose()?;
         Ok(Some(Export { part: Part { end, ..filling.part }, behind }))
@@ -107,6 +112,18 @@ impl View {
         }
         filling.part.next.row = Bytes::from_static(PAST_ROWS);
         Ok(true)
+    }
+
+    /// [`Export::behind`] while requests are left. All notes count as unread.
+    fn requests_behind(&self, id: MoveId, cursor: &Cursor) -> Result<Option<u64>, Fault> {
+        let (prefix, applied) = (changes_prefix(id), self.applied_index()?);
+        let unread = self.unread_requests(&cursor.requests)?;
+        let note = self.tables.meta.get_greater_than(&self.txn, &prefix);
+        let note = note.or_fault("export changes", self.path())?;
+        let noted = note.and_then(|(key, _)| key.strip_prefix(&prefix[..])?.first_chunk().copied());
+        let noted = noted.map(u64::from_be_bytes).filter(|noted| unread.first() >= Some(noted));
+        let ahead = |index: u64| applied.saturating_sub(index) + 1;
+        Ok(noted.map(|noted| unread.into_iter().chain([noted]).map(ahead).sum()))
     }
 
     /// Returns [`Export::behind`].

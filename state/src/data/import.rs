@@ -37,13 +37,11 @@ pub(super) fn part(
             rows.import(txn, row)?;
         }
     }
-    for (header, outcome) in &part.requests {
-        if !shards.contains(header.shard) {
-            return Ok(Stage::Failed);
-        }
-        if !InjectedBug::RequestsLeftBehind.is_active() {
-            dedup.import(&rows.tables, txn, header, outcome)?;
-        }
+    if !part.requests.iter().all(|(header, _)| shards.contains(header.shard)) {
+        return Ok(Stage::Failed);
+    }
+    if !InjectedBug::RequestsLeftBehind.is_active() {
+        dedup.import(&rows.tables, txn, &part.requests)?;
     }
     let Some(end) = &part.end else { return Ok(Stage::Receiving) };
     if !adds_up(rows, txn, shards, end)? {

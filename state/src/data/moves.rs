@@ -24,8 +24,8 @@ use disk::fault::OrFault;
 use failpoints::InjectedBug;
 use heed::{RoTxn, RwTxn};
 
-use super::shards::Ownership;
-use super::{SLICE_ROWS, import};
+use super::shards::{Ownership, Shard};
+use super::{SLICE_ROWS, import, lifecycle};
 use crate::dedup::Dedup;
 use crate::row_table::RowTable;
 use crate::seal::{self, Key, Record};
@@ -206,6 +206,22 @@ pub(super) fn note_change(
     let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
     let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
     tables.meta.put(txn, &key, &value).or_fault("note changed row", tables.path())
+}
+
+/// Decodes all shards and moves, and checks that each shard on its way has its move.
+pub(super) fn verify(view: &View) -> Result<(), Fault> {
+    let shards = Shard::read_all(&view.tables, &view.txn)?;
+    // The meta group has no shards, and other rows in the table of the moves.
+    let sides = if shards.is_empty() { Vec::new() } else { view.sides()? };
+    let is_closed = lifecycle::is_closed(&view.tables, &view.txn)?;
+    for (number, Shard { state, last_migration, .. }) in shards {
+        let rests = is_closed || matches!(state, Ownership::Absent | Ownership::Serving);
+        if !rests && sides.iter().all(|(id, _)| id.0 != last_migration) {
+            let what = format!("shard {number} is in move {last_migration}, which has no record");
+            return Err(Fault::corrupt(Side::READ, view.path(), what));
+        }
+    }
+    Ok(())
 }
 
 impl View {

@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn fuzz_shards() {
         let served = Shard::default().assigned(Epoch(4));
-        let seeds = [Shard::default(), Shard { sequence: 9, ..served }].map(|shard| shard.encode());
+        let seeds = Ownership::ALL.map(|state| Shard { state, sequence: 9, ..served }.encode());
         Target::new("shards", seeds).run(|input| match input.decode(Shard::decode) {
             Ok(shard) => {
                 assert_eq!(shard.encode(), input.bytes);

@@ -16,6 +16,7 @@ use disk::fault::OrFault;
 use super::counts::Counts;
 use super::index;
 use super::indexed::Indexed;
+use super::moves;
 use super::shards::{Ownership, Shard};
 use crate::dedup::{self, RowReader};
 use crate::key::{self, KeyBounds, Partition};
@@ -303,7 +304,7 @@ pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Faul
         }
     }
     let decoded = [
-        view.owned_shards().map(drop),
+        moves::verify(view),
         view.fences().map(drop),
         view.group_time_ms().map(drop),
         view.applied_index().map(drop),

@@ -13,7 +13,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 
 use super::row::Item;
-use super::{RowReader, floor_key, malformed};
+use super::{RowReader, floor_key, malformed, parse_key};
 use crate::data::export::Filling;
 use crate::seal;
 use crate::time::read_number;
@@ -54,6 +54,20 @@ impl View {
             *last = Bytes::copy_from_slice(key.get(1..).unwrap_or_default());
         }
         Ok(true)
+    }
+
+    /// For each class with rows behind the cursor, the log index of the first.
+    pub(crate) fn unread_requests(&self, cursor: &[Bytes; 2]) -> Result<Vec<u64>, Fault> {
+        let (mut unread, path) = (Vec::new(), self.path());
+        for (class, last) in [RequestClass::Internal, RequestClass::Client].iter().zip(cursor) {
+            let after = [&[class.tag()], &last[..]].concat();
+            let next = self.tables.dedup.get_greater_than(&self.txn, &after);
+            let next = next.or_fault("export requests", path)?;
+            if let Some((key, _)) = next.filter(|(key, _)| key.first() == after.first()) {
+                unread.push(parse_key(key).map_err(|error| malformed(key, &error, path))?.1);
+            }
+        }
+        Ok(unread)
     }
 
     /// The floor of each class; 0 if it has none.

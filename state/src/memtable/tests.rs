@@ -57,7 +57,8 @@ fn change(
     }
     let value = vec![7; [1, 100, 900, 1_000, 5_000][random.random_range(0..5)]];
     let row = Row::new(COLLECTION, &user_key, version, &value);
-    writer.write(tables, txn, (&key, &row), was_long).unwrap();
+    let directly = was_long || random.random_ratio(1, 8);
+    writer.write(tables, txn, (&key, &row), directly).unwrap();
     let mut stored = Vec::new();
     row.write_to(&mut stored).unwrap();
     model.insert(key, stored);
@@ -99,4 +100,33 @@ fn k6_rows_are_the_same_wherever_they_are() {
     // Rows have waited, and records are not kept for good.
     assert!(most > 100 && most < u64::from(TRANSACTIONS * CHANGES) / 4, "{most}");
     assert!(environment.close(Duration::from_secs(5)));
+}
+
+#[test]
+fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let (environment, tables) = crate::tests::open(dir.path());
+    let (txn, mut memtable) = (&mut environment.heed().write_txn().unwrap(), Memtable::default());
+    let key = |shard, number: u32| key::row(ShardId(shard), COLLECTION, &number.to_be_bytes());
+    let row = Row::new(COLLECTION, b"", 1, &[7; 100]);
+    let records = |txn: &RoTxn<'_>| tables.recent.prefix_iter(txn, &[0, 0]).unwrap().count();
+    // Shard 64 makes the table large, so that shard 0 is buffered.
+    for shard in [64, 0] {
+        (0..2).for_each(|_| memtable.write_back(&tables, txn).unwrap());
+        for number in 0..1_000 {
+            memtable.write(&tables, txn, (&key(shard, number), &row), false).unwrap();
+        }
+    }
+    // After a restart a pass begins, and has merged nothing yet.
+    memtable = Memtable::load(&tables, txn).unwrap();
+    memtable.write_back(&tables, txn).unwrap();
+    (0..1_000).for_each(|number| memtable.remove(&tables, txn, &key(0, number)).unwrap());
+    assert!(records(txn) > 0);
+    for number in 0..1_000 {
+        for shard in [64, 128] {
+            memtable.write(&tables, txn, (&key(shard, number), &row), false).unwrap();
+        }
+        memtable.write_back(&tables, txn).unwrap();
+    }
+    assert_eq!(records(txn), 0);
 }

@@ -50,7 +50,7 @@ pub(super) struct Writer {
     /// The numbers of its first record, and of the next one.
     begun_at: u64,
     next: u64,
-    /// Bands that have records of rows, each with the number of the last one.
+    /// Bands that have records, each with the number of the last one.
     bands: BTreeMap<Band, u64>,
     pass: Option<Pass>,
     /// The band of the last finished pass.
@@ -150,7 +150,6 @@ impl Memtable {
         let last = last.filter(|last| *last >= self.writer.begun_at);
         let number = last.unwrap_or(self.writer.next);
         self.record(tables, txn, number, (row_key, row))?;
-        self.writer.bands.insert(Band::of(row_key), number);
         self.buffered.insert(row_key.into(), number);
         Ok(())
     }
@@ -165,6 +164,7 @@ impl Memtable {
         let key = Band::of(row_key).key(number);
         let value = seal::seal(&key, record::encode(row_key, row));
         self.writer.next = self.writer.next.max(number + 1);
+        self.writer.bands.insert(Band::of(row_key), number);
         self.writer.recorded_bytes += value.len();
         tables.recent.put(txn, &key, &value).or_fault("write recent row", tables.path())
     }
@@ -248,10 +248,6 @@ impl Memtable {
         self.writer.merged = None;
         if self.writer.bands.get(&band).is_some_and(|last| *last < end) {
             self.writer.bands.remove(&band);
-        }
-        if self.writer.bands.is_empty() {
-            // Only cancellations are left, and nothing that they cancel.
-            tables.recent.clear(txn).or_fault(fault, tables.path())?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ mod rows;
 pub mod sharding;
 mod state;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 

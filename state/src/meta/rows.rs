@@ -329,9 +329,10 @@ mod tests {
     fn seeds() -> Vec<Vec<u8>> {
         let (cluster, groups) = (ClusterId([1; 16]), BTreeSet::from([GroupId(1), GroupId(2)]));
         let member = Member { name: "n0".into(), peer: "n0:7402".into(), ..Member::default() };
-        let owner = ShardOwner { group: GroupId(2), epoch: Epoch(7) };
+        let owner = ShardOwner { group: Some(GroupId(2)), epoch: Epoch(7) };
         let collection = |dropping, indexed| Collection { id: CollectionId(3), dropping, indexed };
         let drop = Drop { config: ConfigVersion(9), fenced: groups.clone(), swept: groups };
+        let sharding: Sharding = topology::decode(crate::meta::tests::SHARDING.as_bytes()).unwrap();
         vec![
             seed(&[KIND_FOUNDING], &founding_body(&Founding { cluster, shards: 1024, groups: 2 })),
             seed(&[KIND_COUNTERS], &[0; 12]),
@@ -342,6 +343,8 @@ mod tests {
             seed(&collection_key("films"), &collection_body(&collection(false, true))),
             seed(&collection_key("b\u{fc}cher"), &collection_body(&collection(true, false))),
             seed(&key(KIND_DROP, &3_u32.to_be_bytes()), &drop_body(&drop)),
+            seed(&key(KIND_SHARD, &[0, 9]), &owner_body(&ShardOwner { group: None, ..owner })),
+            seed(&[KIND_SHARDING], &json_body(&sharding)),
         ]
     }
 

@@ -75,6 +75,20 @@ impl Harness {
         self.open = Some((environment, rows, machine));
     }
 
+    /// Goes on from a compacted copy, as a replica does that installs a snapshot.
+    pub(super) fn install_copy(&mut self) {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = std::fs::File::create(dir.path().join("data.mdb")).unwrap();
+        self.open.as_ref().unwrap().0.copy_to(&mut file).unwrap();
+        let _old = std::mem::replace(&mut self.dir, dir);
+        self.reopen();
+    }
+
+    /// Bytes of the pages that are not free.
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.open.as_ref().unwrap().0.used_bytes().unwrap()
+    }
+
     /// Applies one entry in a transaction of its own.
     pub(super) fn apply(&mut self, content: &Content) -> Vec<Answer> {
         self.try_apply(&Payload::encode(self.time_ms, content)).unwrap()

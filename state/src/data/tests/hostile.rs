@@ -143,7 +143,7 @@ proptest! {
     #[test]
     fn any_payload_is_applied_or_a_fault(
         payloads in proptest::collection::vec(
-            (0..6_u8, proptest::collection::vec(any::<u8>(), 0..80)), 1..8,
+            (0..9_u8, proptest::collection::vec(any::<u8>(), 0..80)), 1..8,
         ),
     ) {
         let mut harness = Harness::serving(&[0, 1]);

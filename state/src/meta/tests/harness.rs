@@ -1,8 +1,11 @@
 //! Harness: a meta machine, entry by entry, without a store.
 
+use api::limits::SHARDS;
+use api::reshard::Reshard;
+use api::topology::Change;
 use api::{
-    Answers, Content, GroupId, Header, MetaCommand, MetaOperation, Payload, RequestClass,
-    RequestId, ShardId,
+    Answer, Answers, ClusterId, Content, GroupId, Header, Incarnation, Member, MetaCommand,
+    MetaOperation, MoveId, NodeId, Outcome, Payload, RequestClass, RequestId, ShardId, Verdict,
 };
 use disk::Environment;
 use tempfile::TempDir;
@@ -14,7 +17,7 @@ use crate::tests::{self, Dump};
 use crate::view::{View, begin_read};
 
 /// A meta group with one replica and no log.
-pub(super) struct Harness {
+pub(crate) struct Harness {
     environment: Environment,
     rows: RowTable,
     machine: Machine,
@@ -30,6 +33,74 @@ impl Harness {
         let rows = RowTable::load(&tables, &txn).unwrap();
         let machine = Machine::load(GroupId::META, &tables, &txn).unwrap();
         Self { environment, rows, machine, index: 0, _dir: dir }
+    }
+
+    /// Three nodes and so many groups, at level 2 and config 1.
+    pub(crate) fn founded(groups: u32) -> Self {
+        let mut harness = Self::new();
+        harness.run(MetaOperation::Change(Change::RaiseToReshard));
+        harness.run(found(groups));
+        harness
+    }
+
+    /// Runs one operation in an entry of its own.
+    pub(crate) fn run(&mut self, operation: MetaOperation) -> Outcome {
+        match self.apply_all(&[payload(self.index, 1_000_000, &[operation])]).remove(0).0.remove(0)
+        {
+            Answer::Executed { outcome, replay: false } => outcome,
+            answer => panic!("{answer:?}"),
+        }
+    }
+
+    /// What is not done must change nothing.
+    pub(crate) fn reshard(&mut self, change: Reshard) -> Verdict {
+        let before = self.state().clone();
+        let verdict = self.run(MetaOperation::Reshard(change)).verdict;
+        assert_eq!(verdict == Verdict::Done, *self.state() != before);
+        verdict
+    }
+
+    /// Adds a group, and opens it.
+    pub(crate) fn add(&mut self) -> u32 {
+        assert_eq!(self.reshard(add(None)), Verdict::Done);
+        let group = self.state().topology.last_group();
+        assert_eq!(self.reshard(Reshard::OpenGroup(group)), Verdict::Done);
+        group.0
+    }
+
+    pub(crate) fn remove(&mut self, group: u32, last: bool) -> Verdict {
+        self.reshard(Reshard::RemoveGroup { group: GroupId(group), last })
+    }
+
+    pub(crate) fn pin(&mut self, shards: &str, to: Option<u32>) -> Verdict {
+        self.reshard(Reshard::Pin { shards: shards.parse().unwrap(), to: to.map(GroupId) })
+    }
+
+    /// Begins a move from the owner of the first shard.
+    pub(crate) fn begin(&mut self, shards: &str, to: u32) -> Result<MoveId, Verdict> {
+        let shards: api::ShardSet = shards.parse().unwrap();
+        let from = self.state().owner(shards.iter().next().unwrap()).unwrap();
+        match self.reshard(Reshard::Begin { from, to: GroupId(to), shards }) {
+            Verdict::Done => Ok(MoveId(self.state().config.0)),
+            verdict => Err(verdict),
+        }
+    }
+
+    pub(crate) fn commit(&mut self, id: MoveId) -> Verdict {
+        self.reshard(Reshard::Commit { id, size: api::reshard::Size { rows: 7, bytes: 8 } })
+    }
+
+    pub(crate) fn abort(&mut self, id: MoveId) -> Verdict {
+        self.reshard(Reshard::Abort { id, why: "full".to_owned() })
+    }
+
+    /// Shortens the history, until the machine is loaded again.
+    pub(super) fn keep_changes(&mut self, count: u64) {
+        self.machine.meta.as_mut().unwrap().changes_kept = count;
+    }
+
+    pub(super) fn view(&self) -> View {
+        View::new(begin_read(&self.environment).unwrap(), self.rows.frozen())
     }
 
     /// Applies payloads in one transaction.
@@ -50,20 +121,20 @@ impl Harness {
     }
 
     /// Loads the machine again, as a restart does.
-    pub(super) fn reopen(&mut self) {
+    pub(crate) fn reopen(&mut self) {
         let before = self.state().clone();
         let txn = self.environment.heed().read_txn().unwrap();
         self.machine = Machine::load(GroupId::META, &self.rows.tables, &txn).unwrap();
         assert_eq!(*self.state(), before, "what was written is what was meant");
     }
 
-    pub(super) fn state(&self) -> &MetaState {
+    pub(crate) fn state(&self) -> &MetaState {
         &self.machine.meta.as_ref().unwrap().state
     }
 
     /// Every byte of every table.
     pub(super) fn dump(&self) -> Dump {
-        tests::dump(&View::new(begin_read(&self.environment).unwrap(), self.rows.frozen()))
+        tests::dump(&self.view())
     }
 }
 
@@ -82,4 +153,18 @@ pub(super) fn payload(number: u64, time_ms: u64, operations: &[MetaOperation]) -
         MetaCommand { header, operation: operation.clone() }.encode()
     });
     Payload::encode(time_ms, &Content::Commands(commands.collect()))
+}
+
+pub(super) fn member(number: u64) -> (NodeId, Member) {
+    let (name, peer) = (format!("node_{number}"), format!("host:{}", 7420 + number));
+    (NodeId(number), Member { name, peer, incarnation: Incarnation([3; 16]) })
+}
+
+pub(super) fn found(groups: u32) -> MetaOperation {
+    let members = (1..=3).map(member).collect();
+    MetaOperation::Found { cluster: ClusterId([1; 16]), shards: SHARDS, groups, members }
+}
+
+pub(super) fn add(replaces: Option<GroupId>) -> Reshard {
+    Reshard::AddGroup { voters: [NodeId(2)].into(), size: Some(1), replaces }
 }

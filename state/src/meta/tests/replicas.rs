@@ -80,13 +80,13 @@ proptest! {
     ) {
         let mut state = MetaState::default();
         let mut names = BTreeMap::new();
-        apply::run(&mut state, &found());
+        apply::run(&mut state, &found(), 0);
         for operation in operations {
             let before = state.clone();
             if apply::is_blocked(&state, &operation) {
                 continue;
             }
-            let step = apply::run(&mut state, &operation);
+            let step = apply::run(&mut state, &operation, 0);
             prop_assert_eq!(state.defect(), None);
             prop_assert!(state.config >= before.config);
             if step.changes.is_empty() {
@@ -103,7 +103,7 @@ proptest! {
 #[test]
 fn a_full_catalogue_takes_no_more_and_forgets_what_is_swept() {
     let mut state = MetaState::default();
-    apply::run(&mut state, &found());
+    apply::run(&mut state, &found(), 0);
     let name = |number: usize| Arc::<str>::from(format!("c{number}").as_str());
     let id = |number: usize| CollectionId(u32::try_from(number).unwrap());
     let full = (1..=COLLECTIONS_MAX).map(|number| {
@@ -115,18 +115,18 @@ fn a_full_catalogue_takes_no_more_and_forgets_what_is_swept() {
 
     let create = |state: &mut MetaState| {
         let operation = MetaOperation::CreateCollection { name: "one more".to_owned() };
-        apply::run(state, &operation).outcome
+        apply::run(state, &operation, 0).outcome
     };
     let too_large = Outcome::bare(Verdict::TooLarge, 0);
     assert_eq!(create(&mut state), too_large);
-    apply::run(&mut state, &MetaOperation::BeginDrop { name: "c7".to_owned() });
+    apply::run(&mut state, &MetaOperation::BeginDrop { name: "c7".to_owned() }, 0);
     for group in [1, 2].map(GroupId) {
         assert_eq!(create(&mut state), too_large, "the name is still taken");
-        apply::run(&mut state, &MetaOperation::AckFence { collection: id(7), group });
+        apply::run(&mut state, &MetaOperation::AckFence { collection: id(7), group }, 0);
     }
     for group in [1, 2].map(GroupId) {
         assert_eq!(create(&mut state), too_large, "its rows are still there");
-        apply::run(&mut state, &MetaOperation::AckSwept { collection: id(7), group });
+        apply::run(&mut state, &MetaOperation::AckSwept { collection: id(7), group }, 0);
     }
     assert_eq!(create(&mut state).verdict, Verdict::Done);
 }

@@ -13,11 +13,9 @@
 use std::fmt::Write;
 
 use api::limits::SHARDS;
-use api::{
-    Answer, ClusterId, CollectionId, GroupId, Incarnation, Member, MetaOperation, NodeId, ShardId,
-};
+use api::{Answer, ClusterId, CollectionId, GroupId, MetaOperation, ShardId};
 
-use super::harness::{Harness, payload};
+use super::harness::{Harness, member, payload};
 use crate::tests::run_scripts;
 
 /// Ids of requests that a script does not number itself.
@@ -146,9 +144,4 @@ fn parse(words: &[&str]) -> MetaOperation {
         "index" => MetaOperation::IndexValues { collection: CollectionId(number(1)) },
         verb => panic!("no such command: {verb}"),
     }
-}
-
-fn member(number: u64) -> (NodeId, Member) {
-    let (name, peer) = (format!("node_{number}"), format!("host:{}", 7420 + number));
-    (NodeId(number), Member { name, peer, incarnation: Incarnation([3; 16]) })
 }

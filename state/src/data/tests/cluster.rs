@@ -1,0 +1,374 @@
+//! Cluster: a meta machine and data machines, with the entries that their leaders would propose.
+
+use std::collections::BTreeMap;
+
+use api::moves::Step;
+use api::payload::Prepare;
+use api::reshard::Reshard;
+use api::service::Row;
+use api::topology::Life;
+use api::{
+    Answer, CollectionId, Command, Content, GroupId, Header, MetaOperation, MoveId, Operation,
+    Outcome, RequestClass, RequestId, ShardId,
+};
+use bytes::Bytes;
+
+use super::harness::{Harness, commands};
+use crate::data::lifecycle;
+use crate::data::moves::Stage;
+use crate::data::verify::Report;
+use crate::dedup::Bounds;
+use crate::meta::tests::harness::Harness as Meta;
+use crate::view::View;
+
+/// The shards in use. At first group 1 has three of them, and group 2 the last.
+pub(super) const SHARDS: [u16; 4] = [0, 1, 64, 1023];
+
+/// What a leader proposes next.
+#[derive(Clone, Debug)]
+pub(super) enum Proposal {
+    Data(u32, Vec<Content>),
+    Meta(MetaOperation),
+}
+
+pub(super) struct Cluster {
+    pub(super) meta: Meta,
+    /// Also those that have ended.
+    pub(super) groups: BTreeMap<u32, Harness>,
+    /// Replicas that give parts in place of their leaders.
+    pub(super) lagging: BTreeMap<u32, View>,
+    /// Rows that one step deletes or indexes. A part has about as many.
+    pub(super) step_rows: u32,
+    /// Everything that was proposed.
+    pub(super) history: Vec<Proposal>,
+    bounds: Bounds,
+    now_ms: u64,
+    requests: u64,
+}
+
+impl Cluster {
+    /// Two groups, and the empty collection 1, `books`.
+    pub(super) fn new() -> Self {
+        Self::remembering(Bounds::FORMAT.items_max)
+    }
+
+    pub(super) fn remembering(items_max: u64) -> Self {
+        let bounds = Bounds { items_max, ..Bounds::FORMAT };
+        let mut cluster = Self {
+            meta: Meta::founded(2),
+            groups: [1, 2].map(|gid| (gid, Harness::bounded(bounds))).into(),
+            lagging: BTreeMap::new(),
+            step_rows: 2,
+            history: Vec::new(),
+            bounds,
+            now_ms: 0,
+            requests: 0,
+        };
+        cluster.wait(10_000_000);
+        cluster.create("books");
+        cluster.settle();
+        cluster
+    }
+
+    /// With two rows in each shard: `a` and `b` in the first, `c` and `d` in the next, and so on.
+    pub(super) fn filled() -> Self {
+        let mut cluster = Self::new();
+        for (shard, key) in SHARDS.into_iter().flat_map(|it| [it; 2]).zip(b'a'..) {
+            cluster.write(shard, 1, append(vec![key]));
+        }
+        cluster
+    }
+
+    pub(super) fn group(&mut self, gid: u32) -> &mut Harness {
+        self.groups.get_mut(&gid).unwrap()
+    }
+
+    pub(super) fn view(&self, gid: u32) -> View {
+        self.groups[&gid].view()
+    }
+
+    pub(super) fn owner(&self, shard: u16) -> u32 {
+        self.meta.state().owner(ShardId(shard)).unwrap().0
+    }
+
+    pub(super) fn stage(&self, gid: u32, id: MoveId) -> Option<Stage> {
+        self.view(gid).side(id).unwrap().map(|side| side.stage)
+    }
+
+    /// Sets all clocks, to a later time.
+    pub(super) fn wait(&mut self, millis: u64) {
+        self.now_ms += millis;
+        self.groups.values_mut().for_each(|group| group.time_ms = self.now_ms);
+    }
+
+    pub(super) fn add(&mut self) -> u32 {
+        let gid = self.meta.add();
+        self.groups.insert(gid, Harness::bounded(self.bounds));
+        self.wait(0);
+        gid
+    }
+
+    pub(super) fn create(&mut self, name: &str) -> u32 {
+        let outcome = self.meta.run(MetaOperation::CreateCollection { name: name.to_owned() });
+        outcome.version.try_into().unwrap()
+    }
+
+    pub(super) fn begin_drop(&mut self, name: &str) {
+        self.meta.run(MetaOperation::BeginDrop { name: name.to_owned() });
+    }
+
+    pub(super) fn begin_index(&mut self, collection: u32) {
+        self.meta.run(MetaOperation::IndexValues { collection: CollectionId(collection) });
+    }
+
+    /// A new request, of each class in turn.
+    pub(super) fn request(&mut self, shard: u16, collection: u32, operation: Operation) -> Command {
+        self.requests += 1;
+        let is_even = self.requests.is_multiple_of(2);
+        let header = Header {
+            id: RequestId::made_here(8, self.requests),
+            class: if is_even { RequestClass::Internal } else { RequestClass::Client },
+            issued_at_ms: self.now_ms,
+            fingerprint: operation.fingerprint(&shard.to_string()),
+            shard: ShardId(shard),
+            collection: CollectionId(collection),
+        };
+        Command { header, operation }
+    }
+
+    pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> Answer {
+        self.group(gid).command(command.header, command.operation.clone())
+    }
+
+    /// To the owner of its shard.
+    pub(super) fn send(&mut self, command: &Command) -> Answer {
+        self.send_to(self.owner(command.header.shard.0), command)
+    }
+
+    /// A new request, which must run.
+    #[track_caller]
+    pub(super) fn write(
+        &mut self,
+        shard: u16,
+        cid: u32,
+        operation: Operation,
+    ) -> (Command, Outcome) {
+        let command = self.request(shard, cid, operation);
+        let outcome = first(self.send(&command));
+        (command, outcome)
+    }
+
+    /// New requests to `books` in one entry.
+    pub(super) fn write_all(
+        &mut self,
+        shard: u16,
+        operations: impl Iterator<Item = Operation>,
+    ) -> Vec<Command> {
+        let entry = Vec::from_iter(operations.map(|it| self.request(shard, 1, it)));
+        self.group(self.owner(shard))
+            .apply(&commands(&entry))
+            .into_iter()
+            .map(first)
+            .for_each(drop);
+        entry
+    }
+
+    #[track_caller]
+    pub(super) fn assert_replayed(&mut self, (command, outcome): &(Command, Outcome)) {
+        assert_eq!(self.send(command), Answer::Executed { outcome: outcome.clone(), replay: true });
+    }
+
+    pub(super) fn get(&self, shard: u16, collection: u32, key: &str) -> Option<Row> {
+        self.groups[&self.owner(shard)].get(shard, collection, key.as_bytes()).unwrap()
+    }
+
+    /// How many rows each group stores, served or not.
+    pub(super) fn stored(&self) -> Vec<u64> {
+        self.groups.values().map(|group| group.verify().total.rows).collect()
+    }
+
+    /// O1, and the checks of an opening and of a scrub.
+    pub(super) fn check(&self) {
+        for (gid, group) in &self.groups {
+            let (view, mut report) = (group.view(), Report::default());
+            for (shard, _) in view.owned_shards().unwrap() {
+                assert_eq!(self.owner(shard.0), *gid, "O1: shard {shard} is served by another");
+            }
+            group.assert_sound();
+            SHARDS.iter().for_each(|it| view.verify_shard(ShardId(*it), &mut report).unwrap());
+            assert!(report.is_sound(), "{report:?}");
+        }
+    }
+
+    pub(super) fn propose(&mut self, proposal: Proposal) {
+        assert!(self.history.len() < 20_000, "it does not end: {proposal:?}");
+        match &proposal {
+            Proposal::Data(gid, entries) => {
+                entries.iter().for_each(|it| drop(self.group(*gid).apply(it)))
+            }
+            Proposal::Meta(operation) => drop(self.meta.run(operation.clone())),
+        }
+        self.history.push(proposal);
+    }
+
+    /// Proposes the first thing that is due, if any is.
+    pub(super) fn step(&mut self) -> bool {
+        self.due().into_iter().next().map(|next| self.propose(next)).is_some()
+    }
+
+    pub(super) fn reach(&mut self, gid: u32, id: MoveId, stage: Stage) {
+        while self.stage(gid, id) != Some(stage) {
+            assert!(self.step(), "group {gid} never is {stage:?}");
+        }
+    }
+
+    pub(super) fn settle(&mut self) {
+        while self.step() {}
+        let meta = self.meta.state();
+        assert!(meta.sharding.moves.is_empty() && meta.drops.is_empty());
+        for view in meta.groups.iter().map(|gid| self.view(gid.0)) {
+            assert!(view.tables.meta.is_empty(&view.txn).unwrap(), "a move has left something");
+        }
+    }
+
+    /// A whole move.
+    pub(super) fn shift(&mut self, shards: &str, to: u32) {
+        self.meta.begin(shards, to).unwrap();
+        self.settle();
+        self.check();
+    }
+
+    /// What leaders would propose at this moment. Steps of moves come last.
+    pub(super) fn due(&self) -> Vec<Proposal> {
+        let (meta, mut due) = (self.meta.state(), Vec::new());
+        due.extend(meta.groups.iter().filter_map(|gid| self.chore(*gid)));
+        for &group in meta.groups.iter() {
+            for (id, side) in self.view(group.0).sides().unwrap() {
+                let step = match (side.stage, meta.sharding.moves.get(&id).map(|it| it.committed)) {
+                    (Stage::Clearing, _) => Step::Clear(self.step_rows),
+                    (_, None) => Step::Cancel,
+                    (Stage::Frozen, Some(Some(epoch))) => Step::Release(epoch),
+                    (_, Some(Some(epoch))) => Step::Activate(epoch),
+                    (_, Some(None)) => continue,
+                };
+                due.push(Proposal::Data(group.0, vec![Content::Move(id, step)]));
+            }
+            for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group)) {
+                let is_done = it.committed.is_some() && self.stage(group.0, id).is_none();
+                due.extend(is_done.then(|| reshard(Reshard::Finish { id, group })));
+            }
+        }
+        due.extend(meta.sharding.undecided().map(|(id, _)| self.copy(id)));
+        due
+    }
+
+    fn copy(&self, id: MoveId) -> Proposal {
+        let it = &self.meta.state().sharding.moves[&id];
+        let (from, to) = (it.from.0, it.to.0);
+        let step = |gid, step| Proposal::Data(gid, vec![Content::Move(id, step)]);
+        let Some(side) = self.view(to).side(id).unwrap() else {
+            return self.prepared(to, Content::Move(id, Step::Receive(it.shards)));
+        };
+        assert_ne!(side.stage, Stage::Failed, "O3");
+        if side.stage == Stage::Complete {
+            return reshard(Reshard::Commit { id, size: self.view(to).size(it.shards).unwrap() });
+        }
+        let export =
+            |view: &View| view.export(id, &side.cursor, 40 * self.step_rows as usize).unwrap();
+        match self.lagging.get(&from).and_then(export).or_else(|| export(&self.view(from))) {
+            None => step(from, Step::Send(it.shards)),
+            Some(it)
+                if it.behind == Some(0) && it.part.rows.is_empty() && it.part.end.is_none() =>
+            {
+                step(from, Step::Freeze)
+            }
+            Some(it) => step(to, Step::Import(Box::new(it.part))),
+        }
+    }
+
+    /// The next thing that a group does beside moves.
+    fn chore(&self, group: GroupId) -> Option<Proposal> {
+        let (meta, view, rows_max) = (self.meta.state(), self.view(group.0), self.step_rows);
+        let entry = |content| Some(Proposal::Data(group.0, vec![content]));
+        let end = |watermark| Some(reshard(Reshard::EndGroup { group, watermark }));
+        match meta.topology.life(group)? {
+            Life::Closing if lifecycle::is_closed(&view.tables, &view.txn).unwrap() => {
+                return end(Some(view.watermark().unwrap()));
+            }
+            Life::Closing => return entry(Content::Close),
+            Life::Leaving if meta.owned_by(group).is_empty() => return end(None),
+            _ => {}
+        }
+        let (known, mut shards) = (view.known_shards().unwrap(), SHARDS.map(ShardId).to_vec());
+        shards.retain(|it| meta.owner(*it) == Some(group) && !known.contains(*it));
+        if let Some(owner) = shards.first().and_then(|it| meta.shard(*it)) {
+            return Some(self.prepared(group.0, Content::Assign { epoch: owner.epoch, shards }));
+        }
+        if let Some(&(collection, config)) = meta.unfenced(group).first() {
+            return match view.fence(collection).unwrap() {
+                None => entry(Content::Fence { collection, config }),
+                Some(_) => Some(Proposal::Meta(MetaOperation::AckFence { collection, group })),
+            };
+        }
+        if let Some(&collection) = meta.unswept(group).first() {
+            return match view.fence(collection).unwrap().unwrap().swept {
+                false => entry(Content::Sweep { collection, rows_max }),
+                true => Some(Proposal::Meta(MetaOperation::AckSwept { collection, group })),
+            };
+        }
+        let collection = meta.indexed().find(|it| !view.is_indexed(*it).unwrap())?;
+        entry(Content::Index { collection, rows_max })
+    }
+
+    /// The entry, after what an added group must know first.
+    fn prepared(&self, gid: u32, content: Content) -> Proposal {
+        let meta = self.meta.state();
+        let live = |id| meta.collections.values().find(|it| it.id.0 == id && !it.dropping);
+        let prepare = Content::Prepare(Prepare {
+            config: meta.config,
+            watermark: meta.sharding.watermark,
+            first: CollectionId(1),
+            collections: (1..meta.next_collection.0).map(|id| Some(live(id)?.indexed)).collect(),
+        });
+        Proposal::Data(gid, if gid > 2 { vec![prepare, content] } else { vec![content] })
+    }
+}
+
+/// Runs `then` on a filled cluster that has gone 0, 1, 2 ... steps after `begin`, up to all.
+pub(super) fn in_every_stage<T>(begin: impl Fn(&mut Cluster) -> T, then: impl Fn(&mut Cluster, T)) {
+    for steps in 0.. {
+        let mut cluster = Cluster::filled();
+        let begun = begin(&mut cluster);
+        if !(0..steps).all(|_| cluster.step()) {
+            return assert!(steps > 4, "hardly anything happened");
+        }
+        println!("after {steps} steps");
+        then(&mut cluster, begun);
+        cluster.check();
+    }
+}
+
+fn reshard(change: Reshard) -> Proposal {
+    Proposal::Meta(MetaOperation::Reshard(change))
+}
+
+/// Adds an `x`: the value says how often it ran.
+pub(super) fn append(key: impl Into<Bytes>) -> Operation {
+    Operation::Append { key: key.into(), value: "x".into(), bytes_max: 1 << 10 }
+}
+
+pub(super) fn delete(key: impl Into<Bytes>) -> Operation {
+    Operation::Delete { key: key.into(), condition: api::Condition::Always }
+}
+
+/// The outcome of a request that must have run just now.
+#[track_caller]
+pub(super) fn first(answer: Answer) -> Outcome {
+    let Answer::Executed { outcome, replay: false } = answer else { panic!("{answer:?}") };
+    outcome
+}
+
+#[track_caller]
+pub(super) fn assert_stale(answer: &Answer) {
+    assert!(matches!(answer, Answer::Rejected(api::Rejection::Stale { .. })), "{answer:?}");
+}

@@ -1,0 +1,115 @@
+//! Groups: what an added group knows, and what the last ones leave behind.
+
+use api::{Answer, CollectionId, Rejection, Verdict};
+
+use super::cluster::{Cluster, append, assert_stale, first, in_every_stage};
+
+/// Moves shards before anything else goes on, and restarts the meta group.
+fn shift_first(cluster: &mut Cluster, shards: &str, to: u32) {
+    cluster.step_rows = 100;
+    let id = cluster.meta.begin(shards, to).unwrap();
+    while cluster.meta.state().sharding.moves.contains_key(&id) {
+        cluster.propose(cluster.due().pop().unwrap());
+    }
+    cluster.meta.reopen();
+}
+
+#[test]
+fn a_group_added_in_any_stage_of_a_drop_has_its_fence_before_a_shard() {
+    in_every_stage(
+        |it| it.begin_drop("books"),
+        |cluster, ()| {
+            let new = cluster.add();
+            shift_first(cluster, "64", new);
+            let late = cluster.request(64, 1, append("a"));
+            assert_eq!(cluster.send(&late), Answer::Rejected(Rejection::Dropping), "O6");
+            cluster.settle();
+            assert_eq!((cluster.create("books"), cluster.stored()), (2, vec![0; 3]));
+        },
+    );
+}
+
+#[test]
+fn a_drop_ends_in_whichever_stage_a_group_or_all_are_removed() {
+    for last in [false, true] {
+        in_every_stage(
+            |it| it.begin_drop("books"),
+            |cluster, ()| {
+                cluster.group(2).assign(1, &Vec::from_iter(512..1024));
+                cluster.meta.remove(2, false);
+                match last {
+                    true => assert_eq!(cluster.meta.remove(1, true), Verdict::Done),
+                    false => shift_first(cluster, "512-1023", 1),
+                }
+                while cluster.step() {
+                    cluster.meta.reopen();
+                }
+                let meta = cluster.meta.state();
+                assert!(meta.drops.is_empty() && meta.collections.is_empty());
+                assert_eq!(meta.groups.len(), usize::from(!last));
+                assert!(last || cluster.stored()[0] == 0);
+            },
+        );
+    }
+}
+
+#[test]
+fn a_group_is_prepared_only_while_it_has_no_shard() {
+    let mut cluster = Cluster::filled();
+    let (films, new) = (cluster.create("films"), cluster.add());
+    cluster.write(0, films, append("a"));
+    cluster.begin_index(1);
+    shift_first(&mut cluster, "0", new);
+    cluster.begin_index(films);
+    shift_first(&mut cluster, "1", new);
+    let indexed = [1, films].map(|id| cluster.view(new).is_indexed(CollectionId(id)).unwrap());
+    assert_eq!(indexed, [true, false]);
+    cluster.check();
+}
+
+#[test]
+fn after_the_last_group_rows_are_gone_versions_go_on_and_older_requests_are_refused() {
+    let begin = |it: &mut Cluster| {
+        let mut ahead = it.request(0, 1, append("a"));
+        ahead.header.issued_at_ms += 4_000;
+        assert_eq!(first(it.send(&ahead)).version, 3);
+        it.meta.begin("0", 2).unwrap();
+        [ahead, it.request(0, 1, append("never sent"))]
+    };
+    in_every_stage(begin, |cluster, old| {
+        let pending = cluster.due();
+        cluster.meta.remove(1, false);
+        cluster.meta.remove(2, true);
+        cluster.settle();
+        pending.into_iter().for_each(|late| cluster.propose(late));
+        for group in cluster.groups.values_mut() {
+            group.assign(99, &[1, 5]);
+            assert_eq!(group.view().owned_shards().unwrap(), []);
+        }
+        cluster.add();
+        cluster.settle();
+        old.iter().for_each(|retry| assert_stale(&cluster.send(retry)));
+        assert_eq!(cluster.get(0, 1, "a"), None);
+        cluster.wait(4_001);
+        assert_eq!(cluster.write(0, 1, append("a")).1.version, 4);
+    });
+}
+
+#[test]
+fn without_groups_collections_stay_and_a_drop_ends_at_once() {
+    let mut cluster = Cluster::filled();
+    cluster.create("films");
+    cluster.meta.remove(1, false);
+    cluster.meta.remove(2, true);
+    cluster.settle();
+    cluster.begin_drop("films");
+    cluster.meta.reopen();
+    assert_eq!(cluster.meta.state().collection_names(), ["books"]);
+    // A group that closes before it had a shard passes the watermark on.
+    let brief = cluster.add();
+    cluster.meta.remove(brief, true);
+    cluster.add();
+    cluster.settle();
+    cluster.wait(1);
+    assert_eq!(cluster.write(0, 1, append("a")).1.version, 3);
+}
