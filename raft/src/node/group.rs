@@ -372,7 +372,11 @@ impl Path {
 
     fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         let term = self.leadership.borrow().term;
-        let clock_ms = self.clock.stamp_ms(self.cluster.me, self.cluster.view().voters(self.gid));
+        // Time travels with shards, so a small group must not go by its own few clocks.
+        let view = self.cluster.view();
+        let (own, meta) = (view.voters(self.gid), view.voters(GroupId::META));
+        let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|it| it.len()));
+        let clock_ms = self.clock.stamp_ms(self.cluster.me, voters);
         self.time.stamp(term, clock_ms.max(earliest_ms))
     }
 

@@ -188,12 +188,13 @@ impl Attempts {
         group: GroupId,
         shard: ShardId,
     ) -> Result<(), Failure> {
-        if self.left() <= FROZEN_PAUSE + RETRY_PAUSE {
+        if self.left() <= RETRY_PAUSE {
             return Err(self.give_up(group, Failure::ShardMoving { shard }));
         }
         let is_frozen = maps.borrow().sharding.is_undecided(shard);
         let pause =
             if is_frozen { FROZEN_PAUSE } else { RETRY_PAUSE.min(self.started.elapsed() / 32) };
+        let pause = pause.min(self.left() / 2);
         let is_news = |map: &MetaView| {
             map.owner(shard) != Some(group) || map.sharding.is_undecided(shard) != is_frozen
         };

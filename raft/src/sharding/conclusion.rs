@@ -117,7 +117,7 @@ impl Mover<'_> {
 
     async fn take(&self, id: MoveId, step: Step, point: CrashPoint) -> Result<bool, Failure> {
         let answers = self.group.take_step(Content::Move(id, step)).await?;
-        self.group.outbound.reset();
+        self.group.outbound.concluded(id);
         Ok(is_taken(&answers, point))
     }
 }

@@ -50,6 +50,13 @@ impl Outbound {
         progress.get_or_insert((id, parts, Instant::now())).2.elapsed()
     }
 
+    /// The group has heard the decision of a move, which need not be the one that it sends.
+    pub(super) fn concluded(&self, id: MoveId) {
+        if self.progress.lock().take_if(|(sent, ..)| *sent == id).is_some() {
+            self.refused.lock().take();
+        }
+    }
+
     /// Forgets everything.
     pub(super) fn reset(&self) {
         self.refused.lock().take();

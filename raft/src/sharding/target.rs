@@ -88,16 +88,20 @@ impl Mover<'_> {
             else {
                 return Ok(Copied::Failed(format!("group {source} did not answer")));
             };
+            let has_new_rows = part.next.row != pull.cursor.row;
             pull.cursor = part.next.clone();
             if let Some(end) = self.import(pull.id, part).await? {
                 return Ok(end);
             }
-            if behind.is_none_or(|behind| behind < closest) {
+            if has_new_rows || behind.is_some_and(|behind| behind < closest) {
                 (closest, closest_at) = (behind.unwrap_or(closest), Instant::now());
             }
             match behind {
                 _ if pull.mode == Mode::Freeze => {}
-                None => duty::rest(begun, REST_PERCENT).await,
+                // One pass over the remembered requests takes far less.
+                None if closest_at.elapsed() < SOURCE_PATIENCE => {
+                    duty::rest(begun, REST_PERCENT).await
+                }
                 Some(0) if meta_at.is_some_and(|at| at.elapsed() < SOURCE_PATIENCE) => {
                     pull.mode = Mode::Freeze
                 }
@@ -107,11 +111,11 @@ impl Mover<'_> {
                     self.router.catch_up_with_meta(self.cluster, OWN_CALL).await?;
                     meta_at = Some(Instant::now());
                 }
-                Some(_) if closest_at.elapsed() > OUTRUN_AFTER => {
+                _ if closest_at.elapsed() > OUTRUN_AFTER => {
                     return Ok(Copied::Failed("writers outran the copy".to_owned()));
                 }
-                Some(_) if closest_at.elapsed() > THROTTLE_AFTER => pull.mode = Mode::Throttle,
-                Some(_) => {}
+                _ if closest_at.elapsed() > THROTTLE_AFTER => pull.mode = Mode::Throttle,
+                _ => {}
             }
         }
     }
