@@ -340,7 +340,9 @@ impl Overview {
                     !plan.steps.iter().any(|step| self.steps.contains(step))
                 }
                 Order::AddGroup { .. } | Order::KeepGroup(_) => {
-                    group.is_none_or(|group| group.state != GroupState::Forming)
+                    // One that could not form is replaced by a later one.
+                    let heir = self.groups.iter().find(|group| group.gid >= gid);
+                    heir.is_none_or(|group| group.state != GroupState::Forming)
                         && self.groups.iter().all(|group| group.state != GroupState::Closing)
                         && rests(&|it| it.to == gid)
                 }

@@ -38,7 +38,7 @@ const NEAR: Duration = Duration::from_secs(1);
 /// A disk is slow if a majority has had an entry for so long, and it has not.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// At so many looks in a row.
+/// At so many of the last eight looks.
 const SLOW_LOOKS: u32 = 3;
 
 /// For so long after that, the node is given no group to lead.
@@ -125,15 +125,16 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
 /// Hands groups to nodes with plenty of room whenever this node's disk is nearly full or slow.
 /// Until one takes over, it goes on leading.
 pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
-    let mut slow_looks = 0;
+    let mut slow_looks = 0_u8;
     loop {
-        slow_looks = if lags(&cluster).await { slow_looks + 1 } else { 0 };
-        let is_slow = slow_looks >= SLOW_LOOKS;
+        let lags = lags(&cluster).await;
+        slow_looks = slow_looks << 1 | u8::from(lags);
+        let is_slow = lags && slow_looks.count_ones() >= SLOW_LOOKS;
         if is_slow {
+            if !node.has_slow_disk() {
+                tracing::warn!("this node's disk is much slower than the others: they should lead");
+            }
             *node.slow_at.lock() = Some(Instant::now());
-        }
-        if slow_looks == SLOW_LOOKS {
-            tracing::warn!("this node's disk is much slower than the others: they should lead");
         }
         let is_unfit = is_slow || node.space.figures().is_short();
         let made_way = is_unfit && pass_on(&cluster, &node.space).await;

@@ -21,6 +21,7 @@ use state::MetaState;
 use state::data::moves::{Side, Stage};
 use state::meta::sharding::Move;
 
+use super::outbound::FROZEN_FOR;
 use super::{Mover, is_taken};
 use crate::placement::OWN_CALL;
 
@@ -78,7 +79,9 @@ impl Mover<'_> {
         if group.outbound.progress(id, 0) < patience {
             return Ok(false);
         }
-        self.abort(id, format!("group {} did not go on", it.to)).await
+        // In time to renew the refusal, although the meta group may have no majority.
+        let abort = self.abort(id, format!("group {} did not go on", it.to));
+        timeout(FROZEN_FOR / 2, abort).await.unwrap_or(Ok(true))
     }
 
     /// Reports a committed move that this group is done with, or deletes some of what one left.

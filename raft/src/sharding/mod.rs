@@ -89,8 +89,8 @@ impl Mover<'_> {
 
 /// Whether a step of a move was taken, in which case `point` is reached.
 fn is_taken(answers: &Answers, point: CrashPoint) -> bool {
-    let is_done = |answer: &_| matches!(answer, Answer::Executed { outcome, .. } if outcome.verdict == Verdict::Done);
-    let is_taken = answers.0.iter().any(is_done);
+    let [Answer::Executed { outcome, .. }] = &answers.0[..] else { return false };
+    let is_taken = outcome.verdict == Verdict::Done;
     if is_taken {
         point.reached();
     }

@@ -54,6 +54,11 @@ impl Router {
             let applied = cluster.meta_from(outcome.version, left() / 2).await;
             meta = applied.map_or(meta, Arc::unwrap_or_clone);
         }
+        if named.is_none() && outcome.verdict == Verdict::Mismatch && !self.can_map(&meta.topology)
+        {
+            let why = "a node has no addresses for another map; lower storage.map_size";
+            return Err(Failure::ChangeRefused(why.to_owned()));
+        }
         let group = judge(&meta.topology, order, named, &outcome)?;
         if !dry_run {
             tracing::info!(?order, group, "took an operator's order");
@@ -62,6 +67,12 @@ impl Router {
         let (version, transfers) =
             (cluster.topology().version, progress::transfers(&meta, &health));
         Ok(Plan { version, dry_run, config: outcome.version, group, transfers, ..Plan::default() })
+    }
+
+    /// Whether this process has addresses for the maps of all groups, one more, and the log.
+    fn can_map(&self, topology: &Topology) -> bool {
+        let bound = self.node.options.storage.map_bytes;
+        maps::fit(bound, topology.groups.len() + 2, disk::machine::addresses())
     }
 
     /// The change that an order asks for, and the group that it names.
@@ -78,20 +89,13 @@ impl Router {
                 refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
             }
             Order::AddGroup { replicas: size } => {
-                // With the log's, and the new one.
-                let (bound, count) =
-                    (self.node.options.storage.map_bytes, topology.groups.len() + 2);
-                if !maps::fit(bound, count, disk::machine::addresses()) {
-                    return refuse(
-                        "a node has no addresses for another map; lower storage.map_size".into(),
-                    );
-                }
-                match policy::founders(topology, health, size) {
-                    Some(voters) => Ok((Reshard::AddGroup { voters, size, replaces: None }, None)),
-                    None => {
-                        refuse("too few nodes answer and have room; see `rdbctl status`".into())
-                    }
-                }
+                // Without voters the meta group refuses it, or replays an attempt that had some.
+                let voters =
+                    policy::founders(topology, health, size).filter(|_| self.can_map(topology));
+                Ok((
+                    Reshard::AddGroup { voters: voters.unwrap_or_default(), size, replaces: None },
+                    None,
+                ))
             }
             Order::RemoveGroup { last: Some(ref id), .. }
                 if id.trim().parse() != Ok(cluster.id) =>
@@ -141,6 +145,8 @@ fn judge(
         (Verdict::Mismatch, Order::KeepGroup(_)) => {
             format!("group {gid} was among the last, and its rows are being deleted; add a group")
         }
-        (Verdict::Mismatch, _) => "the nodes changed meanwhile; try again".to_owned(),
+        (Verdict::Mismatch, _) => {
+            "too few nodes answer and have room; see `rdbctl status`".to_owned()
+        }
     }))
 }

@@ -13,15 +13,20 @@ use api::codec::Reader;
 use api::{Answer, Epoch, Header, MoveId, Rejection, ShardSet};
 
 /// A refusal ends by itself, so that a node that leads again does not go by an old one.
-const FROZEN_FOR: Duration = Duration::from_secs(1);
+pub(super) const FROZEN_FOR: Duration = Duration::from_secs(1);
 
 /// Writers that outrun a copy are refused for so long, and then served for so long.
 const THROTTLE: (Duration, Duration) = (Duration::from_millis(40), Duration::from_millis(10));
+
+/// For so long after each pull that asks for it, which is longer than a slow target takes.
+const THROTTLED_FOR: Duration = Duration::from_secs(2);
 
 /// The policy has a group send one move at a time.
 #[derive(Default)]
 pub(crate) struct Outbound {
     refused: Mutex<Option<(ShardSet, Instant)>>,
+    /// Until when the refusal is repeated.
+    throttled: Mutex<Option<Instant>>,
     /// The move, the parts that its target has, and since when.
     progress: Mutex<Option<(MoveId, u64, Instant)>>,
 }
@@ -37,10 +42,8 @@ impl Outbound {
 
     /// Slows the writers of these shards down, for as long as it is called.
     pub(super) fn throttle(&self, shards: ShardSet) {
-        let (mut refused, now) = (self.refused.lock(), Instant::now());
-        if refused.is_none_or(|(_, until)| now >= until + THROTTLE.1) {
-            *refused = Some((shards, now + THROTTLE.0));
-        }
+        self.refused.lock().get_or_insert((shards, Instant::now()));
+        *self.throttled.lock() = Some(Instant::now() + THROTTLED_FOR);
     }
 
     /// Notes that the target has at least so many parts. Returns for how long it has had no more.
@@ -60,13 +63,27 @@ impl Outbound {
     /// Forgets everything.
     pub(super) fn reset(&self) {
         self.refused.lock().take();
+        self.throttled.lock().take();
         self.progress.lock().take();
+    }
+
+    /// The batch that begins a throttle's next refusal passes, so that a lone writer gets through.
+    fn refused_now(&self) -> Option<ShardSet> {
+        let mut refused = self.refused.lock();
+        let ((shards, until), now) = (refused.as_mut()?, Instant::now());
+        if now < *until {
+            return Some(*shards);
+        }
+        if now >= *until + THROTTLE.1 && self.throttled.lock().is_some_and(|end| now < end) {
+            *until = now + THROTTLE.0;
+        }
+        None
     }
 
     /// Takes the refused commands out of a batch.
     pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Refused {
-        let (refused, mut places) = (*self.refused.lock(), Vec::new());
-        if let Some((shards, _)) = refused.filter(|(_, until)| Instant::now() < *until) {
+        let mut places = Vec::new();
+        if let Some(shards) = self.refused_now() {
             for (place, form) in std::mem::take(commands).into_iter().enumerate() {
                 match Header::decode(&mut Reader::new(form.clone())) {
                     Ok(header) if shards.contains(header.shard) => places.push(place),
