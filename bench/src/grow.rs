@@ -86,6 +86,7 @@ impl Grow {
         }
         phases.push(("after", load::run(&nodes, &plan, &watch).await?));
         after.look(&cluster).await;
+        cluster.nodes.iter().for_each(|node| waits.add_pauses(&node.log()));
         waits.print();
         Footprint::print(&before, &peak, &after);
         report(&phases)

@@ -2,7 +2,8 @@
 //!
 //! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
 //! touches the shard's sequence, the collection's counts and the value index. [`RowTable`] hides
-//! all of that. Every change of a row goes through `RowTable::replace`, in log order.
+//! all of that. Every change of a row goes through `RowTable::replace`, in log order; only rows
+//! that nobody can read any more are removed in `bulk`.
 //!
 //! The state thread owns the only mutable row table of a group. With each commit it publishes a
 //! [`RowTable::frozen`] copy for the views of that transaction.
@@ -13,12 +14,13 @@
 //!   version comes twice, not even after a delete.
 //! * K3, K4: a row, its index entry and its counts change together.
 
+mod bulk;
 mod cache;
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use api::{CollectionId, ShardId, moves};
+use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
@@ -190,19 +192,6 @@ impl RowTable {
         Ok((new.map_or(present_version, |row| row.version), decided))
     }
 
-    /// Makes a row what it is in another group, with its version.
-    pub(crate) fn import(&mut self, txn: &mut RwTxn<'_>, row: &moves::Row) -> Result<(), Fault> {
-        let target = Target { in_order: true, ..self.target(txn, &row.key)? };
-        let old = self.get(txn, &row.key)?.map(|row| target.old(&row));
-        let new = (row.version > 0)
-            .then(|| Row::new(target.collection, target.user_key, row.version, &row.value));
-        if old.is_none() && new.is_none() {
-            return Ok(());
-        }
-        self.raise_sequence(txn, target.shard, row.version)?;
-        self.replace(txn, &target, old.as_ref(), new)
-    }
-
     /// Versions up to `sequence` were given in another group (K2).
     pub(crate) fn raise_sequence(
         &mut self,
@@ -213,14 +202,6 @@ impl RowTable {
         let record = self.shards.get(txn, shard)?.get_or_insert_default();
         record.sequence = record.sequence.max(sequence);
         Ok(())
-    }
-
-    /// Removes a row that was dropped or has moved. No client asked, so it takes no version.
-    pub(crate) fn sweep(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
-        let target = self.target(txn, row_key)?;
-        let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
-        let old = target.old(&row);
-        self.replace(txn, &target, Some(&old), None)
     }
 
     /// Adds an existing row to the value index.

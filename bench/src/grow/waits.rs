@@ -2,7 +2,8 @@
 //!
 //! A shard's hand-over lies between the last answer of its old group and the first of its new
 //! one. Its wait is the longest of its calls that overlap that time. The control is the same
-//! figure, over the same time, of one shard that stays.
+//! figure, over the same time, of one shard that stays. Few calls meet the whole freeze, so
+//! its length is also taken from the logs of the targets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,6 +64,8 @@ impl Connection for Recorded<ToNode> {
 pub(super) struct Waits {
     moving: Figures,
     staying: Figures,
+    /// One per move: from asking for the freeze until the activation is visible.
+    pauses: Latencies,
 }
 
 #[derive(Default)]
@@ -91,19 +94,28 @@ impl Waits {
         }
     }
 
+    /// Takes in the moves of one node's log, be that text or JSON.
+    pub(super) fn add_pauses(&mut self, log: &str) {
+        let number =
+            |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).find_map(|it| it.parse().ok());
+        for ms in log.split("paused_ms").skip(1).filter_map(number) {
+            self.pauses.record(Duration::from_millis(ms));
+        }
+    }
+
     pub(super) fn print(&self) {
         println!("SHARD    LONGEST            SAMPLES  P50 MS  P99 MS  MAX MS");
+        let line = |shard: &str, what: &str, times: &Latencies| {
+            let [p50, p99, max] = [50.0, 99.0, 100.0]
+                .map(|at| times.percentile(at).unwrap_or_default().as_secs_f64() * 1e3);
+            let samples = times.count();
+            println!("{shard:<8} {what:<18} {samples:>7} {p50:>7.1} {p99:>7.1} {max:>7.1}");
+        };
+        line("moving", "freeze of a move", &self.pauses);
         for (shard, it) in [("moving", &self.moving), ("staying", &self.staying)] {
-            for (what, times) in [
-                ("call at hand-over", &it.hand_over),
-                ("call of the round", &it.round),
-                ("time unanswered", &it.silence),
-            ] {
-                let [p50, p99, max] = [50.0, 99.0, 100.0]
-                    .map(|at| times.percentile(at).unwrap_or_default().as_secs_f64() * 1e3);
-                let samples = times.count();
-                println!("{shard:<8} {what:<18} {samples:>7} {p50:>7.1} {p99:>7.1} {max:>7.1}");
-            }
+            line(shard, "call at hand-over", &it.hand_over);
+            line(shard, "call of the round", &it.round);
+            line(shard, "time unanswered", &it.silence);
         }
     }
 }

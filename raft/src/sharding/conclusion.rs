@@ -22,7 +22,7 @@ use state::data::moves::{Side, Stage};
 use state::meta::sharding::Move;
 
 use super::outbound::FROZEN_FOR;
-use super::{Mover, is_taken};
+use super::{Mover, Pause, is_taken};
 use crate::placement::OWN_CALL;
 
 /// How long frozen shards wait for their target: an election, and less than a request waits.
@@ -37,7 +37,11 @@ const CLEARED_ROWS: u32 = 2_000;
 impl Mover<'_> {
     /// Takes the next step that clients may be waiting for. `caught_up` is the term in which
     /// this node last made sure that it sees what earlier leaders did.
-    pub(super) async fn conclude(&self, caught_up: &AtomicU64) -> Result<bool, Failure> {
+    pub(super) async fn conclude(
+        &self,
+        caught_up: &AtomicU64,
+        pause: &Pause,
+    ) -> Result<bool, Failure> {
         let (meta, group) = (self.cluster.meta()?, self.group);
         // The moves of a group that has ended are forgotten, not aborted.
         if !meta.groups.contains(&group.gid) {
@@ -48,8 +52,12 @@ impl Mover<'_> {
             if it.from == group.gid {
                 return self.take(id, Step::Release(epoch), CrashPoint::MoveReleased).await;
             }
-            tracing::info!(%id, from = %it.from, to = %it.to, shards = %it.shards, "shards moved");
-            return self.take(id, Step::Activate(epoch), CrashPoint::MoveActivated).await;
+            let is_taken = self.take(id, Step::Activate(epoch), CrashPoint::MoveActivated).await?;
+            let frozen = pause.lock().filter(|(frozen, _)| *frozen == id);
+            let paused_ms = frozen.and_then(|(_, at)| u64::try_from(at.elapsed().as_millis()).ok());
+            let Move { from, to, shards, .. } = it;
+            tracing::info!(%id, %from, %to, %shards, paused_ms, "shards moved");
+            return Ok(is_taken);
         }
         let term = group.leadership.borrow().term;
         if caught_up.load(Ordering::Relaxed) != term {

@@ -41,6 +41,9 @@ use crate::request::router::Router;
 /// Copying and deleting rest for so many percent of each step's time, which clients get.
 const REST_PERCENT: u32 = 25;
 
+/// The move that this node last had a source freeze, and when.
+type Pause = parking_lot::Mutex<Option<(MoveId, tokio::time::Instant)>>;
+
 /// One group's share in moves, on one node.
 #[derive(Clone, Copy)]
 pub(crate) struct Mover<'a> {
@@ -57,12 +60,13 @@ impl Mover<'_> {
             let backoff = planner::Backoff::default();
             return duty::perform(cluster, group, 0, || self.plan(&backoff)).await;
         }
-        let term = AtomicU64::new(0);
-        let decide = || async { Ok(self.open_or_close().await? || self.conclude(&term).await?) };
+        let (term, pause) = (AtomicU64::new(0), Pause::default());
+        let decide =
+            || async { Ok(self.open_or_close().await? || self.conclude(&term, &pause).await?) };
         tokio::join!(
             biased;
             duty::perform(cluster, group, 0, decide),
-            duty::perform(cluster, group, 0, || self.receive()),
+            duty::perform(cluster, group, 0, || self.receive(&pause)),
             duty::perform(cluster, group, REST_PERCENT, || self.clear()),
         );
     }

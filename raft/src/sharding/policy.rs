@@ -70,7 +70,7 @@ pub(super) fn next(
         return None;
     }
     let sends = |gid| sharding.moves.values().any(|it| it.from == gid && it.occupies(gid));
-    let receives = |gid| sharding.undecided().any(|(_, it)| it.to == gid);
+    let receives = |gid| sharding.moves.values().any(|it| it.to == gid && it.occupies(gid));
     let (mut wanted, pinned) = (Vec::from_iter(wanted(meta)), sharding.pinned());
     // What an operator named comes first; then sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
@@ -85,7 +85,7 @@ pub(super) fn next(
         let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(SHARDS_MAX);
         // Fewer shards may fit, or be caught up with.
         let most = fit.unbounded_shr(sharding.abort(from, to).map_or(0, |it| it.times)).max(1);
-        let shards = ShardSet::from_iter(shards.iter().rev().take(most));
+        let shards = ShardSet::from_iter(shards.iter().take(most));
         (!shards.is_empty()).then_some(Reshard::Begin { from, to, shards })
     })
 }

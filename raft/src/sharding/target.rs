@@ -18,7 +18,7 @@ use state::data::export::Export;
 use state::data::moves::{Side, Stage};
 
 use super::source::Pull;
-use super::{Mover, REST_PERCENT, is_taken, lifecycle};
+use super::{Mover, Pause, REST_PERCENT, is_taken, lifecycle};
 use crate::node::duty;
 use crate::placement::OWN_CALL;
 
@@ -45,7 +45,7 @@ enum Copied {
 
 impl Mover<'_> {
     /// Brings the oldest undecided move to this group to a decision.
-    pub(super) async fn receive(&self) -> Result<bool, Failure> {
+    pub(super) async fn receive(&self, pause: &Pause) -> Result<bool, Failure> {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
             return Ok(false);
@@ -63,7 +63,7 @@ impl Mover<'_> {
             Stage::Receiving => tokio::select! {
                 biased;
                 _ = views.wait_for(|meta| is_decided(meta)) => Copied::Overtaken,
-                copied = self.copy(it.from, Pull { id, cursor, mode: Mode::Serve }) => copied?,
+                copied = self.copy(it.from, Pull { id, cursor, mode: Mode::Serve }, pause) => copied?,
             },
             Stage::Complete => Copied::Whole(group.look(|state| state.size(shards))?),
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
@@ -78,7 +78,12 @@ impl Mover<'_> {
         }
     }
 
-    async fn copy(&self, source: GroupId, mut pull: Pull) -> Result<Copied, Failure> {
+    async fn copy(
+        &self,
+        source: GroupId,
+        mut pull: Pull,
+        pause: &Pause,
+    ) -> Result<Copied, Failure> {
         let (mut closest, mut closest_at, mut meta_at) =
             (u64::MAX, Instant::now(), None::<Instant>);
         loop {
@@ -103,7 +108,8 @@ impl Mover<'_> {
                     duty::rest(begun, REST_PERCENT).await
                 }
                 Some(0) if meta_at.is_some_and(|at| at.elapsed() < SOURCE_PATIENCE) => {
-                    pull.mode = Mode::Freeze
+                    pull.mode = Mode::Freeze;
+                    *pause.lock() = Some((pull.id, Instant::now()));
                 }
                 // Nothing is frozen that the meta group could not decide. One more part follows,
                 // with what changes meanwhile.

@@ -28,15 +28,17 @@ pub(super) fn part(
     shards: ShardSet,
     part: &Part,
 ) -> Result<Stage, Fault> {
+    let mut wanted = Vec::with_capacity(part.rows.len());
     for row in &part.rows {
         let belongs = |it: &(_, _, &[u8])| shards.contains(it.0) && it.2.len() <= KEY_BYTES_MAX;
         let Some((_, collection, _)) = key::split(&row.key).filter(belongs) else {
             return Ok(Stage::Failed);
         };
         if rows.fences.get(txn, collection)?.is_none() {
-            rows.import(txn, row)?;
+            wanted.push(row);
         }
     }
+    rows.import(txn, &wanted)?;
     if !part.requests.iter().all(|(header, _)| shards.contains(header.shard)) {
         return Ok(Stage::Failed);
     }

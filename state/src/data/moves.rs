@@ -165,10 +165,9 @@ fn clear(
         // After an abort, the source may have begun another move of it.
         while left > 0 && shard.state == Ownership::Leaving && shard.last_migration == id.0 {
             let slice = SLICE_ROWS.min(left);
-            let keys = rows.keys_after(txn, &number.0.to_be_bytes(), &[], slice)?;
-            keys.iter().try_for_each(|row_key| rows.sweep(txn, row_key))?;
-            left -= keys.len();
-            if keys.len() < slice {
+            let swept = rows.sweep(txn, &number.0.to_be_bytes(), slice)?;
+            left -= swept;
+            if swept < slice {
                 shard.state = Ownership::Absent;
                 *rows.shards.get(txn, number)? = Some(shard);
             }

@@ -33,16 +33,12 @@ pub(crate) fn step(
             if left == 0 {
                 return Ok(());
             }
-            let keys =
-                rows.keys_after(txn, &key::prefix(shard, collection), &[], SLICE_ROWS.min(left))?;
-            if keys.is_empty() {
+            let swept = rows.sweep(txn, &key::prefix(shard, collection), SLICE_ROWS.min(left))?;
+            if swept == 0 {
                 let what = format!("K3: collection {collection} has counts but no row");
                 return Err(Fault::corrupt("sweep collection", rows.tables.path(), what));
             }
-            left -= keys.len();
-            for row_key in keys {
-                rows.sweep(txn, &row_key)?;
-            }
+            left -= swept;
         }
     }
     *rows.indexed.get(txn, collection)? = None;

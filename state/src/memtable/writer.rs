@@ -45,7 +45,7 @@ pub(super) struct Writer {
     changed: usize,
     /// Rows that it changed directly in `rows`, and whose older records must be cancelled.
     placed: BTreeSet<RowKey>,
-    /// Bytes of the records that it wrote, and of the keys that it removed.
+    /// Bytes of the records that it wrote, and one for each row of a run that it removed.
     recorded_bytes: usize,
     /// The numbers of its first record, and of the next one.
     begun_at: u64,
@@ -74,6 +74,13 @@ impl Writer {
         self.next = self.next.max(number + 1);
         self.begun_at = self.next;
         self.bands.insert(band, number);
+    }
+
+    /// Whether the row may have been merged by a pass whose records are not deleted yet.
+    fn was_merged(&self, row_key: &[u8]) -> bool {
+        let band = Band::of(row_key);
+        self.pass.as_ref().is_some_and(|pass| pass.band == band && *row_key <= *pass.behind)
+            || self.merged.is_some_and(|(merged, _)| merged == band)
     }
 
     /// A pass over the next band, round robin.
@@ -116,22 +123,44 @@ impl Memtable {
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
         let was_buffered = self.note_placed(row_key);
-        // Merging goes on in a table that only shrinks, so that its records go as well.
-        self.writer.recorded_bytes += row_key.len();
         assert!(was_placed || was_buffered, "a row that was read is removed");
+        Ok(())
+    }
+
+    /// Removes existing rows that follow each other.
+    pub(crate) fn remove_run(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        keys: &[RowKey],
+    ) -> Result<(), Fault> {
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(()) };
+        let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
+        tables.rows.delete_range(txn, &bounds).or_fault("delete rows", tables.path())?;
+        let buffered = self.buffered.range::<_, [u8]>(bounds).map(|(key, _)| key.clone());
+        for row_key in Vec::from_iter(buffered) {
+            self.buffered.remove(&row_key);
+            self.writer.placed.insert(row_key);
+        }
+        let merged = Vec::from_iter(keys.iter().filter(|key| self.writer.was_merged(key)).cloned());
+        self.writer.placed.extend(merged);
+        self.writer.changed += keys.len();
+        // Merging goes on in a table that only shrinks, so that its records go as well.
+        self.writer.recorded_bytes += keys.len();
         Ok(())
     }
 
     /// Notes that `rows` is up to date for this key. Returns whether a row was buffered.
     fn note_placed(&mut self, row_key: &[u8]) -> bool {
         self.writer.changed += 1;
-        let (band, was_buffered) = (Band::of(row_key), self.buffered.remove(row_key).is_some());
-        // A merged row has records until those of its pass are deleted.
-        let Writer { pass, merged, placed, .. } = &mut self.writer;
-        let in_pass =
-            pass.as_ref().is_some_and(|pass| pass.band == band && *row_key <= *pass.behind);
-        if was_buffered || in_pass || merged.is_some_and(|(merged, _)| merged == band) {
-            placed.insert(row_key.into());
+        // Removing copies the nodes that readers share, whether the key is there or not.
+        let was_buffered = self.writer.bands.contains_key(&Band::of(row_key))
+            && self.buffered.contains_key(row_key);
+        if was_buffered {
+            self.buffered.remove(row_key);
+        }
+        if was_buffered || self.writer.was_merged(row_key) {
+            self.writer.placed.insert(row_key.into());
         }
         was_buffered
     }

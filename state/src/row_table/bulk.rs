@@ -1,0 +1,81 @@
+//! Bulk: runs of neighbouring rows that come or go without a client, and so take no versions.
+//!
+//! One search serves a whole run. A search per row would be most of what a move costs.
+
+use std::ops::Bound;
+
+use api::moves;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RwTxn;
+
+use super::{RowTable, Target};
+use crate::data::index;
+use crate::key;
+use crate::row::{self, Row};
+
+impl RowTable {
+    /// Makes rows what they are in another group.
+    pub(crate) fn import(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        rows: &[&moves::Row],
+    ) -> Result<(), Fault> {
+        for run in rows.chunk_by(|one, next| one.key < next.key) {
+            let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+            let bounds = (Bound::Included(&first.key[..]), Bound::Included(&last.key[..]));
+            let are_new = self
+                .range(txn, &bounds)
+                .or_fault("import rows", self.tables.path())?
+                .next()
+                .is_none();
+            for moves::Row { key, version, value } in run {
+                let target = Target { in_order: true, ..self.target(txn, key)? };
+                let old = if are_new { None } else { self.get(txn, key)? };
+                let old = old.map(|row| target.old(&row));
+                let new = (*version > 0)
+                    .then(|| Row::new(target.collection, target.user_key, *version, value));
+                if old.is_some() || new.is_some() {
+                    self.raise_sequence(txn, target.shard, *version)?;
+                    self.replace(txn, &target, old.as_ref(), new)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the first rows with this prefix, `rows_max` at most. Returns how many.
+    pub(crate) fn sweep(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        prefix: &[u8],
+        rows_max: usize,
+    ) -> Result<usize, Fault> {
+        let Self { tables, indexed, counts, memtable, .. } = self;
+        let (past, path) = (key::past_prefix(prefix), tables.path());
+        let bounds =
+            (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        let (mut keys, mut entries) = (Vec::new(), Vec::new());
+        for found in
+            memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?.take(rows_max)
+        {
+            let (row_key, stored) = found.or_fault("sweep rows", path)?;
+            let broken = |what| row::broken(row_key, what, path);
+            let (shard, collection, user_key) =
+                key::split(row_key).ok_or_else(|| broken("key is short"))?;
+            let row = Row::open(collection, user_key, stored).map_err(broken)?;
+            if indexed.get(txn, collection)?.as_ref().is_some_and(|it| it.covers(row_key)) {
+                entries.push(index::entry(shard, collection, user_key, row.value).key);
+            }
+            let record = counts.get(txn, (shard, collection))?;
+            let counted =
+                record.as_mut().and_then(|it| it.subtract(row.counted_bytes(user_key), row.check));
+            counted.ok_or_else(|| broken("K3: it was never counted"))?;
+            record.take_if(|counts| counts.rows == 0);
+            keys.push(row_key.into());
+        }
+        entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
+        memtable.remove_run(tables, txn, &keys)?;
+        Ok(keys.len())
+    }
+}
