@@ -63,6 +63,10 @@ use crate::seal;
 use crate::tables::Tables;
 use crate::time::{read_number, write_number};
 
+/// Imported items have a bound of their own, so many times as large. They are the youngest rows
+/// however old they are, and must not push out what ran here a moment ago.
+const IMPORTED_TIMES: u64 = 2;
+
 /// How much is remembered: constants of the format, smaller in tests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
@@ -104,6 +108,8 @@ struct Class {
     older: HashMap<RequestId, Vec<ItemAddress>>,
     /// How many items there are in both.
     items: u64,
+    /// How many of those in rows came with shards.
+    imported: u64,
     /// The items of the entry that is being applied.
     pending: Pending,
 }
@@ -210,6 +216,7 @@ impl Dedup {
                 known == *outcome && class.mark(place).is_none_or(|row| class.keeps(row, now_ms))
             });
             if !is_known {
+                class.pending.imported = true;
                 class.push(header, outcome);
             }
         }
@@ -271,6 +278,7 @@ impl Class {
             places: HashMap::new(),
             older: HashMap::new(),
             items: 0,
+            imported: 0,
             pending: Pending::default(),
         };
         let prefix = [class.tag()];
@@ -294,6 +302,7 @@ impl Class {
             items += 1;
             self.insert(item.id, ItemAddress { row: number, offset });
         }
+        self.imported += if row.imported { items.into() } else { 0 };
         self.rows.push_back(RowMark { time_ms, index, items });
         Ok(())
     }
@@ -401,7 +410,7 @@ impl Class {
     /// refuses from then on whatever was issued when they were (D2).
     fn evict(&mut self, items_max: u64, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         let before = self.floor_ms;
-        while self.items > items_max {
+        while self.items - self.imported > items_max || self.imported > IMPORTED_TIMES * items_max {
             let latest_issued_ms = self.forget_oldest(tables, txn)?;
             self.floor_ms = self.floor_ms.max(Some(latest_issued_ms));
         }
@@ -431,6 +440,7 @@ impl Class {
             assert!(place == Some(expected), "D1: item of {} is at {place:?}", item.id);
         }
         assert!(forgotten == mark.items, "a row of {} items held {forgotten}", mark.items);
+        self.imported -= if row.imported { forgotten.into() } else { 0 };
         self.first_row = self.first_row.wrapping_add(1);
         let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", tables.path())?;
         assert!(deleted, "a row that was read is deleted");
@@ -450,6 +460,7 @@ impl Class {
         let key = row_key(self.class, time_ms, index);
         let value = seal::seal(&key, pending.body());
         tables.dedup.put(txn, &key, &value).or_fault("write dedup row", tables.path())?;
+        self.imported += if pending.imported { pending.count.into() } else { 0 };
         self.rows.push_back(RowMark { time_ms, index, items: pending.count });
         Ok(())
     }

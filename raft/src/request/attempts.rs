@@ -11,12 +11,14 @@
 //!   An id from outside may have run at another node meanwhile, and is not made younger
 //!   either.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use failpoints::InjectedBug;
+use rand::RngExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -29,6 +31,7 @@ use api::{
 use state::MetaView;
 
 use crate::node::group::Leadership;
+use crate::node::runtime::Random;
 use crate::request::access::Access;
 use crate::request::group_time::UNKNOWN_MS;
 use crate::request::upgrade::Upgrade;
@@ -38,8 +41,9 @@ use crate::request::writer::Origin;
 /// election, short enough not to add to it.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Between attempts on a shard that is frozen, or whose writers are slowed down.
-const FROZEN_PAUSE: Duration = Duration::from_millis(70);
+/// Between attempts on a shard that is frozen, or whose writers are slowed down. It varies, or
+/// they might always miss the moments in which writers are served.
+const FROZEN_PAUSE_MS: Range<u64> = 30..80;
 
 /// Makes request ids for requests that bring none.
 pub(super) struct RequestIds {
@@ -192,8 +196,11 @@ impl Attempts {
             return Err(self.give_up(group, Failure::ShardMoving { shard }));
         }
         let is_frozen = maps.borrow().sharding.is_undecided(shard);
-        let pause =
-            if is_frozen { FROZEN_PAUSE } else { RETRY_PAUSE.min(self.started.elapsed() / 32) };
+        let pause = if is_frozen {
+            Duration::from_millis(Random.random_range(FROZEN_PAUSE_MS))
+        } else {
+            RETRY_PAUSE.min(self.started.elapsed() / 32)
+        };
         let pause = pause.min(self.left() / 2);
         let is_news = |map: &MetaView| {
             map.owner(shard) != Some(group) || map.sharding.is_undecided(shard) != is_frozen

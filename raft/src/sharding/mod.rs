@@ -39,7 +39,7 @@ use crate::placement::OWN_CALL;
 use crate::request::router::Router;
 
 /// Copying and deleting rest for so many percent of each step's time, which clients get.
-const REST_PERCENT: u32 = 25;
+const REST_PERCENT: u32 = 120;
 
 /// The move that this node last had a source freeze, and when.
 type Pause = parking_lot::Mutex<Option<(MoveId, tokio::time::Instant)>>;

@@ -12,7 +12,7 @@ use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::outcome::Value;
 use api::reshard::{LEVEL, Reshard};
 use api::service::{Call, Failure};
-use api::topology::{Change, Topology};
+use api::topology::{Change, Life, Topology};
 use api::{GroupId, MetaOperation, Outcome, Verdict};
 use state::MetaState;
 
@@ -42,6 +42,9 @@ impl Router {
         let (change, named) = self.change_of(cluster, &meta.topology, &health, order)?;
         let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseToReshard);
         let mut outcome = meta.reshard(&change, 0);
+        if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
+            can_close(&meta.topology, &health)?;
+        }
         if !dry_run {
             if raise == Verdict::Done {
                 let call = Call { request_id: None, timeout: left() };
@@ -113,6 +116,17 @@ impl Router {
             _ => unreachable!("`take_order` keeps orders about nodes"),
         }
     }
+}
+
+/// No new group gets a shard before all closing ones have said how far they got.
+fn can_close(topology: &Topology, health: &Health) -> Result<(), Failure> {
+    let mut closing = topology.data_groups().filter(|(_, it)| it.life == Life::Closing);
+    let Some((gid, _)) = closing.find(|(gid, _)| !health.serves(topology, *gid)) else {
+        return Ok(());
+    };
+    Err(Failure::ChangeRefused(format!(
+        "group {gid} has no majority, so it could not be closed; bring its nodes back first"
+    )))
 }
 
 /// The group that the order has made or names, or why it is refused.

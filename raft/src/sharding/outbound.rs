@@ -42,7 +42,7 @@ impl Outbound {
 
     /// Slows the writers of these shards down, for as long as it is called.
     pub(super) fn throttle(&self, shards: ShardSet) {
-        self.refused.lock().get_or_insert((shards, Instant::now()));
+        self.refused.lock().get_or_insert((shards, Instant::now())).0 = shards;
         *self.throttled.lock() = Some(Instant::now() + THROTTLED_FOR);
     }
 
@@ -56,7 +56,7 @@ impl Outbound {
     /// The group has heard the decision of a move, which need not be the one that it sends.
     pub(super) fn concluded(&self, id: MoveId) {
         if self.progress.lock().take_if(|(sent, ..)| *sent == id).is_some() {
-            self.refused.lock().take();
+            self.reset();
         }
     }
 

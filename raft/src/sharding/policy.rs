@@ -74,7 +74,15 @@ pub(super) fn next(
     let (mut wanted, pinned) = (Vec::from_iter(wanted(meta)), sharding.pinned());
     // What an operator named comes first; then sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
-    wanted.into_iter().find_map(|((from, to), shards)| {
+    // A group that leaves does not wait for a target that cannot take its share.
+    let is = |gid, life| meta.topology.life(gid) == Some(life);
+    let held_up =
+        wanted.iter().filter(|((from, to), _)| is(*from, Life::Leaving) && !can(*from, *to));
+    let detours = Vec::from_iter(held_up.filter_map(|&((from, _), shards)| {
+        let others = meta.groups.iter().filter(|to| is(**to, Life::Active) && can(from, **to));
+        Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
+    }));
+    wanted.into_iter().chain(detours).find_map(|((from, to), shards)| {
         let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
         let owned = is_free.then(|| meta.owned_by(from))?;
         // Shards that are still being activated in the source, or deleted in the target, wait.

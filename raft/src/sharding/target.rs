@@ -34,6 +34,12 @@ const THROTTLE_AFTER: Duration = Duration::from_millis(500);
 /// And after so long it is given up.
 const OUTRUN_AFTER: Duration = Duration::from_secs(60);
 
+/// After a part that took longer, a freeze would be long too.
+const QUICK: Duration = Duration::from_millis(12);
+
+/// So long a copy that has caught up waits for a quick part.
+const QUICK_PATIENCE: Duration = Duration::from_millis(300);
+
 /// How a copy ends.
 enum Copied {
     Whole(Size),
@@ -107,6 +113,10 @@ impl Mover<'_> {
                 None if closest_at.elapsed() < SOURCE_PATIENCE => {
                     duty::rest(begun, REST_PERCENT).await
                 }
+                Some(0)
+                    if begun.elapsed() > QUICK
+                        && closest_at.elapsed() < QUICK_PATIENCE
+                        && meta_at.is_some() => {}
                 Some(0) if meta_at.is_some_and(|at| at.elapsed() < SOURCE_PATIENCE) => {
                     pull.mode = Mode::Freeze;
                     *pause.lock() = Some((pull.id, Instant::now()));

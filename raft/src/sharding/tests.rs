@@ -299,6 +299,8 @@ fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
         assert!(!model.run(10_000));
         let left = policy::wanted(&model.meta);
         assert!(left.keys().all(|(from, to)| [from.0, to.0].contains(&dead)), "{dead}: {left:?}");
+        let sends_to_dead = model.meta.sharding.undecided().any(|(_, it)| it.to.0 == dead);
+        assert!(dead == 1 || sends_to_dead || model.meta.owned_by(GroupId(1)).is_empty());
         model.dead = None;
         model.rest();
     }

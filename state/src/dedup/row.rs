@@ -1,7 +1,7 @@
 //! Row: the remembered requests of one entry and class, as bytes.
 //!
 //! * key: `class:1 | group time:8 | log index:8`
-//! * sealed value: `latest issue time:8 | items:4 | item...`
+//! * sealed value: `latest issue time:8 | items:4 | item...`; the count's top bit says "imported"
 //! * item: `shard:2 | id:16 | fingerprint:8 | outcome` (its log form)
 
 use api::codec::{Malformed, Reader};
@@ -9,6 +9,8 @@ use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
 use api::{Fingerprint, Header, Outcome, RequestClass, RequestId, ShardId};
 use bytes::{BufMut, Bytes, BytesMut};
+
+const IMPORTED: u32 = 1 << 31;
 
 /// One item of a row.
 pub(crate) struct Item {
@@ -29,6 +31,8 @@ pub(super) struct Pending {
     pub mark: Option<(u64, u64)>,
     /// Items so far.
     pub count: u32,
+    /// They ran in another group.
+    pub imported: bool,
     latest_issued_ms: u64,
     items: BytesMut,
 }
@@ -61,7 +65,8 @@ impl Pending {
     pub(super) fn body(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(RowReader::HEAD_BYTES + self.items.len() + 8);
         body.extend_from_slice(&self.latest_issued_ms.to_be_bytes());
-        body.extend_from_slice(&self.count.to_be_bytes());
+        let count = self.count | if self.imported { IMPORTED } else { 0 };
+        body.extend_from_slice(&count.to_be_bytes());
         body.extend_from_slice(&self.items);
         body
     }
@@ -71,6 +76,8 @@ impl Pending {
 pub(crate) struct RowReader {
     /// The latest issue time of the row's requests.
     pub latest_issued_ms: u64,
+    /// They ran in another group.
+    pub imported: bool,
     left: u32,
     bytes: usize,
     reader: Reader,
@@ -83,8 +90,9 @@ impl RowReader {
     pub(crate) fn new(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
         let latest_issued_ms = reader.u64("latest issue time")?;
-        let left = reader.u32("dedup items")?;
-        Ok(Self { latest_issued_ms, left, bytes: 0, reader })
+        let count = reader.u32("dedup items")?;
+        let (imported, left) = (count & IMPORTED != 0, count & !IMPORTED);
+        Ok(Self { latest_issued_ms, imported, left, bytes: 0, reader })
     }
 
     /// The next item, and how far it is behind the first.

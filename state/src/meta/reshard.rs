@@ -73,6 +73,7 @@ impl MetaState {
         size: Option<usize>,
         replaces: Option<GroupId>,
     ) -> Checked {
+        let pinned = replaces.and_then(|old| self.sharding.pins.get(&old).copied());
         if let Some(old) = replaces {
             require(self.life(old)? == Life::Forming)?;
             self.forget_group(old);
@@ -85,6 +86,7 @@ impl MetaState {
         require(!voters.is_empty() && size != Some(0))?;
         let placement = Placement::founded(voters.clone(), topology.version + 1);
         topology.groups.insert(gid, Placement { size, life: Life::Forming, ..placement });
+        self.sharding_mut().pins.extend(pinned.map(|shards| (gid, shards)));
         Ok(())
     }
 

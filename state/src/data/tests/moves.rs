@@ -207,6 +207,18 @@ fn t17_what_either_group_evicts_is_refused_on_every_replica() {
 }
 
 #[test]
+fn old_requests_that_arrive_do_not_evict_fresh_ones() {
+    let mut cluster = Cluster::remembering(100);
+    cluster.write_all(0, (0..100).map(|_| delete("none")));
+    cluster.write_all(0, (0..100).map(|_| delete("none")));
+    cluster.wait(1);
+    let fresh = [(); 2].map(|()| cluster.write(1023, 1, append("k")));
+    cluster.shift("0", 2);
+    cluster.group(2).reopen();
+    fresh.iter().cycle().take(4).for_each(|write| cluster.assert_replayed(write));
+}
+
+#[test]
 fn t20_a_drop_in_any_stage_of_a_move_leaves_no_row() {
     // The drop overtakes the move, or has reached one group when the move goes on.
     for fenced in [None, Some(1), Some(2)] {
