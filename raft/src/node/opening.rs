@@ -316,7 +316,7 @@ pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopt
     let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.stay == 0);
     let (members, first) =
         if placement.life == Life::Forming && placement.voters.contains(&cluster.me) {
-            // Until the others have opened it. It is led from where the meta group is, if it can be.
+            // Until the others have opened it. The meta leader comes first, if it is one of them.
             tokio::time::sleep(OPENED_AFTER).await;
             let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
             (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))

@@ -155,7 +155,8 @@ impl Node {
                 topology.groups.keys().copied().filter(|gid| started.insert(*gid)).for_each(start);
             }
         };
-        tokio::join!(biased; groups, planner::run(&router, &cluster), leaders::run(&self, &cluster));
+        let planner = planner::run(&router, &cluster);
+        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster));
     }
 
     /// Feeds the view from the meta group.

@@ -65,11 +65,12 @@ impl Mover<'_> {
         };
         let mut views = self.cluster.watch_meta()?;
         let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(its, _)| its != id);
+        let pull = Pull { id, cursor, mode: Mode::Serve };
         let copied = match stage {
             Stage::Receiving => tokio::select! {
                 biased;
                 _ = views.wait_for(|meta| is_decided(meta)) => Copied::Overtaken,
-                copied = self.copy(it.from, Pull { id, cursor, mode: Mode::Serve }, pause) => copied?,
+                copied = self.copy(it.from, pull, pause) => copied?,
             },
             Stage::Complete => Copied::Whole(group.look(|state| state.size(shards))?),
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
