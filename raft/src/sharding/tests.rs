@@ -353,7 +353,7 @@ async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time(
         served += proposed();
         advance(Duration::from_millis(1)).await;
     }
-    assert_eq!(served, 100);
+    assert_eq!(served, 110, "100 ms, and the batch that begins each of ten refusals");
 }
 
 #[tokio::test(start_paused = true)]

@@ -200,7 +200,7 @@ fn t17_what_either_group_evicts_is_refused_on_every_replica() {
     cluster.group(2).reopen();
     evicted.iter().for_each(|retry| assert_stale(&cluster.send(retry)));
     carried.iter().for_each(|write| cluster.assert_replayed(write));
-    flood(&mut cluster, 1023);
+    (0..2).for_each(|_| flood(&mut cluster, 1023));
     carried.iter().for_each(|(retry, _)| assert_stale(&cluster.send(retry)));
     assert_eq!(cluster.get(0, 1, "k").unwrap().value, "xxxx");
     cluster.groups.values().for_each(|group| assert_eq!(group.merged().dump(), group.dump()));
