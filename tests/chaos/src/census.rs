@@ -97,13 +97,13 @@ impl Stand {
             rows.extend(keys.iter().map(|key| shard::of_key(name, key.as_bytes())));
         }
         for node in self.members().map(|member| &member.node) {
-            let output = binary::inspect(&node.data, &["state", "-o", "json"]);
+            let output = binary::inspect(&node.data, &["verify", "-o", "json"]);
             let inspected = serde_json::from_slice(&output.stdout).unwrap_or_default();
             for group in map.groups.iter().filter(|group| group.nodes.contains(&node.name)) {
                 let (name, gid) = (&node.name, group.gid);
                 let owned = rows.iter().filter(|shard| group.shards.contains(**shard)).count();
-                let state =
-                    list(&inspected, "state").find(|it| it.get("group") == Some(&gid.into()));
+                let state = list(&inspected, "verified state")
+                    .find(|it| it.get("group") == Some(&gid.into()));
                 let stored = state.and_then(|state| state.get("rows")?.as_u64());
                 if stored != Some(owned as u64) {
                     return Err(format!(
