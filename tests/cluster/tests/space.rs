@@ -170,7 +170,7 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
     const BULK: Bulk = Bulk { rows: 320, value_bytes: 50_000, writers: 4 };
-    let options = long_values("4MiB").nodes(1).set("storage.log_keep_entries", "10");
+    let options = long_values("2MiB").nodes(1).set("storage.log_keep_entries", "10");
     let cluster = Cluster::start_with(options).await;
     BULK.load(&cluster.clients()).await;
     let (node, put) = (cluster.node(0), Command::put_key("bulk", "one more", "v"));
