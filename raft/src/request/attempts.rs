@@ -41,9 +41,9 @@ use crate::request::writer::Origin;
 /// election, short enough not to add to it.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Between attempts on a shard that is frozen, or whose writers are slowed down. It varies, or
-/// they might always miss the moments in which writers are served.
-const FROZEN_PAUSE_MS: Range<u64> = 30..80;
+/// Between attempts on a shard that is frozen, or whose writers are slowed down. It outlasts one
+/// refusal of those, and varies, or they might always miss the moments in which they are served.
+const FROZEN_PAUSE_MS: Range<u64> = 41..70;
 
 /// Makes request ids for requests that bring none.
 pub(super) struct RequestIds {

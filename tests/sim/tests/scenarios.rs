@@ -28,7 +28,8 @@ fn every_scenario_holds() {
             scope.spawn(|| {
                 loop {
                     let Some(next) = waiting.lock().unwrap().next() else { return };
-                    failures.lock().unwrap().extend(play(next));
+                    let failure = play(next);
+                    failures.lock().unwrap().extend(failure);
                 }
             });
         }
