@@ -17,12 +17,14 @@ cd "$(dirname "$0")"
 
 usage() {
     cat <<'TEXT'
-Usage: ./startupDev.sh [--binaries DIRECTORY]
+Usage: ./startupDev.sh [--auth] [--binaries DIRECTORY]
 
 Makes certificates where they are missing, builds the images, starts the nodes and
 the proxy, waits until every group has a leader, and prints how to ask it. Nodes that run
 and have changed are started again one after the other, so that the cluster goes on serving.
 
+  --auth                switch rights on: requests need a token, and an administrator's
+                        is kept in $RDB_HOME/rdb/admin.token
   --binaries DIRECTORY  take rdb and rdbctl from there instead of building them
   --help                this text
 
@@ -43,9 +45,10 @@ TEXT
 }
 
 main() {
-    local binaries=
+    local binaries='' auth=''
     while [ $# -gt 0 ]; do
         case $1 in
+        --auth) auth=yes ;;
         --binaries)
             [ $# -ge 2 ] || fail "--binaries needs a directory" "./startupDev.sh --help"
             binaries=$2
@@ -68,7 +71,8 @@ main() {
     choose_compose
     choose_owner
     readonly port=${RDB_HTTPS_PORT:-443}
-    readonly ca=$RDB_HOME/rdb/certs/ca.crt
+    readonly ca=$RDB_HOME/rdb/certs/ca.crt admin=$RDB_HOME/rdb/certs/clients/admin
+    readonly token=$RDB_HOME/rdb/admin.token
     check_home
     check_port
     choose_nodes
@@ -78,6 +82,7 @@ main() {
     build "$binaries"
     start
     wait_for_cluster
+    [ -z "$auth" ] || enable_rights
     resize
     wait_for_members
     report
@@ -274,9 +279,33 @@ first_serving() {
     return 1
 }
 
-# ask PATH [OPTION]...: through the proxy.
+# ask PATH [OPTION]...: through the proxy, as the operator.
 ask() {
-    curl --silent --fail --max-time 5 --cacert "$ca" "${@:2}" "https://localhost:$port$1"
+    curl --silent --fail --max-time 5 --cacert "$ca" --cert "$admin.crt" --key "$admin.key" \
+        "${@:2}" "https://localhost:$port$1"
+}
+
+# as_operator NODE ARGUMENT...: runs rdbctl there. The key passes through a pipe, so that no
+# container keeps it.
+as_operator() {
+    cat "$admin.crt" "$admin.key" |
+        docker exec -i "${RDB_PREFIX:-}$1" rdbctl --cert /dev/stdin --key /dev/null "${@:2}"
+}
+
+has_rights() {
+    [[ $(ask /v1/status --retry 3) == *'"auth":{"enabled":true'* ]]
+}
+
+# Rights that are on stay as their administrators have set them.
+enable_rights() {
+    local closed=--closed made
+    if has_rights; then
+        [ ! -s "$token" ] || return 0
+        closed=
+    fi
+    made=$(as_operator "$(first_serving member)" auth enable --quiet $closed) ||
+        fail "rights could not be switched on" "mend what is said above, and run this again"
+    (umask 077 && printf '%s\n' "$made" >"$token")
 }
 
 # eventually COMMAND...: whether it succeeds within two minutes.
@@ -300,7 +329,7 @@ cluster_serves() {
     local name
     reason="no node is ready"
     name=$(first_serving member) || return 1
-    reason=$(docker exec "${RDB_PREFIX:-}$name" rdbctl wait --nodes 1 --for 5s 2>&1) || return 1
+    reason=$(as_operator "$name" wait --nodes 1 --for 5s 2>&1) || return 1
     reason="the proxy does not answer"
     ask /readyz >/dev/null
 }
@@ -317,19 +346,32 @@ wait_for_members() {
 }
 
 report() {
-    local base=https://localhost members size
+    local base=https://localhost members size bearer='' pass=''
     members=$(nodes member) size="$(count member) nodes"
     [ "$size" != "1 nodes" ] || size="1 node"
     [ "$port" = 443 ] || base+=:$port
+    if has_rights; then
+        # shellcheck disable=SC2016
+        bearer=' --oauth2-bearer "$RDBCTL_TOKEN"' pass='-e RDBCTL_TOKEN '
+    fi
     cat <<TEXT
 rdb serves at $base ($size; data in $(data_place))
 
-Try it:
-  curl --cacert $(printf %q "$ca") $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'
+Try it:${pass:+$(token_line)}
+  curl --cacert $(printf %q "$ca")$bearer $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'
 
-  docker exec ${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     how the cluster is
+  docker exec $pass${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     how the cluster is
   ./stopDev.sh                             stops it and keeps the data
 TEXT
+}
+
+token_line() {
+    if [ -s "$token" ]; then
+        # shellcheck disable=SC2016
+        printf '\n  export RDBCTL_TOKEN=$(cat %q)' "$token"
+    else
+        printf '\n  export RDBCTL_TOKEN=...                  rights are on; --auth makes a token'
+    fi
 }
 
 main "$@"

@@ -63,6 +63,7 @@ remove_volumes() {
     for ((n = 0; n < nodes_max; n++)); do
         rm -rf "${RDB_HOME:?}/rdb_replica_$n"
     done
+    rm -f "$RDB_HOME/rdb/admin.token"
     say "removed the nodes' data"
 }
 

@@ -36,7 +36,7 @@ was_removed() {
 rdbctl() {
     local name
     name=$(first_serving member) || fail "no node that stays is ready" "deploy/compose.sh ps"
-    docker exec "${RDB_PREFIX:-}$name" rdbctl "$@" >&2
+    as_operator "$name" "$@" >&2
 }
 
 # Nodes that were to leave stay before new ones come, which take the lowest free numbers.

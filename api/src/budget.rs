@@ -6,17 +6,24 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The bytes that can still be reserved. Clones share them.
 #[derive(Clone, Debug)]
-pub struct MemoryBudget(Arc<Semaphore>);
+pub struct MemoryBudget {
+    whole: Arc<Semaphore>,
+    /// How much of that its holders may take.
+    share: Option<Arc<Semaphore>>,
+}
 
-/// One body's share of a budget, returned on drop.
+/// One body's part of a budget, returned on drop.
 #[derive(Debug, Default)]
-pub struct Reservation(Option<OwnedSemaphorePermit>);
+pub struct Reservation {
+    whole: Option<OwnedSemaphorePermit>,
+    share: Option<OwnedSemaphorePermit>,
+}
 
 impl Reservation {
     /// Whether it has never been grown.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.whole.is_none()
     }
 }
 
@@ -24,16 +31,28 @@ impl MemoryBudget {
     /// A budget of `bytes`, all free.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
+        Self { whole: Arc::new(Semaphore::new(bytes)), share: None }
+    }
+
+    /// The same budget for some who may take `bytes` of it together.
+    #[must_use]
+    pub fn share(&self, bytes: usize) -> Self {
+        Self { whole: Arc::clone(&self.whole), share: Some(Arc::new(Semaphore::new(bytes))) }
     }
 
     /// Adds `bytes` to the reservation. Returns false at once if fewer are free.
     pub fn grow(&self, reservation: &mut Reservation, bytes: impl TryInto<u32>) -> bool {
         let Ok(bytes) = bytes.try_into() else { return false };
-        let Ok(more) = Arc::clone(&self.0).try_acquire_many_owned(bytes) else { return false };
-        match &mut reservation.0 {
-            Some(held) => held.merge(more),
-            none => *none = Some(more),
+        let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(bytes);
+        let Ok(share) = self.share.as_ref().map(take).transpose() else { return false };
+        let Ok(whole) = take(&self.whole) else { return false };
+        for (held, more) in [(&mut reservation.whole, Some(whole)), (&mut reservation.share, share)]
+        {
+            match (held, more) {
+                (Some(held), Some(more)) => held.merge(more),
+                (none @ None, more) => *none = more,
+                (Some(_), None) => {}
+            }
         }
         true
     }

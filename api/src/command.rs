@@ -11,6 +11,10 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::id::{CollectionId, Fingerprint, RequestId, ShardId};
 
+mod condition;
+
+pub use condition::Condition;
+
 /// What every command carries whatever it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
@@ -89,30 +93,14 @@ pub enum Operation {
         /// The longest value that may result, as the entry node has it configured.
         bytes_max: u32,
     },
-}
-
-/// What must hold of the present row for a conditional write to happen.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Condition {
-    /// Nothing: always write.
-    Always,
-    /// There is no row.
-    Absent,
-    /// The row has this version.
-    Version(u64),
-    /// The row holds exactly these bytes.
-    Value(Bytes),
-}
-
-impl Condition {
-    /// That the row has this version. 0 is the version of no row.
-    #[must_use]
-    pub fn version(version: u64) -> Self {
-        match version {
-            0 => Self::Absent,
-            version => Self::Version(version),
-        }
-    }
+    /// Adds to the whole number that the row holds as text; an absent row counts as 0. Other
+    /// text is a `Conflict`, and a sum beyond 64 bits `TooLarge`. From level 3 on.
+    Increment {
+        /// The user key.
+        key: Bytes,
+        /// What to add.
+        by: i64,
+    },
 }
 
 const CLASS_INTERNAL: u8 = 0;
@@ -123,11 +111,7 @@ const OPERATION_PUT_VALUE: u8 = 2;
 const OPERATION_DELETE: u8 = 3;
 const OPERATION_DELETE_VALUE: u8 = 4;
 const OPERATION_APPEND: u8 = 5;
-
-const CONDITION_ALWAYS: u8 = 0;
-const CONDITION_ABSENT: u8 = 1;
-const CONDITION_VERSION: u8 = 2;
-const CONDITION_VALUE: u8 = 3;
+const OPERATION_INCREMENT: u8 = 6;
 
 impl RequestClass {
     /// The class's number in the log and in dedup keys.
@@ -219,7 +203,8 @@ impl Operation {
             | Self::PutValue { key, .. }
             | Self::Delete { key, .. }
             | Self::DeleteValue { key, .. }
-            | Self::Append { key, .. } => key,
+            | Self::Append { key, .. }
+            | Self::Increment { key, .. } => key,
         }
     }
 
@@ -232,6 +217,7 @@ impl Operation {
             Self::Delete { .. } => "delete",
             Self::DeleteValue { .. } => "delete value",
             Self::Append { .. } => "append",
+            Self::Increment { .. } => "increment",
         }
     }
 
@@ -243,8 +229,25 @@ impl Operation {
             | Self::PutValue { value, .. }
             | Self::DeleteValue { value, .. }
             | Self::Append { value, .. } => Some(value),
-            Self::Delete { .. } => None,
+            Self::Delete { .. } | Self::Increment { .. } => None,
         }
+    }
+
+    /// Its condition, if it can have one.
+    #[must_use]
+    pub fn condition(&self) -> Option<&Condition> {
+        match self {
+            Self::Put { condition, .. } | Self::Delete { condition, .. } => Some(condition),
+            _ => None,
+        }
+    }
+
+    /// The level that every node must read before it is proposed.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        let is_new = matches!(self, Self::Increment { .. })
+            || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
+        if is_new { crate::rights::LEVEL } else { 0 }
     }
 
     /// The limit on the new value, for an operation that computes it from the old one.
@@ -276,6 +279,7 @@ impl Operation {
             Self::PutValue { value, .. }
             | Self::DeleteValue { value, .. }
             | Self::Append { value, .. } => field(value),
+            Self::Increment { by, .. } => field(&by.to_be_bytes()),
         }
         Fingerprint(hasher.digest())
     }
@@ -287,11 +291,13 @@ impl Operation {
             Self::Delete { .. } => OPERATION_DELETE,
             Self::DeleteValue { .. } => OPERATION_DELETE_VALUE,
             Self::Append { .. } => OPERATION_APPEND,
+            Self::Increment { .. } => OPERATION_INCREMENT,
         }
     }
 
-    /// Bytes of keys and values, to size the buffer for encoding.
-    fn size(&self) -> usize {
+    /// Bytes of its key and its values.
+    #[must_use]
+    pub fn size(&self) -> usize {
         let expected = match self {
             Self::Put { condition: Condition::Value(expected), .. } => expected.len(),
             _ => 0,
@@ -315,6 +321,7 @@ impl Operation {
                 put_bytes(form, value);
                 form.put_u32(*bytes_max);
             }
+            Self::Increment { by, .. } => form.put_i64(*by),
         }
     }
 
@@ -333,6 +340,7 @@ impl Operation {
                 let value = reader.bytes("value")?;
                 Self::Append { key, value, bytes_max: reader.u32("longest value")? }
             }
+            OPERATION_INCREMENT => Self::Increment { key, by: reader.u64("addend")?.cast_signed() },
             _ => return Err(Malformed::UnknownTag { field: "operation", tag: tag.into() }),
         })
     }
@@ -340,40 +348,6 @@ impl Operation {
 
 fn takes_room(operation: u8) -> bool {
     !matches!(operation, OPERATION_DELETE | OPERATION_DELETE_VALUE)
-}
-
-impl Condition {
-    fn encoded(&self) -> BytesMut {
-        let mut form = BytesMut::new();
-        self.encode(&mut form);
-        form
-    }
-
-    fn encode(&self, form: &mut BytesMut) {
-        match self {
-            Self::Always => form.put_u8(CONDITION_ALWAYS),
-            Self::Absent => form.put_u8(CONDITION_ABSENT),
-            Self::Version(version) => {
-                form.put_u8(CONDITION_VERSION);
-                form.put_u64(*version);
-            }
-            Self::Value(value) => {
-                form.put_u8(CONDITION_VALUE);
-                put_bytes(form, value);
-            }
-        }
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let tag = reader.u8("condition")?;
-        Ok(match tag {
-            CONDITION_ALWAYS => Self::Always,
-            CONDITION_ABSENT => Self::Absent,
-            CONDITION_VERSION => Self::Version(reader.u64("expected version")?),
-            CONDITION_VALUE => Self::Value(reader.bytes("expected value")?),
-            _ => return Err(Malformed::UnknownTag { field: "condition", tag: tag.into() }),
-        })
-    }
 }
 
 #[cfg(test)]
@@ -409,6 +383,8 @@ mod tests {
             Just(Condition::Absent),
             any::<u64>().prop_map(Condition::Version),
             bytes().prop_map(Condition::Value),
+            proptest::collection::vec(any::<u64>(), 0..4).prop_map(Condition::Among),
+            proptest::collection::vec(any::<u64>(), 0..4).prop_map(Condition::NotAmong),
         ]
     }
 
@@ -425,6 +401,7 @@ mod tests {
             (bytes(), bytes()).prop_map(|(key, value)| Operation::DeleteValue { key, value }),
             (bytes(), bytes(), any::<u32>())
                 .prop_map(|(key, value, bytes_max)| Operation::Append { key, value, bytes_max }),
+            (bytes(), any::<i64>()).prop_map(|(key, by)| Operation::Increment { key, by }),
         ]
     }
 

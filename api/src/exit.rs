@@ -22,6 +22,8 @@ pub enum Exit {
     Unavailable = 5,
     /// The condition does not hold; nothing changed.
     Conflict = 6,
+    /// The cluster does not know who asks, or does not let them.
+    Denied = 7,
     /// No answer in time: the write may have taken effect, or may yet.
     Unknown = 8,
     /// A limit of the cluster is in the way; certainly not applied.

@@ -3,6 +3,7 @@
 //! These forms are canonical: what is read is, byte for byte, what is written.
 
 mod resharding;
+mod rights;
 
 use bytes::Bytes;
 use fuzz::{Taken, Target};
@@ -36,7 +37,8 @@ fn commands() -> Vec<Bytes> {
         Operation::DeleteValue { key: KEY, value: VALUE },
         Operation::Append { key: KEY, value: VALUE, bytes_max: 1 << 20 },
     ];
-    operations.map(|operation| Command { header: Header::sample(), operation }.encode()).into()
+    let operations = operations.into_iter().chain(rights::operations());
+    operations.map(|operation| Command { header: Header::sample(), operation }.encode()).collect()
 }
 
 fn meta_commands() -> Vec<Bytes> {
@@ -62,7 +64,8 @@ fn meta_commands() -> Vec<Bytes> {
     ];
     let operations = operations.into_iter().chain(resharding::decisions());
     operations
-        .map(|operation| MetaCommand { header: Header::sample(), operation }.encode())
+        .map(|operation| MetaCommand { header: Header::sample(), operation, actor: None }.encode())
+        .chain(rights::meta_commands())
         .collect()
 }
 

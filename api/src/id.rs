@@ -81,10 +81,10 @@ impl GroupId {
 }
 
 macro_rules! byte_id {
-    ($(#[$doc:meta])* $name:ident) => {
+    ($(#[$doc:meta])* $name:ident, $bytes:literal) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(pub [u8; 16]);
+        pub struct $name(pub [u8; $bytes]);
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,7 +102,7 @@ macro_rules! byte_id {
             type Err = hex::FromHexError;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
-                let mut bytes = [0; 16];
+                let mut bytes = [0; $bytes];
                 hex::decode_to_slice(text, &mut bytes)?;
                 Ok(Self(bytes))
             }
@@ -131,20 +131,25 @@ macro_rules! byte_id {
     };
 }
 
+pub(crate) use byte_id;
+
 byte_id!(
     /// One deployment, named at random when it is founded.
-    ClusterId
+    ClusterId,
+    16
 );
 byte_id!(
     /// One life of a data directory. A wiped node has a new one and is a stranger.
-    Incarnation
+    Incarnation,
+    16
 );
 byte_id!(
     /// Makes a retry safe: one request id takes effect at most once.
-    RequestId
+    RequestId,
+    16
 );
 
-/// Who asks. A constant, since there is no authentication.
+/// Who asks, until [`RequestId::of_principal`] says otherwise.
 const PRINCIPAL: &[u8] = b"anonymous";
 
 /// Stands where a principal would, for ids that the proxy makes.
@@ -185,6 +190,12 @@ impl RequestId {
     #[must_use]
     pub fn from_sequence(client: &[u8], sequence: u64) -> Self {
         Self::hashed(STREAM, &[client, &sequence.to_be_bytes()].concat())
+    }
+
+    /// What this id is for a principal, such as `token:app`. No other one's can collide with it.
+    #[must_use]
+    pub fn of_principal(self, principal: &str) -> Self {
+        Self::hashed(principal.as_bytes(), &self.0)
     }
 
     fn hashed(maker: &[u8], name: &[u8]) -> Self {

@@ -15,6 +15,7 @@
 //! * [`outcome`]: what the state machine answers. A replicated value, never an error.
 //! * [`refusal`]: why a node will not serve a call now, and whether it was applied.
 //! * [`reshard`]: what the meta group decides about groups and moves.
+//! * [`rights`]: roles, tokens and certificates: who may do what.
 //! * [`service`]: what a node does for its doors: requests, answers, failures.
 //! * [`shard`]: which shard a key is in.
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
@@ -44,6 +45,7 @@ pub mod outcome;
 pub mod payload;
 pub mod refusal;
 pub mod reshard;
+pub mod rights;
 pub mod service;
 pub mod shard;
 pub mod snapshot;

@@ -138,6 +138,42 @@ pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// time its request id is remembered.
 pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
+/// Scans at once on one node: each holds a thread and a page of rows. Beyond: busy.
+pub const SCANS_MAX: usize = 16;
+
+/// Versions that one condition names.
+pub const CONDITION_VERSIONS_MAX: usize = 64;
+
+/// Roles of a cluster. Every node keeps all rights in memory.
+pub const ROLES_MAX: usize = 1_000;
+
+/// Rules of a role. Every request goes through them.
+pub const RULES_MAX: usize = 100;
+
+/// Tokens of a cluster.
+pub const TOKENS_MAX: usize = 10_000;
+
+/// Certificates that have a role.
+pub const CERTIFICATES_MAX: usize = 10_000;
+
+/// The longest name of a role, a token or a certificate.
+pub const PRINCIPAL_NAME_BYTES_MAX: usize = 128;
+
+/// The longest life of a token that expires: a hundred years.
+pub const TOKEN_TTL_MAX_MS: u64 = 36_525 * 86_400_000;
+
+/// How often the use of a token is noted, which takes an entry of the meta group.
+pub const TOKEN_USE_EVERY: Duration = Duration::from_secs(60);
+
+/// The share of each of a node's queues that one principal may take, unless its role says.
+pub const QUEUE_PERCENT_DEFAULT: u64 = 50;
+
+/// A node that has not heard from a majority of the meta group for so long doubts its rights.
+pub const RIGHTS_OLD_AFTER: Duration = Duration::from_secs(30);
+
+/// Records of the audit log that are kept. A constant of the format.
+pub const AUDIT_RECORDS_KEPT: u64 = 100_000;
+
 const _: () = assert!(KEY_BYTES_MAX + 6 <= 511, "a row's key must fit an LMDB key");
 const _: () = assert!(VALUE_BYTES_DEFAULT <= VALUE_BYTES_HARD_MAX);
 const _: () = assert!(ENTRY_BYTES_MAX > 2 * VALUE_BYTES_HARD_MAX + KEY_BYTES_MAX);

@@ -12,6 +12,7 @@ use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
+use crate::rights::{self, audit::Actor};
 use crate::topology::{self, Change};
 
 /// One node as the others know it: its name, where peers reach it, and which
@@ -41,6 +42,8 @@ pub struct MetaCommand {
     pub header: Header,
     /// What to do.
     pub operation: MetaOperation,
+    /// Who asks, if the audit log is to have it. From level 3 on.
+    pub actor: Option<Actor>,
 }
 
 /// What a meta command does.
@@ -91,6 +94,8 @@ pub enum MetaOperation {
     Change(Change),
     /// Changes groups, pins or moves.
     Reshard(Reshard),
+    /// Changes roles, tokens or certificates. The outcome has the rights' version.
+    Rights(rights::Change),
 }
 
 const OPERATION_FOUND: u8 = 1;
@@ -101,6 +106,7 @@ const OPERATION_ACK_SWEPT: u8 = 5;
 const OPERATION_INDEX_VALUES: u8 = 6;
 const OPERATION_CHANGE: u8 = 7;
 const OPERATION_RESHARD: u8 = 8;
+const OPERATION_RIGHTS: u8 = 9;
 
 impl MetaCommand {
     /// The command's log form.
@@ -109,6 +115,7 @@ impl MetaCommand {
         let mut form = BytesMut::new();
         self.header.encode(&mut form);
         self.operation.encode(&mut form);
+        self.actor.iter().for_each(|actor| put_bytes(&mut form, &topology::encode(actor)));
         form.freeze()
     }
 
@@ -117,8 +124,10 @@ impl MetaCommand {
         let mut reader = Reader::new(form);
         let header = Header::decode(&mut reader)?;
         let operation = MetaOperation::decode(&mut reader)?;
+        let actor = (!reader.is_empty()).then(|| topology::decode(&reader.bytes("actor")?));
+        let actor = actor.transpose()?;
         reader.end()?;
-        Ok(Self { header, operation })
+        Ok(Self { header, operation, actor })
     }
 
     /// Whether the command with the log form `form` may make the state larger by a
@@ -179,6 +188,10 @@ impl MetaOperation {
                 form.put_u8(OPERATION_RESHARD);
                 put_bytes(form, &topology::encode(reshard));
             }
+            Self::Rights(change) => {
+                form.put_u8(OPERATION_RIGHTS);
+                put_bytes(form, &topology::encode(change));
+            }
             Self::IndexValues { collection } => {
                 form.put_u8(OPERATION_INDEX_VALUES);
                 form.put_u32(collection.0);
@@ -209,6 +222,7 @@ impl MetaOperation {
                 Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
             }
             OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
+            OPERATION_RIGHTS => Self::Rights(topology::decode(&reader.bytes("rights")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
         })
@@ -282,7 +296,7 @@ mod tests {
                 shard: ShardId(0),
                 collection: CollectionId(0),
             };
-            let command = MetaCommand { header, operation };
+            let command = MetaCommand { header, operation, actor: None };
             let form = command.encode();
             let grows = matches!(
                 command.operation,

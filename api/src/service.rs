@@ -5,7 +5,10 @@
 //! has been checked against the limits; whatever a service refuses says
 //! whether it took effect.
 
+mod failure;
+
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,11 +17,13 @@ use crate::cluster::{Map, Moves, Order, Plan};
 use crate::command::Operation;
 use crate::figures::Figures;
 use crate::id::{GroupId, RequestId, ShardId};
-use crate::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
 use crate::outcome::Outcome;
-use crate::refusal::{Applied, Refusal};
+use crate::rights::audit::{Actor, Record};
+use crate::rights::{self, Changed, Enforcement, Rights, TokenId};
 use crate::snapshot::Noted;
 use crate::status::Status;
+
+pub use failure::Failure;
 
 /// A running node, as its doors see it. Works on whichever node is asked:
 /// calls are routed to the right group and forwarded to its leader.
@@ -77,6 +82,29 @@ pub trait Service: Send + Sync + 'static {
     /// The shards that move, as far as this node knows. Needs no majority.
     fn moves(&self, call: Call) -> impl Future<Output = Result<Moves, Failure>> + Send;
 
+    /// Has the meta group change the rights, and waits a moment until all nodes judge by them.
+    fn change_rights(
+        &self,
+        call: Call,
+        change: rights::Change,
+    ) -> impl Future<Output = Result<Changed, Failure>> + Send;
+
+    /// The rights, read linearizably.
+    fn rights(&self, call: Call) -> impl Future<Output = Result<Arc<Rights>, Failure>> + Send;
+
+    /// Some of the audit log's records behind this number; none after the last.
+    fn audit(
+        &self,
+        call: Call,
+        after: u64,
+    ) -> impl Future<Output = Result<Vec<Record>, Failure>> + Send;
+
+    /// What this node judges requests by. Cheap: it is asked for each.
+    fn enforcement(&self) -> Enforcement;
+
+    /// Has the meta group note soon that a token was used.
+    fn note_use(&self, token: TokenId);
+
     /// Takes note that every group here shall take a snapshot. Returns at once:
     /// cheap however often it is called.
     fn ask_snapshots(&self) -> Result<Noted, Failure>;
@@ -93,12 +121,22 @@ pub trait Service: Send + Sync + 'static {
 }
 
 /// What every call carries.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Call {
     /// The request's id, if it came with one.
     pub request_id: Option<OutsideId>,
     /// How long the client waits for an answer.
     pub timeout: Duration,
+    /// Whom the audit log names for what the call changes in the meta group.
+    pub actor: Option<Arc<Actor>>,
+}
+
+impl Call {
+    /// A call without an id or an actor.
+    #[must_use]
+    pub const fn within(timeout: Duration) -> Self {
+        Self { request_id: None, timeout, actor: None }
+    }
 }
 
 /// A request id that was made outside the cluster.
@@ -120,6 +158,16 @@ pub enum OutsideId {
         id: RequestId,
         /// When that was by the sender's clock, milliseconds since 1970.
         sent_at_ms: u64,
+    },
+    /// By a client whose certificate became a principal so lately that this may be a retry
+    /// from before.
+    Renamed {
+        /// The id.
+        id: RequestId,
+        /// What it was before.
+        former: RequestId,
+        /// As in [`Self::Dated`], if it is that.
+        sent_at_ms: Option<u64>,
     },
 }
 
@@ -257,146 +305,6 @@ pub struct Route {
     pub group: GroupId,
     /// The name of the node that leads the group, as far as is known.
     pub leader: Option<String>,
-}
-
-/// Why a request has no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
-    /// The node or group will not serve it now.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// The request id was used for another request; the client chooses a fresh key.
-    #[error("this idempotency key was used for another request; use a new key")]
-    IdReused,
-    /// The request id is too old to tell whether it ran before; the client reads
-    /// what is there and decides.
-    #[error("this request is older than its id is remembered; read the data and decide")]
-    IdExpired,
-    /// The request is too old, or its sender's clock is off: whether it ran before
-    /// could no longer be told. The operator synchronises the clocks.
-    #[error(
-        "by its sender's clock this request is {age_ms} ms old; between -{lead} and {most} are \
-         taken: synchronise the clocks of proxy and nodes",
-        lead = PROXY_CLOCK_LEAD_MAX.as_millis(),
-        most = PROXY_REQUEST_AGE_MAX.as_millis()
-    )]
-    Untimely {
-        /// How long ago it left the proxy.
-        age_ms: i64,
-    },
-    /// The catalogue is full; the operator drops collections.
-    #[error("too many collections: the limit is {limit}; drop some")]
-    TooManyCollections {
-        /// The limit.
-        limit: usize,
-    },
-    /// The cursor is not one this cluster made for this scan, or a row has changed without
-    /// which nobody can tell where the next page begins; the client starts over.
-    #[error(
-        "the cursor does not belong to this scan, or the row where it stands has changed; \
-         start without one"
-    )]
-    BadCursor,
-    /// The collection is searched by value for the first time, and has so many rows that
-    /// its index takes longer than the client waits; the client tries again later.
-    #[error("the collection's value index is still being built; try again later")]
-    Indexing,
-    /// The cluster never had a node of this name.
-    #[error("there is no node {name:?}; the nodes are {}", nodes.join(", "))]
-    NoSuchNode {
-        /// What was asked for.
-        name: String,
-        /// The names that there are.
-        nodes: Vec<String>,
-    },
-    /// The cluster has no data group of this id.
-    #[error("there is no data group {gid}; the data groups are {groups:?}")]
-    NoSuchGroup {
-        /// What was asked for.
-        gid: u32,
-        /// The ids that there are.
-        groups: Vec<u32>,
-    },
-    /// The configuration is forgotten, or yet to come.
-    #[error(
-        "configuration {number} {}; there are {oldest} to {latest}",
-        if number < oldest { "is older than those that are kept" } else { "does not exist yet" }
-    )]
-    NoSuchMap {
-        /// What was asked for.
-        number: u64,
-        /// The first that is kept.
-        oldest: u64,
-        /// The last.
-        latest: u64,
-    },
-    /// The last group was removed; the operator adds one.
-    #[error("the cluster has no data group; add one with `rdbctl group add`")]
-    NoGroups,
-    /// No group served the shard in time; the client tries again.
-    #[error("shard {shard} is between two groups; try again, and see `rdbctl moves`")]
-    ShardMoving {
-        /// The shard.
-        shard: ShardId,
-    },
-    /// The cluster cannot change so; the text says what the operator does first.
-    #[error("{0}")]
-    ChangeRefused(String),
-    /// Nodes that may run an older release could not read the change.
-    #[error(
-        "the cluster cannot change while {} may run an older release: upgrade and start them; \
-         a lost one can be started empty under its name, or removed if it is the last",
-        nodes.join(", ")
-    )]
-    UpgradePending {
-        /// Their names.
-        nodes: Vec<String>,
-    },
-}
-
-impl Failure {
-    /// Whether the failed write may have taken effect.
-    #[must_use]
-    pub fn applied(&self) -> Applied {
-        match self {
-            Self::Refused(refusal) => refusal.applied(),
-            Self::IdReused
-            | Self::Untimely { .. }
-            | Self::TooManyCollections { .. }
-            | Self::BadCursor
-            | Self::Indexing
-            | Self::NoSuchNode { .. }
-            | Self::NoSuchGroup { .. }
-            | Self::NoSuchMap { .. }
-            | Self::NoGroups
-            | Self::ShardMoving { .. }
-            | Self::ChangeRefused(_)
-            | Self::UpgradePending { .. } => Applied::No,
-            // An earlier attempt under this id may have run.
-            Self::IdExpired => Applied::Unknown,
-        }
-    }
-
-    /// The failure's stable name in answers, logs and metrics.
-    #[must_use]
-    pub fn code(&self) -> &'static str {
-        match self {
-            Self::Refused(refusal) => refusal.code(),
-            Self::IdReused => "idempotency_key_reused",
-            Self::IdExpired => "request_expired",
-            Self::Untimely { .. } => "proxy_clock",
-            Self::TooManyCollections { .. } => "too_many_collections",
-            Self::BadCursor => "bad_cursor",
-            Self::Indexing => "indexing",
-            Self::NoSuchNode { .. } => "no_such_node",
-            Self::NoSuchGroup { .. } => "no_such_group",
-            Self::NoSuchMap { .. } => "no_such_map",
-            Self::NoGroups => "no_groups",
-            Self::ShardMoving { .. } => "shard_moving",
-            Self::ChangeRefused(_) => "change_refused",
-            Self::UpgradePending { .. } => "upgrade_pending",
-        }
-    }
 }
 
 /// One readiness check.

@@ -34,6 +34,39 @@ pub struct Status {
     /// from release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Overview>,
+    /// Whom its client port lets in; `None` from release 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<AuthStatus>,
+}
+
+/// The rights at the node that answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthStatus {
+    /// Whether they are on.
+    pub enabled: bool,
+    /// It listens beyond loopback, and whoever gets there may do everything.
+    pub open: bool,
+    /// It has not heard from a majority of the meta group for a while.
+    pub may_be_old: bool,
+}
+
+impl AuthStatus {
+    /// What the operator should know, to follow the node's name.
+    pub fn warnings(self) -> impl Iterator<Item = &'static str> {
+        let open = match self.enabled {
+            false => {
+                "the client port is open to everybody beyond loopback; \
+                 `rdbctl auth enable --closed` closes it"
+            }
+            true => {
+                "the client port is open to everybody beyond loopback; \
+                 `rdbctl auth role put anonymous --allow none` closes it"
+            }
+        };
+        let old = "rights may be old, and stale reads are refused, until a majority of the meta \
+                   group is heard";
+        self.open.then_some(open).into_iter().chain(self.may_be_old.then_some(old))
+    }
 }
 
 /// The disk of the node that answers.
@@ -159,6 +192,7 @@ mod tests {
     #[test]
     fn the_json_is_the_documented_one_and_is_read_back() {
         let status = Status {
+            auth: None,
             cluster_id: "c1".to_owned(),
             node: "a".to_owned(),
             node_id: 3,

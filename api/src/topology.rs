@@ -27,7 +27,7 @@ use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
 /// The highest level that this build reads. Release 0.1.0 reads 0, which has no [`Change`].
-pub const LEVEL: u32 = crate::reshard::LEVEL;
+pub const LEVEL: u32 = crate::rights::LEVEL;
 
 /// The level from which nodes and replicas change.
 pub const NODES_LEVEL: u32 = 1;
@@ -52,6 +52,9 @@ pub struct Topology {
     /// The highest id of a group that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_ended: Option<GroupId>,
+    /// Rights are on. A node knows this from its identity, before it has the rights themselves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_rights: bool,
 }
 
 /// A node on record.
@@ -165,6 +168,7 @@ impl Default for Topology {
             nodes: BTreeMap::new(),
             groups: BTreeMap::new(),
             last_ended: None,
+            has_rights: false,
         }
     }
 }

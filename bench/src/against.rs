@@ -1,6 +1,6 @@
 //! Against: this rdb and another, asked in turn.
 //!
-//! The other is of another build, or differs in groups, rows or age. What that makes is
+//! The other is of another build, or differs in groups, rows, age or rights. What that makes is
 //! less than what the machine's speed does within a minute. Here the two are a second
 //! apart, round after round, and each round has its own ratio. Beside it stands what a
 //! call costs the nodes in processor time, with what they put off until the other's turn.
@@ -27,6 +27,9 @@ pub(crate) struct Against {
     other: Option<PathBuf>,
     #[command(flatten)]
     scope: Scope,
+    /// This one has rights on, and is asked with a token.
+    #[arg(long)]
+    rights: bool,
     /// Data groups of the other, if not as many.
     #[arg(long)]
     other_groups: Option<u32>,
@@ -83,8 +86,11 @@ impl Against {
         let Scope { groups, keys, value_bytes, .. } = self.scope;
         let other_keys = self.other_keys.unwrap_or(keys);
         let mut options = Options::default().groups(groups);
-        let this = Doors::start(options.clone()).await?;
+        let mut this = Doors::start(options.clone()).await?;
         this.fill(0..keys, value_bytes).await?;
+        if self.rights {
+            this = this.with_rights().await?;
+        }
         options = options.groups(self.other_groups.unwrap_or(groups));
         if let Some(binary) = &self.other {
             options = options.binary(binary);

@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
-use hyper::header::{CONTENT_TYPE, TE};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, TE};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme, Uri};
 use hyper::{HeaderMap, Request};
 use prost::Message;
@@ -44,7 +44,9 @@ impl GrpcConnection {
         message: &impl Message,
     ) -> Result<Answer<A>, String> {
         let sender = self.sender().await?;
-        exchange(sender, path, message).await.map_err(|error| format!("broken: {error}"))?
+        exchange(sender, path, self.server.bearer.as_deref(), message)
+            .await
+            .map_err(|error| format!("broken: {error}"))?
     }
 
     async fn sender(&self) -> Result<SendRequest<Bytes>, String> {
@@ -75,6 +77,7 @@ impl GrpcConnection {
 async fn exchange<A: Message + Default>(
     mut sender: SendRequest<Bytes>,
     path: &'static str,
+    bearer: Option<&str>,
     message: &impl Message,
 ) -> Result<Result<Answer<A>, String>, h2::Error> {
     let uri = Uri::builder()
@@ -82,7 +85,10 @@ async fn exchange<A: Message + Default>(
         .authority(Authority::from_static("localhost"))
         .path_and_query(PathAndQuery::from_static(path))
         .build();
-    let request = Request::post(uri.expect("it has all parts"))
+    let request = Request::post(uri.expect("it has all parts"));
+    let request = bearer
+        .iter()
+        .fold(request, |request, it| request.header(AUTHORIZATION, *it))
         .header(TE, "trailers")
         .header(CONTENT_TYPE, "application/grpc")
         .body(())

@@ -24,9 +24,18 @@ pub(crate) struct Doors {
 
 impl Doors {
     pub(crate) async fn start(options: Options) -> Result<Self, String> {
-        let ours = Ours::start(options).await?;
+        Self::of(Ours::start(options).await?, None)
+    }
+
+    /// The same cluster with rights on.
+    pub(crate) async fn with_rights(mut self) -> Result<Self, String> {
+        let token = self.ours.enable_rights().await.map_err(|error| error.to_string())?;
+        Self::of(self.ours, Some(&token))
+    }
+
+    fn of(ours: Ours, token: Option<&str>) -> Result<Self, String> {
         let (bases, ca) = ours.nodes();
-        let (nodes, streams) = (Nodes::at(&bases, ca)?, Streams::at(&bases, ca)?);
+        let (nodes, streams) = (Nodes::at(&bases, ca, token)?, Streams::at(&bases, ca, token)?);
         Ok(Self { ours, nodes, streams })
     }
 

@@ -91,7 +91,7 @@ impl Echo {
         };
         let proxy = Proxy::start(&place).await;
         let server = https::server(place.port, &proxy.ca)?;
-        let node = Nodes::at(&[format!("https://localhost:{}", port + GRPC)], &authority.ca)?;
+        let node = Nodes::at(&[format!("https://localhost:{}", port + GRPC)], &authority.ca, None)?;
         Ok(Self { server, node, _proxy: proxy, _child: child })
     }
 }

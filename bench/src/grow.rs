@@ -59,7 +59,7 @@ impl Grow {
         let (cluster, bases) = self.setup.start().await?;
         let shards = self.fill_huge(&cluster, &bases).await?;
         let (calls, retries) = (Arc::default(), if self.kill { NODES } else { 0 });
-        let nodes = Recorded { inner: Nodes::at(&bases, &cluster.ca)?, calls, retries };
+        let nodes = Recorded { inner: Nodes::at(&bases, &cluster.ca, None)?, calls, retries };
         let (plan, watch) = (self.setup.plan(), Arc::default());
         let margin = Plan { warmup: Duration::ZERO, time: MARGIN, ..plan.clone() };
         let mut phases = vec![("before", load::run(&nodes, &plan, &watch).await?)];
@@ -101,7 +101,7 @@ impl Grow {
         };
         let count = self.shard_bytes.unwrap_or(0).div_ceil(value_bytes);
         let rows = Vec::from_iter((keys..u32::MAX).filter(|row| shard(*row) == HUGE).take(count));
-        let streams = Streams::at(bases, &cluster.ca)?;
+        let streams = Streams::at(bases, &cluster.ca, None)?;
         fill(&streams, rows.clone().into_iter(), value_bytes, HUGE_FILLERS).await?;
         Ok((0..keys).chain(rows).map(shard).collect())
     }

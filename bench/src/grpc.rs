@@ -68,8 +68,9 @@ pub(crate) struct ToMember(Arc<GrpcConnection>);
 pub(crate) struct ToStream(Stream);
 
 impl Nodes {
-    pub(crate) fn at(bases: &[String], ca: &Path) -> Result<Self, String> {
-        let node = |base: &String| Ok(connections(&Server::secure(port(base)?, ca, "h2")?));
+    pub(crate) fn at(bases: &[String], ca: &Path, token: Option<&str>) -> Result<Self, String> {
+        let node =
+            |base: &String| Ok(connections(&Server::secure(port(base)?, ca, "h2")?.with(token)));
         let nodes = bases.iter().map(node).collect::<Result<_, String>>()?;
         Ok(Self { nodes, leaders: Arc::new(Leaders::among(bases.len())) })
     }
@@ -102,11 +103,15 @@ impl Members {
 
 impl Streams {
     /// As an application would open them. Needs a runtime.
-    pub(crate) fn at(bases: &[String], ca: &Path) -> Result<Self, String> {
+    pub(crate) fn at(bases: &[String], ca: &Path, token: Option<&str>) -> Result<Self, String> {
         let pem = std::fs::read(ca).map_err(|error| error.to_string())?;
         let one = |_| {
             let builder = client::Client::builder().endpoints(bases).ca_pem(&pem);
-            builder.stream().map_err(|error| error.to_string())
+            token
+                .into_iter()
+                .fold(builder, client::Builder::token)
+                .stream()
+                .map_err(|error| error.to_string())
         };
         Ok(Self(Turns::of((0..STREAMS).map(one).collect::<Result<_, _>>()?)))
     }

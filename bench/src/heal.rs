@@ -17,7 +17,7 @@ pub(crate) async fn run(setup: &Setup) -> Result<(), String> {
     let (cluster, bases) = setup.start().await?;
     let wiped = cluster.holder(&cluster.groups()).await;
     let others: Vec<_> = bases.into_iter().filter(|it| it != wiped.client.base()).collect();
-    let others = Nodes::at(&others, &cluster.ca)?;
+    let others = Nodes::at(&others, &cluster.ca, None)?;
     eprintln!("bench: {} will be wiped", wiped.name);
     let before = load::run(&others, &setup.plan(), &Arc::default()).await?;
 

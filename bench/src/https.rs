@@ -62,8 +62,9 @@ impl HttpsConnection {
             Some(stream) => stream,
             None => connected(&self.server).await?,
         };
-        let answered = timeout(ANSWER_MAX, exchange(&mut stream, &mut self.received, path, body));
-        let answered = answered.await.unwrap_or_else(|late| Err(late.into()));
+        let bearer = self.server.bearer.as_deref();
+        let answered = exchange(&mut stream, &mut self.received, path, bearer, body);
+        let answered = timeout(ANSWER_MAX, answered).await.unwrap_or_else(|late| Err(late.into()));
         let Answer { status, body, is_last } =
             answered.map_err(|error| format!("broken: {error}"))?;
         if !is_last {
@@ -84,14 +85,16 @@ async fn exchange(
     stream: &mut Stream,
     received: &mut BytesMut,
     path: &str,
+    bearer: Option<&str>,
     body: &[u8],
 ) -> io::Result<Answer> {
     // What is left of one that broke.
     received.clear();
     let length = body.len();
+    let bearer = bearer.map(|bearer| format!("authorization: {bearer}\r\n")).unwrap_or_default();
     let head = format!(
         "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-         content-length: {length}\r\n\r\n"
+         {bearer}content-length: {length}\r\n\r\n"
     );
     stream.write_all(&[head.as_bytes(), body].concat()).await?;
     stream.flush().await?;

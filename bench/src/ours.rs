@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use client::auth::{Right, RoleChange, Rule};
 use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tests::proxy::Proxy;
@@ -52,6 +53,18 @@ impl Ours {
         let proxy = Proxy::before(&cluster).await;
         let server = https::server(cluster.proxy_port(), &proxy.ca)?;
         Ok(Self { server, _proxy: proxy, cluster })
+    }
+
+    /// Switches rights on, and gives the token that it is asked with from here on. That may read
+    /// and write the rows, and nothing else.
+    pub(crate) async fn enable_rights(&mut self) -> Result<String, client::Error> {
+        let (operator, allow) = (self.cluster.operator(), [Right::Read, Right::Write].into());
+        operator.enable_auth(true, None).await?;
+        let rules = vec![Rule { collection: COLLECTION.to_owned(), prefix: String::new(), allow }];
+        operator.change_role(COLLECTION, &RoleChange { rules, ..RoleChange::default() }).await?;
+        let token = operator.create_token(COLLECTION, None, None).await?.token;
+        self.server = self.server.clone().with(Some(&token));
+        Ok(token)
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {

@@ -46,7 +46,8 @@ impl Setup {
         let options = Options::default().groups(self.groups).replicas(NODES).alone();
         let cluster = Cluster::start_with(options).await;
         let bases: Vec<_> = cluster.clients().iter().map(|it| it.base().to_owned()).collect();
-        fill(&Streams::at(&bases, &cluster.ca)?, 0..self.keys, self.value_bytes, FILLERS).await?;
+        fill(&Streams::at(&bases, &cluster.ca, None)?, 0..self.keys, self.value_bytes, FILLERS)
+            .await?;
         eprintln!("bench: {} rows of {} bytes", self.keys, self.value_bytes);
         Ok((cluster, bases))
     }

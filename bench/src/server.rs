@@ -18,6 +18,8 @@ use tokio_util::either::Either;
 pub(crate) struct Server {
     address: SocketAddr,
     tls: Option<TlsConnector>,
+    /// What each request has as `Authorization`.
+    pub(crate) bearer: Option<String>,
 }
 
 /// What both ends write to.
@@ -26,7 +28,7 @@ pub(crate) type Stream = Either<TlsStream<TcpStream>, TcpStream>;
 impl Server {
     /// On this port, without TLS.
     pub(crate) fn plain(port: u16) -> Self {
-        Self { address: (Ipv4Addr::LOCALHOST, port).into(), tls: None }
+        Self { address: (Ipv4Addr::LOCALHOST, port).into(), tls: None, bearer: None }
     }
 
     /// On this port, with a certificate of the authority in `ca`, to speak `protocol` as
@@ -44,6 +46,11 @@ impl Server {
             .with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];
         Ok(Self { tls: Some(Arc::new(config).into()), ..Self::plain(port) })
+    }
+
+    /// The same, asked with this token.
+    pub(crate) fn with(self, token: Option<&str>) -> Self {
+        Self { bearer: token.map(|token| format!("Bearer {token}")), ..self }
     }
 
     pub(crate) async fn connect(&self) -> io::Result<Stream> {

@@ -14,6 +14,12 @@ pub const ROLE_NODE: &str = "node";
 /// The role whose request ids are taken at the client door.
 pub const ROLE_PROXY: &str = "proxy";
 
+/// The role of the operator, who may do everything.
+pub const ROLE_ADMIN: &str = "admin";
+
+/// The role whose names can be given rights.
+pub const ROLE_CLIENT: &str = "client";
+
 /// Who a certificate belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {

@@ -12,7 +12,7 @@ pub struct Row {
     /// Its key.
     pub key: String,
     /// Its value. `None`: it has one that this interface cannot show, because it
-    /// is no text, or because the answer is a replay of one too long to keep.
+    /// is no text, the answer is a replay of one too long to keep, or the caller may not read it.
     pub value: Option<String>,
     /// Its version. `None` in lists, which do not tell.
     pub version: Option<u64>,

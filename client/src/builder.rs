@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::redirect::Policy as Redirects;
 use reqwest::{Certificate, Identity, Url};
 use tonic::transport::{self as tls, ClientTlsConfig, Endpoint};
@@ -41,13 +42,15 @@ pub struct Builder {
     settings: Settings,
 }
 
-/// How calls are timed, retried and traced.
+/// How calls are signed, timed, retried and traced.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) attempt_timeout: Duration,
     pub(crate) policy: Policy,
     pub(crate) trace: Trace,
+    /// The header `Authorization`.
+    pub(crate) bearer: Option<HeaderValue>,
 }
 
 /// Certificate and key in one PEM. Its debug form shows no key.
@@ -117,6 +120,7 @@ impl Default for Settings {
             attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
             policy: Policy::default(),
             trace: Trace::default(),
+            bearer: None,
         }
     }
 }
@@ -142,6 +146,13 @@ impl Builder {
     #[must_use]
     pub fn identity_pem(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         self.identity = Some(Pem([certificate.as_ref(), key.as_ref()].join(&b'\n')));
+        self
+    }
+
+    /// The token that every request shows. Without: it stays anonymous.
+    #[must_use]
+    pub fn token(mut self, token: &str) -> Self {
+        self.settings.bearer = Some(secret(&format!("Bearer {}", token.trim())));
         self
     }
 
@@ -253,6 +264,9 @@ impl Builder {
             .http2_keep_alive_while_idle(true)
             .tcp_nodelay(true)
             .redirect(Redirects::none())
+            .default_headers(
+                self.settings.bearer.iter().map(|it| (AUTHORIZATION, it.clone())).collect(),
+            )
             .no_proxy();
         if let Some(pem) = &self.ca_pem {
             let certificates =
@@ -272,6 +286,14 @@ impl Builder {
         }
         http.build().map_err(|source| BuildError::Http { source })
     }
+}
+
+/// A header's value that no debug form shows. What cannot stand there is escaped, and so refused.
+pub(crate) fn secret(text: &str) -> HeaderValue {
+    let escaped = text.as_bytes().escape_ascii().to_string();
+    let mut value = HeaderValue::try_from(escaped).expect("escaped text is visible ASCII");
+    value.set_sensitive(true);
+    value
 }
 
 fn command_url(endpoint: &str) -> Result<Url, BuildError> {

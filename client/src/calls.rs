@@ -9,7 +9,6 @@ use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
-use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::answer::{Answer, Page, Row, Written, json};
@@ -19,6 +18,7 @@ use crate::error::Error;
 use crate::health::{Health, Probe, checkup};
 use crate::leaders::Leaders;
 use crate::locate::{Held, Located};
+use crate::request::{Payload, Request};
 use crate::retry::{Budget, Decision, Progress};
 use crate::snapshots::Asked;
 use crate::status::Seen;
@@ -71,39 +71,6 @@ pub struct Range<'r> {
     pub limit: Option<usize>,
     /// Where the last page ended.
     pub cursor: Option<&'r str>,
-}
-
-/// One request, as JSON.
-#[derive(Debug, Default, Serialize)]
-struct Request<'r> {
-    action: &'static str,
-    payload: Payload<'r>,
-}
-
-/// Its payload. What is absent is not sent.
-#[derive(Debug, Default, Serialize)]
-struct Payload<'r> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    collection: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<&'r str>,
-    /// Outer `None`: not sent. Inner: null, which means that there is no row.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expected: Option<Option<&'r str>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    if_version: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    prefix: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cursor: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    consistency: Option<&'static str>,
 }
 
 impl Client {
@@ -170,6 +137,13 @@ impl Client {
     pub async fn append(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
         self.write("append", collection, payload).await?.written()
+    }
+
+    /// Adds `by` to the whole number that the row holds as text; an absent row counts as 0.
+    /// The answer has the sum.
+    pub async fn increment(&self, collection: &str, key: &str, by: i64) -> Result<Written, Error> {
+        let payload = Payload { key: Some(key), by: Some(by), ..Payload::default() };
+        self.write("increment", collection, payload).await?.written()
     }
 
     /// Removes the row under `key` and gives it back.
@@ -278,6 +252,9 @@ impl Client {
     pub async fn statuses(&self) -> Vec<Seen> {
         let all = self.shared.ask_path(Method::GET, "/v1/status", |it| match it.status {
             StatusCode::OK => Ok(json(&it.body)),
+            status if it.headers.contains_key("rdb-error") => {
+                Err(refused(status, &it.headers, &it.body))
+            }
             status => Ok(Err(wrong_status(status).into_error(false))),
         });
         all.await.map(|(endpoint, status)| Seen { endpoint, status }).collect()
@@ -473,12 +450,6 @@ impl Shared {
             remaining: remaining(deadline),
             jitter: rand::random(),
         }
-    }
-}
-
-impl Request<'_> {
-    fn json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a request is texts and numbers")
     }
 }
 

@@ -19,7 +19,7 @@
 //!
 //! [`stream::Stream`] suits thousands of calls a second: one connection carries them all, with
 //! keys and values of any bytes.
-//! [`cluster`] drains and removes nodes.
+//! [`cluster`] changes nodes and groups, and [`auth`] the rights.
 //!
 //! # Invariants
 //!
@@ -35,6 +35,7 @@
 
 mod answer;
 mod attempt;
+pub mod auth;
 mod builder;
 mod calls;
 pub mod cluster;
@@ -44,6 +45,8 @@ pub mod health;
 mod hostile;
 pub mod leaders;
 mod locate;
+mod manage;
+mod request;
 pub mod retry;
 pub mod snapshots;
 pub mod status;

@@ -5,7 +5,8 @@
 //! node it picks.
 
 pub use api::status::{
-    GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
+    AuthStatus, GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
+    StorageStatus,
 };
 
 use crate::error::Error;

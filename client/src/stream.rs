@@ -67,8 +67,8 @@ pub struct Row {
 pub struct Written {
     /// The row's version.
     pub version: u64,
-    /// The row's value after an append. `None`: the caller knows it, or the answer is a
-    /// repetition of one too long to keep.
+    /// The row's value after an append or an increment. `None`: the caller knows it or may not
+    /// read it, or the answer is a repetition of one too long to keep.
     pub value: Option<Bytes>,
     /// An earlier sending of the same call had done it.
     pub replay: bool,
@@ -87,10 +87,10 @@ pub enum Condition {
 
 impl Stream {
     pub(crate) fn open(endpoints: Vec<Endpoint>, settings: Settings) -> Self {
-        let Settings { timeout, policy, trace, .. } = settings;
+        let timeout = settings.timeout;
         let (orders, waiting) = mpsc::channel(ORDERS_MAX);
         let troubles = Arc::default();
-        let driver = Driver::new(endpoints, waiting, policy, trace, Arc::clone(&troubles));
+        let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&troubles));
         // Ends when the last clone is gone and all calls are answered.
         tokio::spawn(driver.run());
         Self { orders, timeout, troubles }
@@ -131,6 +131,18 @@ impl Stream {
     ) -> Result<Written, Error> {
         let (collection, key, value) = (collection.to_owned(), key.into(), value.into());
         let action = Action::Append(kv::AppendRequest { collection, key: key.clone(), value });
+        written(&key, self.call(action).await?)
+    }
+
+    /// Adds `by` to the whole number that the row holds as text; an absent row counts as 0.
+    pub async fn increment(
+        &self,
+        collection: &str,
+        key: impl Into<Bytes>,
+        by: i64,
+    ) -> Result<Written, Error> {
+        let (collection, key, by) = (collection.to_owned(), key.into(), Some(by));
+        let action = Action::Increment(kv::IncrementRequest { collection, key: key.clone(), by });
         written(&key, self.call(action).await?)
     }
 

@@ -90,11 +90,20 @@ impl PendingRequest {
     }
 
     /// Whether its route is one that nodes of earlier releases lack.
-    pub(crate) fn is_about_members(&self) -> bool {
+    pub(crate) fn is_new_route(&self) -> bool {
         let route = self.uri.path().strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
         matches!(
-            route,
-            Some("cluster" | "nodes" | "groups" | "shards" | "leaders" | "map" | "moves")
+            route.unwrap_or_default(),
+            "cluster"
+                | "nodes"
+                | "groups"
+                | "shards"
+                | "leaders"
+                | "map"
+                | "moves"
+                | "auth"
+                | "kv"
+                | "openapi.json"
         )
     }
 

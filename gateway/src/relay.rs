@@ -77,7 +77,7 @@ impl Relay {
             };
             match attempt {
                 // During an upgrade, another node may have the route.
-                Attempt::Answer(answer) if lacks_route(&answer) && asked.is_about_members() => {
+                Attempt::Answer(answer) if lacks_route(&answer) && asked.is_new_route() => {
                     last = Ok(answer);
                     unrouted += 1;
                     if unrouted >= self.nodes.count() {

@@ -10,10 +10,11 @@
 //! * [`request`]: clients' writes and reads.
 //! * `sharding`: which group owns a shard, and how shards get there.
 //!
-//! Four carry them:
+//! Five carry them:
 //!
 //! * [`membership`]: who this node is, and the live view of the cluster.
 //! * `placement`: which nodes hold a group, and how replicas get there.
+//! * `rights`: what this node judges requests by, and how that changes.
 //! * [`transport`]: authenticated connections, and which group a message is for.
 //! * [`node`]: one process: its groups, its disk, its clock, its status.
 //!
@@ -27,6 +28,7 @@ pub mod node;
 mod placement;
 pub mod replication;
 pub mod request;
+mod rights;
 mod sharding;
 pub mod snapshot;
 pub mod transport;

@@ -78,7 +78,7 @@ impl Drop for Slot {
 }
 
 /// The peer that an address counts for. An IPv6 host usually controls a whole /64.
-fn peer_of(address: IpAddr) -> IpAddr {
+pub(crate) fn peer_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & IPV6_PEER_MASK)),

@@ -19,15 +19,33 @@ use crate::refused::Refused;
 /// that the routes are compiled once.
 pub(crate) type RequestBody = Either<Arriving<Busy>, Full<Bytes>>;
 
+/// What a body is, which decides how long it may be.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    /// A request in JSON, where a value may be escaped.
+    Json,
+    /// A row's value as it is.
+    Value,
+}
+
 /// Reads all of `body` and charges it to `budget`.
 pub(crate) async fn receive(
     mut body: RequestBody,
     budget: &MemoryBudget,
+    kind: Kind,
     options: &Options,
 ) -> Result<(Bytes, Reservation), Refused> {
-    let (bytes_max, time) = (options.body_bytes_max(), options.timeouts.body);
+    let (value, time) = (options.value_bytes_max, options.timeouts.body);
+    let bytes_max = match kind {
+        Kind::Json => options.body_bytes_max(),
+        Kind::Value => value,
+    };
+    let too_long = || {
+        let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");
+        Refused::too_large(&format!("request body too large: {text}"), bytes_max)
+    };
     if body.size_hint().lower() > bytes_max as u64 {
-        return Err(too_long(options));
+        return Err(too_long());
     }
     let mut hold = Reservation::default();
     let mut first = Bytes::new();
@@ -40,7 +58,7 @@ pub(crate) async fn receive(
                 continue;
             };
             if first.len() + all.len() + data.len() > bytes_max {
-                return Err(too_long(options));
+                return Err(too_long());
             }
             if !budget.grow(&mut hold, data.len()) {
                 return Err(Refused::busy("busy: too many large requests at once; try again"));
@@ -62,11 +80,4 @@ pub(crate) async fn receive(
         let refused = Refused::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
         Err(Refused { retryable: true, ..refused })
     })
-}
-
-fn too_long(options: &Options) -> Refused {
-    let most = options.body_bytes_max();
-    let value = options.value_bytes_max;
-    let text = format!("at most {most} bytes, enough for a value of {value} bytes");
-    Refused::too_large(&format!("request body too large: {text}"), most)
 }

@@ -4,6 +4,7 @@
 
 use api::Condition;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
+use api::service::Consistency;
 
 use crate::refused::{Limit, Refused};
 
@@ -45,6 +46,24 @@ pub(crate) fn rows(limit: Option<u64>, field: &str) -> Result<usize, Refused> {
         Ok(limit) if (1..=RANGE_ROWS_MAX).contains(&limit) => Ok(limit),
         _ => Err(limited(format!("{field} must be in 1..={RANGE_ROWS_MAX}"), RANGE_ROWS_MAX)),
     }
+}
+
+/// Parses a consistency. It must agree with an `earlier` one of the same request.
+pub(crate) fn consistency(
+    name: &str,
+    earlier: Option<Consistency>,
+) -> Result<Consistency, Refused> {
+    let named = match name {
+        "linearizable" => Consistency::Linearizable,
+        "stale" => Consistency::Stale,
+        _ => {
+            return Err(Refused::bad_request("consistency is unknown: give linearizable or stale"));
+        }
+    };
+    if earlier.is_some_and(|earlier| earlier != named) {
+        return Err(Refused::bad_request("consistency is given twice and differs: give one"));
+    }
+    Ok(named)
 }
 
 fn at_most(length: usize, most: usize, field: &str) -> Result<(), Refused> {

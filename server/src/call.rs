@@ -6,20 +6,32 @@ use std::time::{Duration, Instant};
 
 use api::Applied;
 use api::budget::Reservation;
-use api::service::Service;
-use axum::http::StatusCode;
+use api::service::{Call, Service};
+use axum::http::{HeaderMap, StatusCode};
 use futures::FutureExt;
 use futures::future::Either;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tracing::{error, warn};
 
+use crate::auth::REFUSALS;
 use crate::door::Door;
+use crate::header;
 use crate::metrics::requests::Measured;
 use crate::options::ANSWER_GRACE;
+use crate::proxy::Caller;
 use crate::refused::Refused;
 
 impl<S: Service> Door<S> {
+    /// The id and the time that an HTTP request gives its call.
+    pub(crate) fn call(&self, caller: &Caller, headers: &HeaderMap) -> Result<Call, Refused> {
+        let request_id = caller.outside_id(headers)?;
+        Ok(Call {
+            request_id,
+            ..Call::within(header::timeout(headers, self.options.request_timeout)?)
+        })
+    }
+
     /// A permit for one call. Beyond [`requests_max`](crate::Options) the node is busy.
     pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Refused> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
@@ -80,12 +92,21 @@ impl<S: Service> Door<S> {
         }
     }
 
+    /// Counts a refusal that is about who asks, whichever route gives it.
+    pub(crate) fn count(&self, refused: &Refused) {
+        let mut counters = REFUSALS.iter().zip(&self.auth_refusals);
+        if let Some((_, counter)) = counters.find(|(code, _)| **code == refused.code) {
+            counter.add();
+        }
+    }
+
     /// Counts a finished request, and logs a refusal that is not the client's fault. Keys and
     /// values are never logged.
     pub(crate) fn record(&self, measured: Measured, result: Result<&'static str, &Refused>) {
         let op = measured.op();
         measured.ended(result.unwrap_or_else(|refused| refused.code));
-        let Err(Refused { status, code, text, .. }) = result else { return };
+        let Err(refused @ Refused { status, code, text, .. }) = result else { return };
+        self.count(refused);
         // A panic was logged where it was caught.
         let logged_before = *status == StatusCode::INTERNAL_SERVER_ERROR;
         let ours = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;

@@ -4,7 +4,6 @@
 //! changes nothing.
 
 mod forms;
-mod query;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,20 +12,19 @@ use api::Refusal;
 use api::budget::Reservation;
 use api::cluster::{Order, Overview, Plan};
 use api::service::{Call, Service};
-use axum::Json;
-use axum::http::header::ALLOW;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Request, StatusCode};
-use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use self::query::Query;
+use crate::auth::{Guard, Need};
 use crate::body::{self, RequestBody};
 use crate::door::Door;
 use crate::header;
 use crate::proxy::Caller;
+use crate::query::Query;
 use crate::refused::Refused;
+use crate::reply::Reply;
 
 /// Between two looks at an order that is waited for.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
@@ -40,8 +38,8 @@ pub(crate) enum Resource {
     Groups,
     Map,
     Moves,
-    /// The one order that the path takes, and its method.
-    Order(Order, &'static str),
+    /// The one order that the path takes.
+    Order(Order),
     /// A group to remove or keep. `None`: the path has no number in its place.
     Group(Option<u32>),
     Keep(Option<u32>),
@@ -50,39 +48,6 @@ pub(crate) enum Resource {
 }
 
 impl Resource {
-    /// `None`: the path is not one of these routes.
-    pub(crate) fn at(path: &str) -> Option<Self> {
-        let segments: Vec<_> = path.strip_prefix("/v1/")?.splitn(4, '/').collect();
-        Some(match *segments {
-            ["cluster"] => Self::Cluster,
-            ["cluster", "settings"] => Self::Settings,
-            ["nodes"] => Self::Nodes,
-            ["nodes", name] => Self::Order(Order::Remove(name.to_owned()), "DELETE"),
-            ["nodes", name, "drain"] => Self::Order(Order::Drain(name.to_owned()), "POST"),
-            ["nodes", name, "undrain"] => Self::Order(Order::Undrain(name.to_owned()), "POST"),
-            ["groups"] => Self::Groups,
-            ["groups", gid] => Self::Group(gid.parse().ok()),
-            ["groups", gid, "keep"] => Self::Keep(gid.parse().ok()),
-            ["shards", "move"] => Self::Pin,
-            ["shards", "unpin"] => Self::Unpin,
-            ["leaders", "balance"] => Self::Order(Order::BalanceLeaders, "POST"),
-            ["map"] => Self::Map,
-            ["moves"] => Self::Moves,
-            _ => return None,
-        })
-    }
-
-    fn methods(&self) -> &'static str {
-        match self {
-            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => "GET, HEAD",
-            Self::Settings => "GET, HEAD, PATCH",
-            Self::Groups => "GET, HEAD, POST",
-            Self::Group(_) => "DELETE",
-            Self::Keep(_) | Self::Pin | Self::Unpin => "POST",
-            Self::Order(_, method) => method,
-        }
-    }
-
     fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, Refused> {
         let known: &[_] = match self {
             Self::Map => &["number"],
@@ -101,8 +66,8 @@ impl Resource {
             Self::Groups => forms::new_group(body),
             Self::Pin => forms::pin(body),
             Self::Unpin => forms::unpin(body),
-            Self::Order(order, _) => bare(order),
-            Self::Group(Some(gid)) => bare(Order::RemoveGroup { gid, last: query.consent()? }),
+            Self::Order(order) => bare(order),
+            Self::Group(Some(gid)) => bare(Order::RemoveGroup { gid, last: consent(query)? }),
             Self::Keep(Some(gid)) => bare(Order::KeepGroup(gid)),
             Self::Group(None) | Self::Keep(None) => {
                 Err(Refused::bad_request("name the group by its number; GET /v1/groups lists them"))
@@ -112,31 +77,31 @@ impl Resource {
     }
 }
 
+/// The cluster's id, if the caller consents to losing the last group.
+fn consent(query: &Query<'_>) -> Result<Option<String>, Refused> {
+    match (query.flag("last")?, query.text("confirm")?) {
+        (false, None) => Ok(None),
+        (true, Some(id)) if !id.is_empty() => Ok(Some(id.to_owned())),
+        _ => Err(Refused::bad_request(
+            "send last=true and confirm=CLUSTER_ID together or not at all: removing the last \
+             group deletes every row",
+        )),
+    }
+}
+
 /// Answers a request for `resource`.
 pub(crate) async fn answer<S: Service>(
-    door: &Door<S>,
-    caller: Caller,
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
     resource: Resource,
-    request: Request<RequestBody>,
-) -> Response {
-    let (head, body) = request.into_parts();
-    let methods = resource.methods();
-    if !methods.split(", ").any(|method| head.method == method) {
-        let mut response = Refused::wrong_method().answer(&head.headers);
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
-        return response;
-    }
-    let answered = if matches!(resource, Resource::Map | Resource::Moves) {
-        look_up(door, resource, &head).await
+) -> Result<Reply, Refused> {
+    if matches!(resource, Resource::Map | Resource::Moves) {
+        look_up(&guard.door, resource, head).await
     } else if head.method.is_safe() {
-        resource.query(&head).and_then(|_| show(&*door.service, &resource))
+        resource.query(head).and_then(|_| show(&*guard.door.service, &resource))
     } else {
-        // If the proxy repeats a request, another node may have applied it already (H4).
-        let repeated = caller.repeats(&head.headers);
-        let changed = change(door, caller, resource, &head, body).await;
-        changed.map_err(|refused| if repeated { refused.unknown() } else { refused })
-    };
-    answered.unwrap_or_else(|refused| refused.answer(&head.headers))
+        change(&guard, caller, resource, head, body).await
+    }
 }
 
 /// Reads the map or the moves. Either may ask other nodes, and so takes a permit.
@@ -144,14 +109,14 @@ async fn look_up<S: Service>(
     door: &Door<S>,
     resource: Resource,
     head: &Parts,
-) -> Result<Response, Refused> {
+) -> Result<Reply, Refused> {
     let number = resource.query(head)?.number("number")?;
     let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
-    let (service, call) = (Arc::clone(&door.service), Call { request_id: None, timeout });
+    let (service, call) = (Arc::clone(&door.service), Call::within(timeout));
     let read = async move {
         let read = match resource {
-            Resource::Map => service.map(call, number).await.map(|it| Json(it).into_response()),
-            _ => service.moves(call).await.map(|it| Json(it).into_response()),
+            Resource::Map => service.map(call, number).await.map(|it| Reply::json(&it)),
+            _ => service.moves(call).await.map(|it| Reply::json(&it)),
         };
         read.map_err(|failure| Refused::by_service(&failure, false))
     };
@@ -159,51 +124,52 @@ async fn look_up<S: Service>(
 }
 
 /// Answers from this node's overview.
-fn show(service: &impl Service, resource: &Resource) -> Result<Response, Refused> {
+fn show(service: &impl Service, resource: &Resource) -> Result<Reply, Refused> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
         return Err(Refused::by_service(&Refusal::NotReady { reason }.into(), false));
     };
     Ok(match resource {
-        Resource::Nodes => Json(json!({"nodes": overview.nodes})).into_response(),
-        Resource::Groups => Json(json!({"groups": overview.groups})).into_response(),
-        Resource::Settings => Json(overview.settings).into_response(),
-        _ => Json(overview).into_response(),
+        Resource::Nodes => Reply::json(&json!({"nodes": overview.nodes})),
+        Resource::Groups => Reply::json(&json!({"groups": overview.groups})),
+        Resource::Settings => Reply::json(&overview.settings),
+        _ => Reply::json(&overview),
     })
 }
 
 async fn change<S: Service>(
-    door: &Door<S>,
-    caller: Caller,
+    guard: &Guard<S>,
+    caller: &Caller,
     resource: Resource,
     head: &Parts,
     body: RequestBody,
-) -> Result<Response, Refused> {
-    let query = resource.query(head)?;
+) -> Result<Reply, Refused> {
+    let (door, query) = (&guard.door, resource.query(head)?);
     let (dry_run, wait) = (query.flag("dry_run")?, query.flag("wait")?);
-    let (bytes, hold) = body::receive(body, &door.body_bytes, &door.options).await?;
+    let (bytes, hold) =
+        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
     let order = resource.order(&query, &bytes)?;
-    let request_id = caller.outside_id(&head.headers)?;
-    let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
+    let call = guard.authorize(door.call(caller, &head.headers)?, Need::Admin)?;
+    let timeout = call.timeout;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
     let (service, draining) = (Arc::clone(&door.service), door.draining.clone());
     let performed = async move {
-        let taken = service.order(Call { request_id, timeout }, order.clone(), dry_run).await;
+        let taken = service.order(call, order.clone(), dry_run).await;
         let plan = taken.map_err(|failure| Refused::by_service(&failure, !dry_run))?;
         if dry_run {
-            return Ok((StatusCode::OK, Json(plan)));
+            return Ok(Reply::json(&plan));
         }
         loop {
             let is_last = draining.is_cancelled() || Instant::now() + WAIT_PAUSE > until;
             let (status, left) = progress(service.status().cluster, &order, &plan);
             if status == StatusCode::OK || is_last {
-                return Ok((status, Json(left)));
+                return Ok(Reply::json(&left).status(status));
             }
             sleep(WAIT_PAUSE).await;
         }
     };
-    Ok(door.carry_out(timeout, !dry_run, hold, performed).await?.into_response())
+    door.carry_out(timeout, !dry_run, hold, performed).await
 }
 
 /// 200 if the order is carried out, else 202; and the plan with the steps and transfers left.

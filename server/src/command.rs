@@ -16,68 +16,36 @@
 mod hostile;
 mod parse;
 mod perform;
-mod pieces;
 mod reply;
 mod request;
 
 use std::sync::Arc;
 
-use api::service::{Call, Consistency, Service};
-use axum::http::header::ALLOW;
+use api::service::{Consistency, Service};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request as HttpRequest, StatusCode};
-use axum::response::{IntoResponse, Response};
 
+use crate::auth::Guard;
 use crate::body::{self, RequestBody};
-use crate::door::Door;
-use crate::header;
 use crate::metrics::requests::Measured;
 use crate::proxy::Caller;
 use crate::refused::Refused;
-use reply::Reply;
+use crate::reply::Reply;
+use crate::{bounds, header};
 use request::Verb;
 
 pub(crate) use request::VERBS;
 
-/// Where requests in this dialect are.
-pub(crate) const PATH: &str = "/command";
-
-/// Answers a request at [`PATH`].
+/// Answers a request.
 pub(crate) async fn answer<S: Service>(
-    door: &Door<S>,
-    caller: Caller,
-    request: HttpRequest<RequestBody>,
-) -> Response {
-    let mut measured = door.requests.begin();
-    let (head, body) = request.into_parts();
-    let answered = if head.method == Method::POST {
-        answer_post(door, caller, &head, body, &mut measured).await
-    } else {
-        Err(Refused::wrong_method())
-    };
-    door.record(measured, answered.as_ref().map(Reply::code));
-    let refused = match answered {
-        Ok(reply) => return reply.into_response(),
-        Err(refused) => refused,
-    };
-    let mut response = refused.answer(&head.headers);
-    if refused.status == StatusCode::METHOD_NOT_ALLOWED {
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
-    }
-    response
-}
-
-async fn answer_post<S: Service>(
-    door: &Door<S>,
-    caller: Caller,
-    head: &Parts,
-    body: RequestBody,
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
     measured: &mut Measured,
 ) -> Result<Reply, Refused> {
-    let repeated = caller.repeats(&head.headers);
+    let (guard, repeated) = (Arc::new(guard), caller.repeats(&head.headers));
+    let door = &*guard.door;
     // If the proxy repeats a request, another node may have applied it already (H4).
     let ambiguous = |refused: Refused| if repeated { refused.unknown() } else { refused };
-    let received = body::receive(body, &door.body_bytes, &door.options).await;
+    let received = body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await;
     let (bytes, hold) = received.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(|refused| {
         ambiguous(if header::is_encoded(&head.headers) {
@@ -89,16 +57,14 @@ async fn answer_post<S: Service>(
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
     measured.is(verb.op);
     let answered = async {
-        let request_id = caller.outside_id(&head.headers)?;
-        let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
-        let call = Call { request_id, timeout };
+        let call = door.call(caller, &head.headers)?;
         let asked = consistency_asked(head.uri.query())?;
         let request = request::check(verb, fields, &bytes, door.options.value_bytes_max, asked)?;
-        let service = Arc::clone(&door.service);
-        let performed = async move { perform::perform(&*service, call, request).await };
-        door.carry_out(call.timeout, verb.writes, hold, performed).await
+        let (timeout, guard) = (call.timeout, Arc::clone(&guard));
+        let performed = async move { perform::perform(&guard, call, request).await };
+        door.carry_out(timeout, verb.writes, hold, performed).await
     };
-    let answered = answered.await.and_then(|reply| reply.held(&door.answer_bytes, verb.writes));
+    let answered = answered.await.and_then(|reply| reply.held(guard.answers(), verb.writes));
     if verb.writes { answered.map_err(ambiguous) } else { answered }
 }
 
@@ -107,7 +73,7 @@ fn consistency_asked(query: Option<&str>) -> Result<Option<Consistency>, Refused
     let mut asked = None;
     for pair in query.unwrap_or_default().split('&') {
         if let ("consistency", name) = pair.split_once('=').unwrap_or((pair, "")) {
-            asked = Some(request::consistency(name, asked)?);
+            asked = Some(bounds::consistency(name, asked)?);
         }
     }
     Ok(asked)

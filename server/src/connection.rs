@@ -40,7 +40,7 @@ use tracing::{debug, info};
 use crate::activity::{Activity, Busy, Overdue};
 use crate::admission::Slot;
 use crate::body::RequestBody;
-use crate::door::Routes;
+use crate::dispatch::Routes;
 use crate::expiry::Role;
 use crate::options::{
     CLOSE_GRACE, ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT,
@@ -82,7 +82,7 @@ impl<S: Service> ListenerContext<S> {
         let time = self.routes.door.options.timeouts.handshake;
         let opened = tokio::select! {
             () = self.drain.cancelled(), if self.tls.is_some() => return,
-            opened = timeout(time, self.handshake(socket, Arc::clone(&activity))) => opened,
+            opened = timeout(time, self.handshake(socket, remote, Arc::clone(&activity))) => opened,
         };
         match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok((stream, caller)) => Box::pin(self.converse(stream, activity, caller)).await,
@@ -95,10 +95,11 @@ impl<S: Service> ListenerContext<S> {
     async fn handshake(
         &self,
         socket: TcpStream,
+        remote: SocketAddr,
         activity: Arc<Activity>,
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<S>, Caller)> {
         let Some(tls) = &self.tls else {
-            return Ok((Either::Left(watched(socket, activity)), Caller::default()));
+            return Ok((Either::Left(watched(socket, activity)), Caller::of(remote.ip(), None)));
         };
         if plain::is_spoken(&socket).await? {
             let _gone = plain::turn_away(socket).await;
@@ -106,7 +107,7 @@ impl<S: Service> ListenerContext<S> {
         }
         let stream = TlsAcceptor::from(tls.get()).accept(watched(socket, activity)).await?;
         let session = stream.get_ref().1;
-        let caller = Caller::of(session);
+        let caller = Caller::of(remote.ip(), Some(session));
         if caller.is_proxy
             && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
             && let Ok(expiry) = Expiry::of(shown)
@@ -132,7 +133,7 @@ impl<S: Service> ListenerContext<S> {
             let http2 = request.version() == Version::HTTP_2;
             let busy = activity.begin(Instant::now(), http2);
             let (request, arrival) = linger::watch(request, busy);
-            let answered = self.routes.answer(caller, request.map(RequestBody::Left));
+            let answered = self.routes.answer(caller.clone(), request.map(RequestBody::Left));
             async move {
                 let mut response = answered.await;
                 arrival.sign(&mut response);

@@ -26,10 +26,12 @@ use api::wire::kv::kv_server::KvServer;
 use axum::http::{HeaderMap, HeaderName, Request as HttpRequest, Response as HttpResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Extensions, Request, Response, Status, Streaming};
 use tower::Service as _;
 
+use crate::auth::Guard;
 use crate::body::RequestBody;
+use crate::clock::now_ms;
 use crate::door::Door;
 use crate::header;
 use crate::options::CONVERSATIONS_MAX;
@@ -54,15 +56,22 @@ pub(crate) struct Calls<S>(pub(crate) Arc<Door<S>>);
 /// Answers a request below [`kv::PATH`].
 pub(crate) async fn answer<S: Service>(
     calls: &Arc<Calls<S>>,
-    caller: Caller,
+    caller: &Caller,
+    admitted: Result<Guard<S>, Refused>,
     request: HttpRequest<RequestBody>,
 ) -> HttpResponse<tonic::body::Body> {
-    let door = &calls.0;
+    let (door, is_repeat) = (&calls.0, caller.repeats(request.headers()));
+    let guard = match admitted {
+        Ok(guard) => Arc::new(guard),
+        Err(refused) => {
+            door.record(door.grpc_requests.begin(), Err(&refused));
+            return status::of(&if is_repeat { refused.unknown() } else { refused }).into_http();
+        }
+    };
     // A conditional write has two values.
     let message_bytes_max = 2 * door.options.value_bytes_max + BODY_BYTES_FRAME;
-    let mut request = intake::counted(request, &door.body_bytes, door.options.timeouts.body);
-    request.extensions_mut().insert(caller);
-    let is_repeat = caller.repeats(request.headers());
+    let mut request = intake::counted(request, guard.bodies(), door.options.timeouts.body);
+    request.extensions_mut().insert(Admitted { caller: caller.clone(), guard });
     let answered = KvServer::from_arc(Arc::clone(calls))
         .max_decoding_message_size(message_bytes_max)
         .max_encoding_message_size(usize::MAX)
@@ -70,6 +79,24 @@ pub(crate) async fn answer<S: Service>(
     let mut answer = answered.await.unwrap_or_else(|never| match never {});
     status::complete(answer.headers_mut(), is_repeat);
     answer
+}
+
+/// What a call finds in its extensions.
+struct Admitted<S> {
+    caller: Caller,
+    guard: Arc<Guard<S>>,
+}
+
+impl<S> Clone for Admitted<S> {
+    fn clone(&self) -> Self {
+        Self { caller: self.caller.clone(), guard: Arc::clone(&self.guard) }
+    }
+}
+
+impl<S: Service> Admitted<S> {
+    fn of(extensions: &mut Extensions) -> Self {
+        extensions.remove().expect("`answer` has put it there")
+    }
 }
 
 /// The result of a call.
@@ -86,34 +113,39 @@ impl<S: Service> Calls<S> {
             let text = format!("busy: {CONVERSATIONS_MAX} streams are open; try another node");
             return Err(Refused::busy(text));
         };
-        let (metadata, extensions, inbox) = request.into_parts();
+        let (metadata, mut extensions, inbox) = request.into_parts();
+        let Admitted { guard, .. } = Admitted::<S>::of(&mut extensions);
+        let place = guard.stream().inspect_err(|refused| door.count(refused))?;
         let intake = extensions.get::<Intake>().cloned().unwrap_or_default();
         let headers = metadata.into_headers();
         let client = client(&headers)?;
         let timeout = self.timeout(&headers)?;
         let (outbox, answers) = mpsc::channel(ANSWERS_WAITING);
-        let conversation = Conversation { door: Arc::clone(door), client, timeout, intake, outbox };
-        door.calls.spawn(async move {
+        let (credentials, opened_ms) = (guard.credentials.clone(), now_ms());
+        let door = Arc::clone(door);
+        let conversation =
+            Conversation { door, credentials, client, timeout, opened_ms, intake, outbox };
+        self.0.calls.spawn(async move {
             conversation.run(inbox).await;
-            drop(permit);
+            drop((permit, place));
         });
         Ok(ReceiverStream::new(answers))
     }
 
     /// Carries out one unary call.
     async fn unary<A: Ask>(&self, request: Request<Checked<A>>) -> Reply<A::Answer> {
-        let (metadata, extensions, (op, checked)) = request.into_parts();
+        let (metadata, mut extensions, (op, checked)) = request.into_parts();
         let mut measured = self.0.grpc_requests.begin();
         measured.is(op);
         let hold = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
-        let caller = extensions.get::<Caller>().copied().unwrap_or_default();
+        let Admitted { caller, guard } = Admitted::<S>::of(&mut extensions);
         let headers = metadata.as_ref();
         let answered = async {
             let request_id = caller.outside_id(headers)?;
-            let call = Call { request_id, timeout: self.timeout(headers)? };
-            let service = Arc::clone(&self.0.service);
-            let asked = async move { checked?.ask(&*service, call).await };
-            self.0.carry_out(call.timeout, A::WRITES, hold, asked).await
+            let timeout = self.timeout(headers)?;
+            let call = Call { request_id, ..Call::within(timeout) };
+            let asked = async move { checked?.ask(&guard, call).await };
+            self.0.carry_out(timeout, A::WRITES, hold, asked).await
         };
         let mut answered = answered.await;
         // If the proxy repeats a write, another node may have applied it already (H4).

@@ -25,8 +25,11 @@ pub(crate) const SERVED_BY: HeaderName = HeaderName::from_static("rdb-served-by"
 pub(crate) const REPLAY: HeaderName = HeaderName::from_static("rdb-replay");
 /// `omitted`: there was a value, too long to be kept for replays.
 pub(crate) const REPLAY_VALUE: HeaderName = HeaderName::from_static("rdb-replay-value");
-/// `not-text`: there is a value, of bytes that JSON cannot show.
+/// Why a value is not shown: it is `not-text`, which JSON cannot show, or `withheld` from whoever
+/// may not read it.
 pub(crate) const VALUE: HeaderName = HeaderName::from_static("rdb-value");
+/// Where the next page of a list begins.
+pub(crate) const CURSOR: HeaderName = HeaderName::from_static("rdb-cursor");
 /// Whether a failed request took effect: `no` or `unknown`.
 pub(crate) const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
 /// The failure's `code`, for those who do not ask for problem bodies.

@@ -4,29 +4,19 @@
 //! orchestrator kill a node. `/readyz` is for proxies: it never asks whether
 //! there is a leader, or one election would empty the proxy.
 
-use std::sync::Arc;
-
 use api::service::{Check, Service};
-use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 
 use crate::door::Door;
-
-/// `GET /livez`.
-pub(crate) async fn live() -> &'static str {
-    "ok"
-}
+use crate::reply::Reply;
 
 /// `GET /readyz`, `GET /readyz?verbose`.
-pub(crate) async fn ready<S: Service>(
-    State(door): State<Arc<Door<S>>>,
-    RawQuery(query): RawQuery,
-) -> (StatusCode, String) {
-    let checks = checks(&door);
+pub(crate) fn ready<S: Service>(door: &Door<S>, query: Option<&str>) -> Reply {
     let verbose = query.is_some_and(|query| {
         query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="))
     });
-    report(&checks, verbose)
+    let (status, text) = report(&checks(door), verbose);
+    Reply::text(status, text)
 }
 
 /// The node's own checks, and the door's.

@@ -1,30 +1,27 @@
 //! Introspect: what does the node know of the cluster, and which limits hold?
 
-use std::sync::Arc;
-
 use api::limits;
 use api::service::Service;
 use api::status::Status;
-use axum::Json;
-use axum::extract::State;
 use serde::Serialize;
 
 use crate::door::Door;
 use crate::options::{BODY_BYTES_IN_FLIGHT, HEADER_BYTES_MAX, Options, STREAMS_MAX};
+use crate::reply::Reply;
 
 /// `GET /v1/status`.
-pub(crate) async fn status<S: Service>(State(door): State<Arc<Door<S>>>) -> Json<Status> {
-    Json(door.service.status())
+pub(crate) fn status<S: Service>(door: &Door<S>) -> Reply {
+    Reply::json(&Status { auth: Some(door.auth_status()), ..door.service.status() })
 }
 
 /// `GET /v1/limits`.
-pub(crate) async fn limits<S: Service>(State(door): State<Arc<Door<S>>>) -> Json<Limits> {
-    Json(Limits::of(&door.options))
+pub(crate) fn limits(options: &Options) -> Reply {
+    Reply::json(&Limits::of(options))
 }
 
 /// The limits in force at this node.
 #[derive(Serialize)]
-pub(crate) struct Limits {
+struct Limits {
     key_bytes_max: usize,
     value_bytes_max: usize,
     collection_name_bytes_max: usize,

@@ -1,15 +1,14 @@
-//! A node's client doors: sockets, TLS, HTTP, the `/command` dialect, health,
-//! metrics.
+//! A node's client doors: sockets, TLS, HTTP, rights, `/command`, REST, gRPC, health, metrics.
 //!
 //! Everything here is generic over [`api::service::Service`]: a door turns
 //! bytes into checked requests and answers back into bytes, and decides nothing
 //! about data.
 //!
-//! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `door`
-//! (routing). `command`, `cluster` or `grpc` validates it, and `call` hands it to the service.
-//! Requests from the gateway arrive through [`relayed`] and take the same routes. Every failure
-//! becomes a `Refused`, which says whether the request took effect. [`options`] has settings and
-//! limits.
+//! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `dispatch`, which
+//! finds its `route` and has `auth` say who asks. `command`, `rest`, `grpc` or `cluster` validates
+//! it, and `call` hands it to the service through its `auth::Guard`. Requests from the gateway
+//! arrive through [`relayed`] and take the same routes. Every failure becomes a `Refused`, which
+//! says whether the request took effect. [`options`] has settings and limits.
 //!
 //! # Invariants
 //!
@@ -19,8 +18,8 @@
 //! * H3: every failed `/command` says in `Rdb-Applied` whether it took effect.
 //! * H4: a refusal of what another node may have carried out is `unknown`.
 //! * H5: bytes of one request are never taken for another one, however it is framed.
-//! * H6: the proxy's names for requests, and its word that it repeats one, count from
-//!   nobody else.
+//! * H6: the proxy's names for requests and clients, and its word that it repeats a request,
+//!   count from nobody else.
 //!
 //! # Not here
 //!
@@ -36,13 +35,17 @@ pub mod tls;
 
 mod activity;
 mod admission;
+mod auth;
 mod body;
 mod bounds;
 mod call;
+mod clock;
 mod cluster;
 mod command;
 mod connection;
+mod dispatch;
 mod door;
+mod form;
 mod grpc;
 mod header;
 mod health;
@@ -51,7 +54,11 @@ mod metrics;
 mod origin;
 mod plain;
 mod proxy;
+mod query;
 mod refused;
+mod reply;
+mod rest;
+mod route;
 mod snapshots;
 
 pub use options::{Options, Timeouts};

@@ -25,29 +25,24 @@ pub(crate) mod requests;
 use std::sync::Arc;
 
 use api::service::Service;
-use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
 use tokio::task::spawn_blocking;
 use tracing::error;
 
 use crate::door::Door;
+use crate::reply::Reply;
 use exposition::Dialect;
 
 /// Scrapes at once. Each holds a thread, and a disk that stands still holds it long.
 pub(crate) const SCRAPES_MAX: usize = 2;
 
 /// `GET /metrics`.
-pub(crate) async fn scrape<S: Service>(
-    State(door): State<Arc<Door<S>>>,
-    headers: HeaderMap,
-) -> Response {
+pub(crate) async fn scrape<S: Service>(door: Arc<Door<S>>, headers: &HeaderMap) -> Reply {
     let Ok(permit) = Arc::clone(&door.scrapes).try_acquire_owned() else {
         let text = "busy: other scrapes have not ended yet";
-        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+        return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);
     };
-    let dialect = Dialect::accepted(&headers);
+    let dialect = Dialect::accepted(headers);
     // Some figures are read from the disk.
     let written = spawn_blocking(move || {
         let page = page::write(&door, dialect);
@@ -55,10 +50,10 @@ pub(crate) async fn scrape<S: Service>(
         page
     });
     match written.await {
-        Ok(page) => ([(CONTENT_TYPE, dialect.content_type())], page).into_response(),
+        Ok(page) => Reply::of(dialect.content_type(), page),
         Err(panic) => {
             error!(%panic, "read the figures");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+            Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)
         }
     }
 }

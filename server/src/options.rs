@@ -3,6 +3,7 @@
 //! The bounds that nobody sets stand beside them as constants. Zero never
 //! means "no limit": [`Options::validate`] refuses it.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::limits::{
@@ -87,6 +88,8 @@ pub struct Options {
     pub drain_notice: Duration,
     /// Origins of web pages that may write although they come from another host.
     pub allowed_origins: Vec<String>,
+    /// Where the operator's one-time code goes, if no certificate can show who that is.
+    pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node then lets requests finish.
     pub drain_time: Duration,
     /// How long a peer may take for each part of a conversation.
@@ -149,6 +152,7 @@ impl Options {
             connections_per_peer_max: CONNECTIONS_PER_PEER_DEFAULT,
             drain_notice: Duration::ZERO,
             allowed_origins: Vec::new(),
+            admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),
         }
@@ -158,6 +162,11 @@ impl Options {
     #[must_use]
     pub fn body_bytes_max(&self) -> usize {
         body_bytes_max(self.value_bytes_max)
+    }
+
+    /// The longest value that an append may make, as the log has it.
+    pub(crate) fn append_max(&self) -> u32 {
+        u32::try_from(self.value_bytes_max).unwrap_or(u32::MAX)
     }
 
     /// Checks every setting against its bounds.

@@ -16,7 +16,7 @@ const ANY: &str = "*";
 
 /// Refuses what a page of another origin sends.
 pub(crate) fn check<B>(
-    caller: Caller,
+    caller: &Caller,
     request: &Request<B>,
     allowed: &[String],
 ) -> Result<(), Refused> {
@@ -38,8 +38,7 @@ pub(crate) fn check<B>(
         return Ok(());
     }
     let text = "a web page of another origin asks; https.allowed_origins can allow it";
-    let refused = Refused::new(StatusCode::FORBIDDEN, "foreign_origin", text);
-    Err(if caller.repeats(headers) { refused.unknown() } else { refused })
+    Err(Refused::new(StatusCode::FORBIDDEN, "foreign_origin", text))
 }
 
 /// Whether a page of `origin` came from `host`.
@@ -54,16 +53,17 @@ fn is_of(origin: &str, host: &str) -> bool {
 mod tests {
     use super::*;
 
-    const DIRECT: Caller = Caller { is_proxy: false };
-    const PROXY: Caller = Caller { is_proxy: true };
+    const DIRECT: bool = false;
+    const PROXY: bool = true;
 
-    fn is_taken(caller: Caller, headers: &[(&str, &str)], allowed: &[&str]) -> bool {
+    fn is_taken(is_proxy: bool, headers: &[(&str, &str)], allowed: &[&str]) -> bool {
         let mut request = Request::post("/command");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let allowed: Vec<_> = allowed.iter().map(|origin| (*origin).to_owned()).collect();
-        check(caller, &request.body(()).unwrap(), &allowed).is_ok()
+        let caller = Caller { is_proxy, ..Caller::of([127, 0, 0, 1].into(), None) };
+        check(&caller, &request.body(()).unwrap(), &allowed).is_ok()
     }
 
     #[test]

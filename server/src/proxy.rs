@@ -4,12 +4,15 @@
 //! once. The id counts only on a connection with the proxy's certificate; otherwise a client
 //! could take the id of someone else's request.
 
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use api::RequestId;
 use api::service::OutsideId;
 use api::wire::headers::{MANY, PROXY_REPEAT, PROXY_REQUEST};
 use axum::http::HeaderMap;
-use certificates::subject;
 use certificates::subject::ROLE_PROXY;
+use certificates::{Subject, subject};
 use rustls::ServerConnection;
 
 use crate::header;
@@ -19,33 +22,37 @@ use crate::refused::Refused;
 const NAME_BYTES_MAX: usize = 128;
 
 /// Who is at the other end of a connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Caller {
     /// It has shown the proxy's certificate.
     pub(crate) is_proxy: bool,
+    /// Of the certificate that it has shown.
+    pub(crate) certificate: Option<Arc<Subject>>,
+    pub(crate) address: IpAddr,
 }
 
 impl Caller {
     /// Reads the certificate that the handshake verified, if one was shown.
-    pub(crate) fn of(session: &ServerConnection) -> Self {
-        let leaf = session.peer_certificates().and_then(<[_]>::first);
-        let role = leaf.and_then(|leaf| subject(leaf).ok()).map(|subject| subject.role);
-        Self { is_proxy: role.as_deref() == Some(ROLE_PROXY) }
+    pub(crate) fn of(address: IpAddr, session: Option<&ServerConnection>) -> Self {
+        let leaf = session.and_then(|session| session.peer_certificates()?.first());
+        let certificate = leaf.and_then(|leaf| subject(leaf).ok()).map(Arc::new);
+        let is_proxy = certificate.as_ref().is_some_and(|subject| subject.role == ROLE_PROXY);
+        Self { is_proxy, certificate, address: address.to_canonical() }
     }
 
     /// Whether it sends requests of many clients on the stream that it asks for.
-    pub(crate) fn relays(self, headers: &HeaderMap) -> bool {
+    pub(crate) fn relays(&self, headers: &HeaderMap) -> bool {
         self.is_proxy && headers.get(PROXY_REQUEST).is_some_and(|name| name == MANY)
     }
 
     /// Whether another node may have carried the request out already: the proxy
     /// passed it there, and got no answer.
-    pub(crate) fn repeats(self, headers: &HeaderMap) -> bool {
+    pub(crate) fn repeats(&self, headers: &HeaderMap) -> bool {
         self.is_proxy && headers.contains_key(PROXY_REPEAT)
     }
 
     /// The client's own id for the request, or else the proxy's.
-    pub(crate) fn outside_id(self, headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
+    pub(crate) fn outside_id(&self, headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
         if let Some(id) = header::idempotency_key(headers)? {
             return Ok(Some(id));
         }
@@ -80,10 +87,14 @@ mod tests {
 
     use super::*;
 
+    fn caller(is_proxy: bool) -> Caller {
+        Caller { is_proxy, ..Caller::of([127, 0, 0, 1].into(), None) }
+    }
+
     fn read(is_proxy: bool, name: &'static str) -> Result<Option<OutsideId>, Refused> {
         let mut headers = HeaderMap::new();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(name));
-        Caller { is_proxy }.outside_id(&headers)
+        caller(is_proxy).outside_id(&headers)
     }
 
     #[test]
@@ -94,7 +105,7 @@ mod tests {
         assert_eq!(read(true, name), Ok(Some(expected)));
         assert_eq!(read(false, name), Ok(None));
         assert_eq!(read(false, "rubbish"), Ok(None));
-        assert_eq!(Caller { is_proxy: true }.outside_id(&HeaderMap::new()), Ok(None));
+        assert_eq!(caller(true).outside_id(&HeaderMap::new()), Ok(None));
     }
 
     #[test]
@@ -113,7 +124,7 @@ mod tests {
             };
             let mut headers = HeaderMap::new();
             headers.insert(PROXY_REQUEST, name);
-            match input.decode(|_| Caller { is_proxy: true }.outside_id(&headers)) {
+            match input.decode(|_| caller(true).outside_id(&headers)) {
                 Ok(Some(OutsideId::Dated { sent_at_ms, .. })) => {
                     let name = str::from_utf8(input.bytes).unwrap();
                     let (time, unique) = name.split_once('-').unwrap();

@@ -7,16 +7,16 @@
 use std::borrow::Cow;
 
 use api::service::Failure;
-use api::{Applied, Operation, Refusal};
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+use api::{Applied, Operation, Refusal, Verdict};
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, StatusCode};
 use serde::Serialize;
 
 use crate::header;
+use crate::reply::Reply;
 
 /// Seconds after which a retry has a chance: elections take less.
-const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("1");
+const RETRY_SECONDS: &str = "1";
 
 /// Why a request has no answer, in the words of HTTP.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub(crate) struct Refused {
     /// The same request may do better later, here or at another node.
     pub(crate) retryable: bool,
     pub(crate) limit: Option<Limit>,
+    /// The right that its principal lacks.
+    pub(crate) missing: Option<&'static str>,
 }
 
 /// The bound a request broke.
@@ -52,6 +54,8 @@ struct Problem<'r> {
     limit: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     setting: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<&'static str>,
 }
 
 impl Refused {
@@ -62,7 +66,7 @@ impl Refused {
         text: impl Into<Cow<'static, str>>,
     ) -> Self {
         let (text, applied) = (text.into(), Applied::No);
-        Self { status, code, text, applied, retryable: false, limit: None }
+        Self { status, code, text, applied, retryable: false, limit: None, missing: None }
     }
 
     /// The request makes no sense.
@@ -83,11 +87,39 @@ impl Refused {
         Self { limit: Some(Limit { most, setting: Some(setting) }), ..refused }
     }
 
-    /// The value that `operation` would produce is longer than this node allows.
-    pub(crate) fn result_too_large(operation: &Operation) -> Self {
-        let sent = operation.value().map_or(0, |value| value.len());
-        let most = operation.result_bytes_max().unwrap_or(sent);
-        Self::too_large(&format!("the value would be too large: at most {most} bytes"), most)
+    /// Refuses an operation whose verdict is a failure in every dialect.
+    pub(crate) fn by_verdict(operation: &Operation, verdict: Verdict) -> Result<(), Self> {
+        let conflict = |code, text| Self::new(StatusCode::CONFLICT, code, text);
+        Err(match (verdict, operation) {
+            (Verdict::Conflict, Operation::Increment { .. }) => conflict(
+                "not_a_number",
+                "the row does not hold a whole number of 64 bits: digits and a sign, without \
+                 spaces or a line end",
+            ),
+            (Verdict::TooLarge, Operation::Increment { .. }) => {
+                conflict("overflow", "the sum would not fit a signed number of 64 bits")
+            }
+            (Verdict::Conflict, _) => Self::value_key_conflict(),
+            (Verdict::TooLarge, _) => {
+                let sent = operation.value().map_or(0, |value| value.len());
+                let most = operation.result_bytes_max().unwrap_or(sent);
+                Self::too_large(
+                    &format!("the value would be too large: at most {most} bytes"),
+                    most,
+                )
+            }
+            _ => return Ok(()),
+        })
+    }
+
+    /// Someone put other bytes under the key of this value.
+    pub(crate) fn value_key_conflict() -> Self {
+        Self::new(
+            StatusCode::CONFLICT,
+            "value_key_conflict",
+            "other bytes are stored under the key of this value: somebody put them there by key; \
+             delete that key first",
+        )
     }
 
     /// As many requests are inside as may be.
@@ -126,21 +158,28 @@ impl Refused {
     }
 
     /// The answer, in the form that the client of `request` accepts.
-    pub(crate) fn answer(&self, request: &HeaderMap) -> Response {
-        let mut response = if header::accepts(request, header::PROBLEM_JSON) {
-            ([(CONTENT_TYPE, header::PROBLEM_JSON)], self.problem()).into_response()
-        } else {
-            self.text.clone().into_response()
-        };
-        *response.status_mut() = self.status;
-        let headers = response.headers_mut();
-        headers.insert(header::APPLIED, HeaderValue::from_static(self.applied_text()));
-        headers.insert(header::ERROR, HeaderValue::from_static(self.code));
-        let later = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE];
-        if later.contains(&self.status) {
-            headers.insert(RETRY_AFTER, RETRY_SECONDS);
+    pub(crate) fn answer(&self, request: &HeaderMap) -> Reply {
+        if header::accepts(request, header::PROBLEM_JSON) {
+            return self.problem();
         }
-        response
+        self.reply(Reply::text(self.status, self.text.to_string()))
+    }
+
+    /// The answer as a problem.
+    pub(crate) fn problem(&self) -> Reply {
+        self.reply(Reply::of(header::PROBLEM_JSON, self.problem_body()))
+    }
+
+    fn reply(&self, mut reply: Reply) -> Reply {
+        (reply.status, reply.code) = (self.status, self.code);
+        let reply = reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);
+        match self.status {
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+                reply.with(RETRY_AFTER, RETRY_SECONDS)
+            }
+            StatusCode::UNAUTHORIZED => reply.with(WWW_AUTHENTICATE, "Bearer realm=\"rdb\""),
+            _ => reply,
+        }
     }
 
     /// What `Rdb-Applied` says of it.
@@ -151,7 +190,7 @@ impl Refused {
         }
     }
 
-    fn problem(&self) -> Vec<u8> {
+    fn problem_body(&self) -> Vec<u8> {
         let problem = Problem {
             r#type: "about:blank",
             title: self.status.canonical_reason().unwrap_or("Error"),
@@ -162,6 +201,7 @@ impl Refused {
             retryable: self.retryable,
             limit: self.limit.map(|limit| limit.most),
             setting: self.limit.and_then(|limit| limit.setting),
+            missing: self.missing,
         };
         serde_json::to_vec(&problem).expect("a problem is texts and numbers")
     }
@@ -197,6 +237,8 @@ fn status_of(failure: &Failure) -> (StatusCode, bool) {
         Failure::NoSuchNode { .. } | Failure::NoSuchGroup { .. } | Failure::NoSuchMap { .. } => {
             (StatusCode::NOT_FOUND, false)
         }
+        Failure::NoSuch { .. } => (StatusCode::NOT_FOUND, false),
+        Failure::RightsOff => (StatusCode::CONFLICT, false),
         Failure::BadCursor => (StatusCode::BAD_REQUEST, false),
     }
 }

@@ -12,6 +12,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use api::service::Service;
@@ -25,7 +26,8 @@ use tracing::{error, info, warn};
 use crate::admission::{ConnectionSlots, NoSlot, Slot};
 use crate::connection::ListenerContext;
 use crate::counters::Counters;
-use crate::door::{Door, Routes};
+use crate::dispatch::Routes;
+use crate::door::Door;
 use crate::expiry::Expiries;
 use crate::options::{BadOption, Options};
 use crate::tls::Tls;
@@ -97,6 +99,9 @@ impl<S: Service> Server<S> {
             drain: CancellationToken::new(),
             cut: CancellationToken::new(),
         });
+        let is_exposed =
+            listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
+        self.door.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
         let _cut_when_dropped = context.cut.clone().drop_guard();
         let connections = TaskTracker::new();
         let stop = async {
@@ -106,6 +111,7 @@ impl<S: Service> Server<S> {
         };
         tokio::select! {
             () = stop => {}
+            () = self.door.warn_of_rights() => {}
             () = self.accept(&listener, &context, &connections) => {}
         }
         drop(listener);

@@ -3,31 +3,22 @@
 //! The request only sets a flag and is answered before the work begins, so it needs no permit.
 //! Its body is ignored.
 
-use std::sync::Arc;
-
 use api::Refusal;
 use api::service::{Failure, Service};
-use axum::Json;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
 
 use crate::door::Door;
 use crate::refused::Refused;
+use crate::reply::Reply;
 
 /// `POST /v1/snapshots`.
-pub(crate) async fn ask<S: Service>(
-    State(door): State<Arc<Door<S>>>,
-    headers: HeaderMap,
-) -> Response {
+pub(crate) fn ask<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
     // A node that is told to stop promises nothing new.
     let noted = if door.draining.is_cancelled() {
         Err(Failure::Refused(Refusal::Stopping))
     } else {
         door.service.ask_snapshots()
     };
-    match noted {
-        Ok(noted) => (StatusCode::ACCEPTED, Json(noted)).into_response(),
-        Err(failure) => Refused::by_service(&failure, false).answer(&headers),
-    }
+    let noted = noted.map_err(|failure| Refused::by_service(&failure, false))?;
+    Ok(Reply::json(&noted).status(StatusCode::ACCEPTED))
 }

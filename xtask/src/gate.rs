@@ -29,7 +29,7 @@ pub(crate) fn ci(root: &Path) -> bool {
     step("fmt", &|| cargo(root, &["fmt", "--all", "--check"], &[]));
     step("tidy", &|| report("tidy", tidy::check(root)));
     step("clippy", &|| cargo(root, &CLIPPY, &[]));
-    step("test", &|| setup::run() && test(root, std::iter::empty()));
+    step("test", &|| setup::run(root) && test(root, std::iter::empty()));
     step("doc", &|| cargo(root, &DOC, &[("RUSTDOCFLAGS", "-D warnings")]));
     step("deny", &|| deny(root));
     summary(&steps)

@@ -73,8 +73,8 @@ fn main() -> ExitCode {
     let command = arguments.next();
     let done = match command.as_deref() {
         Some("ci") => gate::ci(&root),
-        Some("setup") => setup::run(),
-        Some("test") => setup::run() && gate::test(&root, arguments),
+        Some("setup") => setup::run(&root),
+        Some("test") => setup::run(&root) && gate::test(&root, arguments),
         Some("fix") => gate::fix(&root),
         Some("tidy") => report("tidy", tidy::check(&root)),
         Some("package") => match package::Plan::parse(arguments) {

@@ -2,12 +2,16 @@
 //!
 //! Those that are missing are installed from Debian's packages, after a line that names them.
 //! Where there is no `apt-get`, that line is all there is, and a person has to do it.
+//! Schemathesis, which Debian lacks, goes into a Python environment in `target`.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Directories of programs that not every user has in PATH.
 const SYSTEM: [&str; 2] = ["/usr/sbin", "/sbin"];
+
+const REQUIREMENTS: &str = "tests/cluster/schemathesis/requirements.txt";
 
 /// How one sees that something is there.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +39,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// What it is needed for, the sign of it, and Debian's package.
-const NEEDED: [(Need, Sign, &str); 14] = [
+const NEEDED: [(Need, Sign, &str); 15] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -46,6 +50,7 @@ const NEEDED: [(Need, Sign, &str); 14] = [
     (Need::Always, Sign::Program("xz"), "xz-utils"),
     // A gRPC library that is not ours, for the Python that Debian's packages are for.
     (Need::Always, Sign::Works("/usr/bin/python3", &["-c", "import grpc"]), "python3-grpcio"),
+    (Need::Always, Sign::Works("python3", &["-c", "import ensurepip"]), "python3-venv"),
     (Need::Root, Sign::Program("ip"), "iproute2"),
     (Need::Root, Sign::Program("iptables"), "iptables"),
     (Need::Root, Sign::Program("nft"), "nftables"),
@@ -56,7 +61,25 @@ const NEEDED: [(Need, Sign, &str); 14] = [
 ];
 
 /// Installs what is missing; whether everything is there then.
-pub(crate) fn run() -> bool {
+pub(crate) fn run(root: &Path) -> bool {
+    packages() && schemathesis(root)
+}
+
+fn schemathesis(root: &Path) -> bool {
+    let (place, wanted) = (root.join("target/schemathesis"), root.join(REQUIREMENTS));
+    let installed = place.join("requirements.txt");
+    if fs::read(&installed).is_ok_and(|it| fs::read(&wanted).is_ok_and(|wanted| it == wanted)) {
+        return true;
+    }
+    println!("installing Schemathesis into {}", place.display());
+    let succeeds = |command: &mut Command| command.status().is_ok_and(|status| status.success());
+    let pip = ["install", "--quiet", "--disable-pip-version-check", "--requirement"];
+    succeeds(Command::new("python3").args(["-m", "venv"]).arg(&place))
+        && succeeds(Command::new(place.join("bin/pip")).args(pip).arg(&wanted))
+        && fs::copy(wanted, installed).is_ok()
+}
+
+fn packages() -> bool {
     let user = Command::new("id").arg("-u").output();
     let is_root = user.is_ok_and(|output| output.stdout.starts_with(b"0"));
     let has_engine = works("docker", &["version"]);

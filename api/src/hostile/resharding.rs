@@ -83,7 +83,7 @@ fn the_entries_of_level_two_never_change() {
         assert_eq!(payload.decode(), Ok((7, content)));
     }
     for (operation, json) in decisions().into_iter().zip(DECISIONS) {
-        let form = MetaCommand { header: Header::sample(), operation }.encode();
+        let form = MetaCommand { header: Header::sample(), operation, actor: None }.encode();
         let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(form[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }

@@ -20,6 +20,8 @@ pub enum Change {
     Raise,
     /// Raises it to 2.
     RaiseToReshard,
+    /// Raises it to 3.
+    RaiseToRights,
     /// Changes settings.
     Set(Vec<Setting>),
     /// Gives a node the next id, unless its incarnation has one.
@@ -91,6 +93,10 @@ impl Topology {
             Change::Raise => Ok(()),
             Change::RaiseToReshard => {
                 next.level = next.level.max(crate::reshard::LEVEL);
+                Ok(())
+            }
+            Change::RaiseToRights => {
+                next.level = next.level.max(crate::rights::LEVEL);
                 Ok(())
             }
             Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),

@@ -1,4 +1,4 @@
-//! Headers: those that the proxy adds, and a compact text form for the gateway's stream.
+//! Headers: those that several crates name, and a compact text form for the gateway's stream.
 
 use bytes::Bytes;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
@@ -14,6 +14,18 @@ pub const PROXY_HOST: HeaderName = HeaderName::from_static("rdb-proxy-host");
 
 /// There if the proxy has passed the request to a node before, which may have carried it out.
 pub const PROXY_REPEAT: HeaderName = HeaderName::from_static("rdb-proxy-repeat");
+
+/// The address of the proxy's client.
+pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// The common name in the certificate that the proxy has verified, percent-encoded.
+pub const FORWARDED_NAME: HeaderName = HeaderName::from_static("x-forwarded-client-name");
+
+/// Its organizational unit, likewise.
+pub const FORWARDED_ROLE: HeaderName = HeaderName::from_static("x-forwarded-client-role");
+
+/// The one-time code with which the operator switches rights on.
+pub const ADMIN_CODE: HeaderName = HeaderName::from_static("rdb-admin-code");
 
 /// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");

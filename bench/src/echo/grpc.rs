@@ -70,6 +70,13 @@ impl Kv for Echo {
         Err(not_echoed())
     }
 
+    async fn increment(
+        &self,
+        _: Request<kv::IncrementRequest>,
+    ) -> Result<Response<kv::WriteResponse>, Status> {
+        Err(not_echoed())
+    }
+
     async fn range(
         &self,
         _: Request<kv::RangeRequest>,

@@ -13,14 +13,16 @@ use api::Applied;
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::stream_answer::Result as Answered;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Endpoint;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::attempt::Failed;
+use crate::builder::Settings;
 use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
 use crate::stream::order::{Order, Troubles};
 use crate::trace::{Step, Trace};
@@ -53,6 +55,7 @@ pub(super) struct Driver {
     troubles: Arc<Troubles>,
     /// What nodes call this client, on whichever connection.
     name: AsciiMetadataValue,
+    bearer: Option<HeaderValue>,
     /// The last number that was given to a call.
     sequence: u64,
     open: BTreeMap<u64, Open>,
@@ -84,8 +87,7 @@ impl Driver {
     pub(super) fn new(
         endpoints: Vec<Endpoint>,
         orders: mpsc::Receiver<Order>,
-        policy: Policy,
-        trace: Trace,
+        Settings { policy, trace, bearer, .. }: Settings,
         troubles: Arc<Troubles>,
     ) -> Self {
         let name = format!("{:032x}", rand::random::<u128>());
@@ -101,6 +103,7 @@ impl Driver {
             trace,
             troubles,
             name,
+            bearer,
             sequence: 0,
             open: BTreeMap::new(),
             unsent: VecDeque::new(),
@@ -127,6 +130,7 @@ impl Driver {
                 Err(status) => {
                     failures += 1;
                     self.lost("unreachable", &status);
+                    self.end_if_denied(&status);
                 }
             }
             self.current = self.current.wrapping_add(1);
@@ -149,6 +153,7 @@ impl Driver {
         let (outbox, requests) = mpsc::channel(BATCHES_WAITING);
         let mut request = Request::new(ReceiverStream::new(requests));
         request.metadata_mut().insert("rdb-client", self.name.clone());
+        request.metadata_mut().as_mut().extend(self.bearer.clone().map(|it| (AUTHORIZATION, it)));
         let mut client = KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let greeting = async {
             let mut inbox = client.stream(request).await?.into_inner();
@@ -249,7 +254,7 @@ impl Driver {
     fn refused(&mut self, sequence: u64, mut open: Open, refused: kv::Refused) -> bool {
         let kv::Refused { code, message, unknown, retryable, status } = refused;
         let applied = if unknown && open.order.writes() { Applied::Unknown } else { Applied::No };
-        let trouble = Trouble::refused(applied, code == "busy", retryable);
+        let trouble = Trouble::refused(applied, status == 429, retryable);
         open.refusals += 1;
         open.unknown |= applied == Applied::Unknown;
         let remaining = open.order.deadline.saturating_duration_since(Instant::now());
@@ -268,6 +273,21 @@ impl Driver {
         self.open.insert(sequence, open);
         self.later.insert((Instant::now() + pause, sequence));
         matches!(trouble, Trouble::Busy)
+    }
+
+    /// Fails all open calls if a node does not let this client in: the others would not either.
+    fn end_if_denied(&mut self, denial: &Status) {
+        let status = match denial.code() {
+            Code::Unauthenticated => 401,
+            Code::PermissionDenied => 403,
+            _ => return,
+        };
+        let code = denial.metadata().get("rdb-code").and_then(|code| code.to_str().ok());
+        let failed =
+            Failed::new(Trouble::Final(Applied::No), code.unwrap_or_default(), denial.message());
+        for Open { order, unknown, .. } in std::mem::take(&mut self.open).into_values() {
+            order.answer(Err(Failed { status, ..failed.clone() }.into_error(unknown)));
+        }
     }
 
     /// Notes why the connection is gone, or did not come about.

@@ -107,7 +107,7 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refuse
     let added = client.order(&Order::AddGroup { replicas: None }, false).await;
     assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
     let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
-    assert_eq!(cluster.fake.last_call.lock().unwrap().request_id, Some(id));
+    assert_eq!(cluster.fake.last_call.lock().clone().unwrap().request_id, Some(id));
 }
 
 #[tokio::test]

@@ -24,6 +24,9 @@ use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
 use crate::runtime::{self, StopSignals};
 
+/// In the data directory of a node that verifies no client's certificate.
+const ADMIN_CODE_FILE: &str = "admin-code";
+
 /// Runs the node until SIGTERM or SIGINT, or until it must stop by itself.
 #[must_use]
 pub fn run(config: Config) -> Exit {
@@ -83,6 +86,9 @@ async fn serve(config: Config) -> Result<(), Failure> {
     options.connections_max = descriptors::connections(options.connections_max)?;
     // Behind a proxy, all clients come from one address.
     options.connections_per_peer_max = options.connections_max;
+    if config.https.tls.as_ref().is_none_or(|tls| tls.authorities.is_none()) {
+        options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
+    }
     let server = Server::new(Arc::clone(&router), options)
         .map_err(|error| Failure::usage(format!("setting not possible: {error}")))?;
     node.start(router);

@@ -21,10 +21,15 @@ use server::{Options, Server};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-fn self_signed(path: &Path) -> Files {
+fn self_signed(folder: &Path) -> Files {
+    fs::create_dir(folder).unwrap();
+    let path = &folder.join("ca.crt");
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     fs::write(path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+    for operators in ["admin.crt", "admin.key"] {
+        fs::copy(path, path.with_file_name(operators)).unwrap();
+    }
     Files { chain: path.into(), key: path.into(), authorities: Some(path.into()) }
 }
 
@@ -33,7 +38,11 @@ async fn only_a_trusted_node_that_answers_gives_a_status() {
     let dir = tempfile::tempdir().unwrap();
     let [own, foreign] = ["own", "foreign"].map(|name| self_signed(&dir.path().join(name)));
     // Longer than one TLS record.
-    let status = Status { reason: Some("x".repeat(100_000)), ..Status::default() };
+    let status = Status {
+        reason: Some("x".repeat(100_000)),
+        auth: Some(<_>::default()),
+        ..Status::default()
+    };
     let node = Arc::new(fake::Fake::default());
     *node.known.lock() = Some(status.clone());
     let server = Server::new(node, Options::new("a".to_owned())).unwrap();

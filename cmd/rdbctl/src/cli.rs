@@ -2,9 +2,10 @@
 //!
 //! * [`target`] has the flags of every verb.
 //! * [`data`] reads and writes rows, [`cluster`] looks at nodes and groups,
-//!   [`change`] and [`sharding`] change them, [`tool`] needs no cluster at all.
+//!   [`change`] and [`sharding`] change them, [`auth`] the rights; [`tool`] needs no cluster.
 //! * [`value`] parses durations, addresses and other values of flags.
 
+pub mod auth;
 pub mod change;
 pub mod cluster;
 pub mod data;
@@ -15,6 +16,7 @@ pub mod value;
 
 use clap::{Parser, Subcommand};
 
+pub use auth::AuthVerb;
 pub use change::{ChangeFlags, NodeVerb, SettingsVerb};
 pub use cluster::{
     Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, Watch, WorkloadKind,
@@ -36,6 +38,7 @@ Examples:
   rdbctl status                            how the cluster is, on one screen
   rdbctl node drain db3                    moves its replicas to other nodes
   rdbctl group add                         one more group, which takes its share of the shards
+  rdbctl auth token create --role app      a token, to be given as RDBCTL_TOKEN
   rdbctl status -e db1:8080 --cacert ca.crt
 
 Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
@@ -44,7 +47,7 @@ of those nodes. `rdbctl config` shows what is used.
 
 A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
 
-/// Reads and writes rows of an rdb cluster, shows how it is, and changes its nodes and groups.
+/// Reads and writes rows of an rdb cluster, and shows and changes its nodes, groups and rights.
 #[derive(Debug, Parser)]
 #[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
 pub struct Cli {
@@ -65,6 +68,15 @@ pub enum Verb {
     /// With the cluster.
     #[command(flatten)]
     Cluster(ClusterVerb),
+    /// Say who may do what: roles, tokens and certificates.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  export RDBCTL_TOKEN=$(rdbctl auth enable --closed --cert admin.crt --key admin.key)
+  rdbctl auth role put app --on users --allow read,write
+  rdbctl auth token create --role app --ttl 30d"
+    )]
+    Auth(AuthVerb),
     /// Without a cluster.
     #[command(flatten)]
     Tool(ToolVerb),
@@ -75,7 +87,7 @@ impl Verb {
     pub fn values_mut(&mut self) -> Vec<&mut String> {
         match self {
             Self::Data(verb) => verb.values_mut(),
-            Self::Cluster(_) | Self::Tool(_) => Vec::new(),
+            Self::Cluster(_) | Self::Auth(_) | Self::Tool(_) => Vec::new(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Connect: builds the client from the global flags.
 
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
 use client::{Client, Step};
 
@@ -10,6 +10,9 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output;
 use crate::sheet::visible;
+
+/// Has the token. It is no flag, since anybody on the machine can read those.
+pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 
 /// A client for what the flags name.
 pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
@@ -22,6 +25,12 @@ pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
         let hint = "--cert and --key, or RDBCTL_CERT and RDBCTL_KEY, name your own certificate";
         builder = builder.identity_pem(read(cert, hint)?, read(key, hint)?);
     }
+    if let Some(path) = &target.token_file {
+        builder =
+            builder.token(&secret(path, "--token-file names a file with nothing but a token")?);
+    } else if let Some(token) = token_of_environment() {
+        builder = builder.token(&token);
+    }
     if target.insecure_skip_verify {
         output::note("warning: nobody's certificate is verified; do not send secrets");
         builder = builder.insecure_skip_verify();
@@ -32,6 +41,22 @@ pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
     builder.build().map_err(|error| {
         usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
     })
+}
+
+/// An empty variable is like none.
+pub(crate) fn token_of_environment() -> Option<String> {
+    let token = env::var_os(TOKEN_VARIABLE)?.to_string_lossy().into_owned();
+    Some(token).filter(|token| !token.trim().is_empty())
+}
+
+/// The one word in a file, without the byte order mark and the line end that editors add.
+pub(crate) fn secret(path: &Path, hint: &str) -> Result<String, Failure> {
+    let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
+    let word = text.trim_start_matches('\u{feff}').trim();
+    if word.is_empty() || !word.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(usage(format!("{} does not hold one word in UTF-8", path.display()), hint));
+    }
+    Ok(word.to_owned())
 }
 
 fn trace_line(step: Step<'_>) -> String {
@@ -52,7 +77,7 @@ fn read(path: &Path, hint: &str) -> Result<Vec<u8>, Failure> {
     fs::read(path).map_err(|error| usage(format!("read {}: {error}", path.display()), hint))
 }
 
-fn usage(message: String, hint: &str) -> Failure {
+pub(crate) fn usage(message: String, hint: &str) -> Failure {
     Failure { exit: Exit::Usage, message, hint: hint.to_owned() }
 }
 

@@ -128,6 +128,19 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
         "upgrade_pending" => (Exit::Conflict, "nothing changed; ask again after the upgrade"),
+        "unauthenticated" | "unknown_token" | "token_expired" | "too_many_guesses" => (
+            Exit::Denied,
+            "RDBCTL_TOKEN or --token-file gives a token, --cert and --key a certificate",
+        ),
+        "wrong_code" => (Exit::Denied, "--endpoints must have the node whose code it is"),
+        "forbidden" => (Exit::Denied, "an administrator gives rights with `rdbctl auth role put`"),
+        "rights_off" => (Exit::Conflict, "`rdbctl auth enable --help` has examples"),
+        "not_found" => {
+            (Exit::NotFound, "`rdbctl auth role list`, `token list` and `cert list` help")
+        }
+        "not_a_number" | "overflow" => {
+            (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")
+        }
         "not_text" => (Exit::Failure, "read it by the interface that wrote it"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor"),
         "idempotency_key_reused" => {
@@ -151,6 +164,7 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
             "does a node run there? --endpoints or RDBCTL_ENDPOINTS lists the nodes",
         ),
         "busy" => (Exit::Limit, "the cluster has all it can do: try again later"),
+        "rate_limited" | "over_share" => (Exit::Limit, "`rdbctl auth role get` shows the limits"),
         "shard_moving" => (Exit::Unavailable, SEE_MOVES),
         "indexing" => (Exit::Unavailable, "the work goes on: try again later"),
         "no_answer" if message.contains("CertificateRequired") => {

@@ -7,8 +7,9 @@
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
 //! * [`run`] makes the calls; with [`mod@bench`] it makes many.
 //! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
-//!   [`sharding`], [`change`] and [`settings`] turn answers into text, with sheets ([`sheet`]) and
-//!   sizes ([`size`]); [`failure`] turns errors into a message, a hint and a code of [`exit`].
+//!   [`sharding`], [`change`], [`rights`] and [`settings`] turn answers into text, with sheets
+//!   ([`sheet`]) and sizes ([`size`]); [`failure`] turns errors into a message, a hint and a code
+//!   of [`exit`].
 //!
 //! # Not here
 //!
@@ -29,6 +30,7 @@ pub mod location;
 pub mod manual;
 mod output;
 pub mod overview;
+pub mod rights;
 pub mod rows;
 pub mod run;
 pub mod settings;

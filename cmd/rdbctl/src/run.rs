@@ -1,5 +1,6 @@
 //! Run: does what the command line says.
 
+mod auth;
 mod bench;
 mod change;
 mod cluster;
@@ -95,7 +96,10 @@ fn undelivered(error: io::Error) -> Failure {
 fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
     input::resolve(cli.verb.values_mut(), &mut io::stdin().lock())?;
     let Cli { mut target, verb } = cli;
-    if matches!(verb, Verb::Data(_) | Verb::Cluster(_) | Verb::Tool(ToolVerb::Config)) {
+    if matches!(
+        verb,
+        Verb::Data(_) | Verb::Cluster(_) | Verb::Auth(_) | Verb::Tool(ToolVerb::Config)
+    ) {
         let given = matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
         dev::discover(&mut target, given);
     }
@@ -108,6 +112,7 @@ fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
             block_on(data::perform(&contact, &verb))
         }
         Verb::Cluster(verb) => block_on(cluster::perform(&Contact::new(&target)?, &verb)),
+        Verb::Auth(verb) => block_on(auth::perform(&Contact::new(&target)?, &verb)),
         Verb::Tool(verb) => tool(&verb, &target, matches),
     }
 }

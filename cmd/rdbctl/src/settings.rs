@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use serde_json::json;
 
 use crate::cli::{Form, Target, value};
+use crate::connect::{TOKEN_VARIABLE, token_of_environment};
 use crate::dev;
 use crate::sheet::{Sheet, or_dash};
 
@@ -24,6 +25,7 @@ pub fn render(target: &Target, matches: &ArgMatches, form: Form) -> String {
         ("cacert", "cacert", Some("RDBCTL_CACERT"), path(&target.cacert)),
         ("cert", "client_cert", Some("RDBCTL_CERT"), path(&target.cert)),
         ("key", "client_key", Some("RDBCTL_KEY"), path(&target.key)),
+        ("token-file", "token_file", Some("RDBCTL_TOKEN_FILE"), path(&target.token_file)),
         ("insecure-skip-verify", "insecure_skip_verify", None, said(target.insecure_skip_verify)),
         ("timeout", "timeout", Some("RDBCTL_TIMEOUT"), Some(timeout)),
         ("output", "output", None, output),
@@ -38,6 +40,11 @@ pub fn render(target: &Target, matches: &ArgMatches, form: Form) -> String {
         };
         objects.push(json!({"setting": name, "value": value, "origin": origin}));
         sheet.add([name.to_owned(), or_dash(value), origin]);
+    }
+    if target.token_file.is_none() && token_of_environment().is_some() {
+        let (value, origin) = ("(not shown)", format!("environment {TOKEN_VARIABLE}"));
+        objects.push(json!({"setting": "token", "value": value, "origin": origin}));
+        sheet.add(["token".to_owned(), value.to_owned(), origin]);
     }
     sheet.render(form, || objects)
 }

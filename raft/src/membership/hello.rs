@@ -63,6 +63,8 @@ impl Founding for Greeting {
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
         hello.slow_disk = node.has_slow_disk();
         hello.machine.clone_from(&node.machine);
+        let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
+        hello.rights_version = meta.map_or(0, |meta| meta.rights.version());
         // Only members have a generation. Release 0.1.0 does not name its cluster.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
         let is_member = caller.generation > 0 && shown != hello.name;
@@ -196,7 +198,7 @@ impl Node {
     }
 
     /// Says hello to one node, and notes what it answers. An answer in another name is none.
-    pub(super) async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
+    pub(crate) async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();
         let request = peer::HelloRequest {

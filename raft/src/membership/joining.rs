@@ -14,7 +14,8 @@ use bytes::Bytes;
 use failpoints::CrashPoint;
 
 use api::limits::NODES_MAX;
-use api::service::Failure;
+use api::rights::audit::Actor;
+use api::service::{Call, Failure};
 use api::topology::{self, Change, State, Topology};
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
@@ -142,7 +143,10 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
             member.peer
         ));
     }
-    if router.change(cluster, change).await.map_err(no_majority)? {
+    let (principal, address) = (format!("node:{name}"), member.peer.clone());
+    let actor = Actor { principal, address, node: node.options.name.clone() };
+    let call = Call { actor: topology.has_rights.then(|| actor.into()), ..OWN_CALL };
+    if router.change_as(cluster, call, change).await.map_err(no_majority)? {
         tracing::info!(name, address = member.peer, "registered a node");
         CrashPoint::NodeRegistered.reached();
     }

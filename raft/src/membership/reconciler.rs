@@ -117,7 +117,7 @@ impl Reconciler {
             return Ok(());
         }
         if peers.values().all(|peer| level(peer) >= LEVEL) {
-            self.tell_meta(MetaOperation::Change(Change::RaiseToReshard)).await?;
+            self.tell_meta(MetaOperation::Change(Change::RaiseToRights)).await?;
         }
         let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
         let settings = replicas.map(Setting::Replicas).into_iter();

@@ -36,6 +36,7 @@ use tokio_util::task::TaskTracker;
 
 use api::cluster::Settings;
 use api::figures::ScrubFigures;
+use api::limits::SCANS_MAX;
 use api::service::Check;
 use api::snapshot::Noted;
 use api::topology::State;
@@ -51,13 +52,11 @@ use crate::node::maps::Maps;
 use crate::node::opening::Opened;
 use crate::node::space::Space;
 use crate::node::storage::{Storage, StorageOptions};
+use crate::rights::Upkeep;
 use crate::snapshot::asked::Asked;
 use crate::transport::Transport;
 use crate::transport::peers::Peers;
 use crate::transport::switchboard::Switchboard;
-
-/// Scans at once on one node. Beyond: busy.
-const SCANS_MAX: usize = 16;
 
 /// What a node is told at its start.
 #[derive(Clone, Debug)]
@@ -141,6 +140,7 @@ pub struct Node {
     pub(crate) sizes: Mutex<sizes::Sizes>,
     /// When its disk was last found much slower than those of the others.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
+    pub(crate) rights: Upkeep,
     asked: Arc<Asked>,
     scrubbed: Mutex<ScrubFigures>,
     pub(crate) switchboard: Arc<Switchboard>,
@@ -180,6 +180,7 @@ impl Node {
             space: Arc::new(space),
             sizes: Mutex::default(),
             slow_at: Mutex::default(),
+            rights: Upkeep::default(),
             asked: Arc::default(),
             scrubbed: Mutex::default(),
             switchboard: Arc::default(),

@@ -37,6 +37,7 @@ impl Node {
             nodes: self.nodes(),
             groups,
             cluster: member.map(|cluster| overview::of(self, cluster)),
+            auth: None,
         }
     }
 

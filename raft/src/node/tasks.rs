@@ -23,6 +23,7 @@ use crate::placement::keeper::Keeper;
 use crate::placement::{leaders, overview, planner};
 use crate::request::remote;
 use crate::request::router::Router;
+use crate::rights;
 use crate::sharding::Mover;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
@@ -156,7 +157,8 @@ impl Node {
             }
         };
         let planner = planner::run(&router, &cluster);
-        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster));
+        let rights = Box::pin(rights::run(&router, &cluster));
+        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), rights);
     }
 
     /// Feeds the view from the meta group.
@@ -177,6 +179,7 @@ impl Node {
         }
         // Before the founding is applied, nobody knows who owns a shard.
         if let Some(mut meta) = group.store.meta() {
+            self.rights.caught_up(Instant::now());
             drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
             // All founders vote at first; `cluster.replicas` may ask for fewer.
             let (state, until) = (Arc::clone(&meta.borrow()), Instant::now() + PATIENCE);

@@ -28,8 +28,8 @@ use std::time::Duration;
 
 use api::limits::REQUEST_TIMEOUT_DEFAULT;
 use api::service::{Call, Failure};
-use api::topology::{Change, Topology};
-use api::{MetaOperation, Verdict};
+use api::topology::{Change, LEVEL, Topology};
+use api::{GroupId, MetaOperation, Refusal, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
@@ -38,7 +38,7 @@ use crate::request::router::Router;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A call of the node's own.
-pub(crate) const OWN_CALL: Call = Call { request_id: None, timeout: REQUEST_TIMEOUT_DEFAULT };
+pub(crate) const OWN_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
 
 /// Takes steps for ever. A step returns whether there may be another. While the loop `rests`,
 /// only a new view can bring one.
@@ -75,11 +75,39 @@ impl Router {
         Ok(cluster.topology())
     }
 
+    /// Returns once every node is bound to read all that this build writes. Changes nothing else.
+    pub(crate) async fn raise_level(
+        &self,
+        cluster: &Cluster,
+        time: Duration,
+    ) -> Result<(), Failure> {
+        if cluster.topology().level >= LEVEL {
+            return Ok(());
+        }
+        let nodes = cluster.outdated(LEVEL);
+        if !nodes.is_empty() {
+            return Err(Failure::UpgradePending { nodes });
+        }
+        let raise = MetaOperation::Change(Change::RaiseToRights);
+        let raised = self.meta_write(cluster, Call::within(time), raise).await;
+        // Whatever became of it, the caller's own request has not begun.
+        raised.map(drop).map_err(|_| Refusal::NoLeader { group: GroupId::META }.into())
+    }
+
     /// Proposes a change of the node's own, and waits until the view shows what came of it.
     /// Returns whether it was made.
     pub(crate) async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, Failure> {
-        let (outcome, _) =
-            self.meta_write(cluster, OWN_CALL, MetaOperation::Change(change)).await?;
+        self.change_as(cluster, OWN_CALL, change).await
+    }
+
+    /// The same for a change that somebody else asks for.
+    pub(crate) async fn change_as(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+        change: Change,
+    ) -> Result<bool, Failure> {
+        let (outcome, _) = self.meta_write(cluster, call, MetaOperation::Change(change)).await?;
         self.topology(cluster, OWN_CALL).await?;
         Ok(outcome.verdict == Verdict::Done)
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use api::cluster::{Order, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, Failure};
-use api::topology::{Change, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
+use api::topology::{Change, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
 use super::health::Health;
@@ -26,7 +26,7 @@ impl Router {
         dry_run: bool,
     ) -> Result<Plan, Failure> {
         let (cluster, begun) = (self.node.cluster()?, Instant::now());
-        let mut topology = Topology::clone(&*self.topology(&cluster, call).await?);
+        let mut topology = Topology::clone(&*self.topology(&cluster, call.clone()).await?);
         // A node that was killed a moment ago counts as dead.
         self.node.greet_all().await;
         let health = self.node.health(&cluster, &topology);
@@ -71,7 +71,7 @@ async fn balance(
     health: &Health,
     dry_run: bool,
 ) -> Result<Plan, Failure> {
-    let nodes = cluster.outdated(LEVEL);
+    let nodes = cluster.outdated(api::reshard::LEVEL);
     if !nodes.is_empty() {
         return Err(Failure::UpgradePending { nodes });
     }

@@ -28,7 +28,11 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
         return Ok(false);
     }
     let topology = cluster.topology();
-    for (level, raise) in [(LEVEL, Change::RaiseToReshard), (NODES_LEVEL, Change::Raise)] {
+    for (level, raise) in [
+        (LEVEL, Change::RaiseToRights),
+        (api::reshard::LEVEL, Change::RaiseToReshard),
+        (NODES_LEVEL, Change::Raise),
+    ] {
         if topology.level < level && cluster.outdated(level).is_empty() {
             return router.change(cluster, raise).await;
         }

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use api::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
+use api::rights::audit::Actor;
 use api::service::{Call, Failure, OutsideId};
 use api::{
     Answer, Applied, CollectionId, Fingerprint, GroupId, Header, Outcome, Refusal, Rejection,
@@ -69,6 +70,9 @@ pub(super) struct Attempts {
     id: RequestId,
     /// Another id that it may have run under. Attempts only look that up, until it is known.
     alias: Option<RequestId>,
+    /// Other clients may have used that id for requests of their own.
+    is_alias_shared: bool,
+    pub(super) actor: Option<Arc<Actor>>,
     class: RequestClass,
     /// Its id came with it, so that other nodes may have had it before.
     is_from_outside: bool,
@@ -93,6 +97,14 @@ impl Attempts {
                 (id, alias) = ids.upgrade.ids(id, verbatim);
                 (id, RequestClass::Client, None)
             }
+            Some(OutsideId::Renamed { id, former, sent_at_ms }) => {
+                alias = Some(former);
+                (
+                    id,
+                    sent_at_ms.map_or(RequestClass::Client, |_| RequestClass::Internal),
+                    sent_at_ms,
+                )
+            }
             Some(OutsideId::Client(id)) => (id, RequestClass::Client, None),
             Some(OutsideId::Dated { id, sent_at_ms }) => {
                 (id, RequestClass::Internal, Some(sent_at_ms))
@@ -100,9 +112,19 @@ impl Attempts {
             None => (ids.next(), RequestClass::Internal, None),
         };
         let started = Instant::now();
-        let deadline = started + call.timeout;
-        let (ambiguous, last) = (false, None);
-        Self { id, alias, class, is_from_outside, sent_at_ms, started, deadline, ambiguous, last }
+        Self {
+            id,
+            alias,
+            is_alias_shared: matches!(call.request_id, Some(OutsideId::Renamed { .. })),
+            actor: call.actor,
+            class,
+            is_from_outside,
+            sent_at_ms,
+            started,
+            deadline: started + call.timeout,
+            ambiguous: false,
+            last: None,
+        }
     }
 
     /// The time that is left.
@@ -279,6 +301,11 @@ pub(super) async fn attempt(
     };
     match answer {
         Some(Answer::Executed { outcome, replay }) => Ok(Tried::Executed { outcome, replay }),
+        Some(Answer::Rejected(Rejection::IdReused))
+            if attempts.is_alias_shared && attempts.alias.take().is_some() =>
+        {
+            Ok(Tried::New)
+        }
         Some(Answer::Rejected(rejection)) => {
             if let Rejection::Stale { group_time_ms } | Rejection::FromFuture { group_time_ms } =
                 rejection
@@ -336,7 +363,7 @@ mod tests {
     const GROUP: GroupId = GroupId(7);
 
     fn begun() -> Attempts {
-        let call = Call { request_id: None, timeout: Duration::from_secs(5) };
+        let call = Call::within(Duration::from_secs(5));
         Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
     }
 
@@ -416,7 +443,7 @@ mod tests {
         let sent = |sent_at_ms| {
             let id = RequestId::from_proxy(b"r");
             let request_id = Some(OutsideId::Dated { id, sent_at_ms });
-            let call = Call { request_id, timeout: Duration::from_secs(5) };
+            let call = Call { request_id, ..Call::within(Duration::from_secs(5)) };
             Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
         };
         for taken in [now_ms, now_ms - 30_000, now_ms + 5_000] {
@@ -436,7 +463,7 @@ mod tests {
     fn u4_a_request_from_the_proxy_keeps_its_age() {
         let request_id =
             Some(OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 });
-        let call = Call { request_id, timeout: Duration::from_secs(5) };
+        let call = Call { request_id, ..Call::within(Duration::from_secs(5)) };
         let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
         assert_eq!(attempts.issue_time(70_000, 1_000), 69_900);
         assert_eq!(attempts.issue_time(70_000, 800), 70_000);
@@ -449,7 +476,7 @@ mod tests {
     fn u5_an_id_from_outside_that_is_too_old_is_not_made_younger() {
         let dated = OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 };
         for id in [dated, OutsideId::Client(RequestId::from_idempotency_key(b"r"))] {
-            let call = Call { request_id: Some(id), timeout: Duration::from_secs(5) };
+            let call = Call { request_id: Some(id), ..Call::within(Duration::from_secs(5)) };
             let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
             let stale = || Rejection::Stale { group_time_ms: 3_600_000 };
             assert!(matches!(rejected(stale(), true, &attempts), Err(Failure::IdExpired)));
@@ -460,7 +487,7 @@ mod tests {
 
     #[test]
     fn u4_a_request_whose_time_is_up_is_not_tried() {
-        let call = Call { request_id: None, timeout: Duration::ZERO };
+        let call = Call::within(Duration::ZERO);
         let late = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
         assert!(late.in_time(GROUP, 0).is_err());
     }

@@ -55,7 +55,9 @@ pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
 #[must_use]
 pub fn read(text: &str, collection: CollectionId, range: &Range) -> Option<Place> {
     let form = Bytes::from(hex::decode(text).ok()?);
-    parse(form, scan_hash(collection, range)).ok()
+    let place = parse(form, scan_hash(collection, range)).ok()?;
+    // Anybody can make one up. With a version it has the named row read, whatever the range.
+    (range.is_by_value() || place.version.is_none()).then_some(place)
 }
 
 fn parse(form: Bytes, expected: u64) -> Result<Place, Malformed> {

@@ -22,6 +22,8 @@ use tokio::time::Instant;
 
 use api::cluster::{Map, Moves, Order, Plan};
 use api::figures::Figures;
+use api::rights::audit::Record;
+use api::rights::{self, Changed, Enforcement, Rights, TokenId};
 use api::service::{
     Call, Consistency, Failure, Found, Get, Page, Ran, Route, Scan, Service, Write, Written,
 };
@@ -140,7 +142,7 @@ impl Router {
         // The inner request has an id of its own: the collection may be made by
         // anyone, and making it twice is making it once.
         let operation = MetaOperation::CreateCollection { name: name.to_owned() };
-        let call = Call { request_id: None, timeout: attempts.left() };
+        let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
         let (outcome, _) = self.meta_write(cluster, call, operation).await?;
         match outcome.verdict {
             Verdict::TooLarge => Err(too_many_collections()),
@@ -266,6 +268,7 @@ impl Router {
             let command = MetaCommand {
                 header: header(&attempts, issued, fingerprint, ShardId(0), CollectionId(0)),
                 operation: operation.clone(),
+                actor: attempts.actor.as_deref().cloned(),
             };
             match attempt(meta, command.encode(), (issued, wall_ms), &mut attempts).await? {
                 Tried::Executed { outcome, replay } => return Ok((outcome, replay)),
@@ -294,7 +297,7 @@ impl Router {
         if cluster.meta()?.is_indexed(name) {
             return Ok(());
         }
-        let call = Call { request_id: None, timeout: attempts.left() };
+        let call = Call::within(attempts.left());
         let operation = MetaOperation::IndexValues { collection };
         let (outcome, _) = self.meta_write(cluster, call, operation).await?;
         if outcome.verdict == Verdict::Done {
@@ -348,7 +351,11 @@ impl Router {
 impl Service for Router {
     async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
         let cluster = self.node.cluster()?;
-        self.run(&cluster, &write, &mut self.attempts(call)).await
+        let mut attempts = self.attempts(call);
+        if write.operation.level() > 0 {
+            Box::pin(self.raise_level(&cluster, attempts.left())).await?;
+        }
+        self.run(&cluster, &write, &mut attempts).await
     }
 
     async fn get(&self, call: Call, get: Get) -> Result<Found, Failure> {
@@ -389,7 +396,7 @@ impl Service for Router {
 
     async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
         let cluster = self.node.cluster()?;
-        let started = Instant::now();
+        let (started, timeout) = (Instant::now(), call.timeout);
         let operation = MetaOperation::BeginDrop { name };
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         if outcome.verdict == Verdict::NotFound {
@@ -398,8 +405,8 @@ impl Service for Router {
         // From here on the drop goes on whatever happens to this request.
         let dropping = collection_of(&outcome);
         let unknown = || Refusal::Unknown { group: GroupId::META, waited: started.elapsed() };
-        let left = call.timeout.saturating_sub(started.elapsed());
-        let mut attempts = self.attempts(Call { request_id: None, timeout: left });
+        let left = timeout.saturating_sub(started.elapsed());
+        let mut attempts = self.attempts(Call::within(left));
         // This node may not have seen the drop begin yet.
         let meta = &cluster.access(GroupId::META)?;
         self.linearize(meta, &mut attempts).await.map_err(|_| unknown())?;
@@ -433,6 +440,26 @@ impl Service for Router {
 
     async fn moves(&self, call: Call) -> Result<Moves, Failure> {
         self.read_moves(call).await
+    }
+
+    async fn change_rights(&self, call: Call, change: rights::Change) -> Result<Changed, Failure> {
+        self.order_rights(call, change).await
+    }
+
+    async fn rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
+        self.read_rights(call).await
+    }
+
+    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
+        self.read_audit(call, after).await
+    }
+
+    fn enforcement(&self) -> Enforcement {
+        self.node.enforcement()
+    }
+
+    fn note_use(&self, token: TokenId) {
+        self.node.rights.note_use(token);
     }
 
     fn ask_snapshots(&self) -> Result<Noted, Failure> {

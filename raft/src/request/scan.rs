@@ -72,6 +72,18 @@ impl Router {
         if begin.is_certain(&page) { Ok(Some(page)) } else { Err(Failure::BadCursor) }
     }
 
+    /// Reads many rows of the meta group's state here, which takes a scan's place.
+    pub(crate) async fn scan_meta<T: Send + 'static>(
+        &self,
+        cluster: &Cluster,
+        read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (group, permit) = (GroupId::META, Arc::clone(&self.node.scans).try_acquire_owned());
+        let (permit, meta) = (permit.map_err(|_| Refusal::Busy { group })?, cluster.group(group)?);
+        let read = disk::blocking::run(move || (read(&meta.store.view()?), permit).0);
+        read.await.map_err(|_| Refusal::Stopping)?.map_err(|fault| self.node.fault(&fault))
+    }
+
     async fn begin(
         &self,
         cluster: &Cluster,

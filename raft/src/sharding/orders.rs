@@ -47,7 +47,7 @@ impl Router {
         }
         if !dry_run {
             if raise == Verdict::Done {
-                let call = Call { request_id: None, timeout: left() };
+                let call = Call::within(left());
                 self.meta_write(cluster, call, MetaOperation::Change(Change::RaiseToReshard))
                     .await?;
             }

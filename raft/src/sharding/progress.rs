@@ -55,15 +55,12 @@ pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Opt
 impl Router {
     /// See [`Service::map`](api::service::Service::map).
     pub(crate) async fn read_map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
-        let (cluster, group) = (self.node.cluster()?, GroupId::META);
+        let cluster = self.node.cluster()?;
         let known = cluster.meta()?.config.0;
         if number.is_none_or(|number| number > known) {
             self.catch_up_with_meta(&cluster, call).await?;
         }
-        let permit = Arc::clone(&self.node.scans).try_acquire_owned();
-        let (permit, meta) = (permit.map_err(|_| Refusal::Busy { group })?, cluster.group(group)?);
-        let read = disk::blocking::run(move || (meta.store.view()?.map(number), permit).0);
-        read.await.map_err(|_| Refusal::Stopping)?.map_err(|fault| self.node.fault(&fault))?
+        self.scan_meta(&cluster, move |state| state.map(number)).await?
     }
 
     /// See [`Service::moves`](api::service::Service::moves).

@@ -2,13 +2,11 @@
 
 use api::ShardSet;
 use api::cluster::{Order, Setting};
-use serde::de::{DeserializeOwned, Error};
+use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
+use crate::form::{object, object_or_none, wrong};
 use crate::refused::Refused;
-
-/// Several times a list of all shards. Reading one takes many times its length in memory.
-const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// The body of a change of settings. What is absent stays as it is.
 #[derive(Deserialize)]
@@ -77,8 +75,8 @@ pub(super) fn settings(body: &[u8]) -> Result<Order, Refused> {
 }
 
 pub(super) fn new_group(body: &[u8]) -> Result<Order, Refused> {
-    let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    object(body, r#"{"replicas":3}"#).map(|NewGroup { replicas }| Order::AddGroup { replicas })
+    object_or_none(body, r#"{"replicas":3}"#)
+        .map(|NewGroup { replicas }| Order::AddGroup { replicas })
 }
 
 pub(super) fn pin(body: &[u8]) -> Result<Order, Refused> {
@@ -96,19 +94,4 @@ pub(super) fn nothing(body: &[u8]) -> Result<(), Refused> {
         return Ok(());
     }
     Err(Refused::bad_request("this route takes no body; dry_run and wait are query parameters"))
-}
-
-fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
-    if body.len() > BODY_BYTES_MAX {
-        return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
-    }
-    // Serde would also read the fields from an array.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(wrong("the body is not a JSON object", example));
-    }
-    serde_json::from_slice(body).map_err(|error| wrong(&error.to_string(), example))
-}
-
-fn wrong(why: &str, example: &str) -> Refused {
-    Refused::bad_request(format!("{why:.200}; send a body such as {example}"))
 }

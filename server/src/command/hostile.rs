@@ -39,6 +39,7 @@ fn spelled(request: &Request) -> String {
                 Condition::Absent => put("if_version", 0.into()),
                 Condition::Version(version) => put("if_version", (*version).into()),
                 Condition::Value(expected) => put("expected", text(expected).into()),
+                Condition::Among(_) | Condition::NotAmong(_) => panic!("only REST has these"),
             };
             if matches!(condition, Condition::Value(_)) { "cas" } else { "put" }
         }
@@ -61,6 +62,11 @@ fn spelled(request: &Request) -> String {
             put("key", text(key).into());
             put("value", text(value).into());
             "append"
+        }
+        Action::Write(Operation::Increment { key, by }) => {
+            put("key", text(key).into());
+            put("by", (*by).into());
+            "increment"
         }
         Action::Get { key } => {
             put("key", text(key).into());
@@ -122,6 +128,7 @@ fn fuzz_requests() {
         request("delete", r#","key":"k","if_version":3"#),
         request("delete", r#","value":"v""#),
         request("append", r#","key":"k","value":"v""#),
+        request("increment", r#","key":"k","by":-5"#),
         request("cas", r#","key":"k","value":"v","expected":null"#),
         request("cas", r#","key":"k","value":"v","expected":"e""#),
         request("range", r#","key":"a","end":"z","prefix":"p","limit":2,"cursor":"01""#),

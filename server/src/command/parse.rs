@@ -41,6 +41,8 @@ pub(crate) struct Fields<'b> {
     pub(crate) cursor: Option<Text<'b>>,
     pub(crate) consistency: Option<Text<'b>>,
     pub(crate) ttl_ms: bool,
+    /// Of any type, since actions other than `increment` ignore it.
+    pub(crate) by: Skipped,
 }
 
 /// A text, borrowed from the body where it stands there without escapes.
@@ -115,7 +117,7 @@ impl<'b> Object<'_, 'b> {
                 map.next_value_seed(Object { level: Level::Payload, fields, complaint })?;
             }
             // The request's own object has depth 1.
-            (Level::Request, _) => map.next_value_seed(Skip { depth: 2 })?,
+            (Level::Request, _) => _ = map.next_value_seed(Skip { depth: 2 })?,
             (Level::Payload, "collection") => fields.collection = map.next_value()?,
             (Level::Payload, "value") => fields.value = map.next_value()?,
             (Level::Payload, "key") => fields.key = map.next_value()?,
@@ -132,7 +134,8 @@ impl<'b> Object<'_, 'b> {
             (Level::Payload, "ttl_ms") => {
                 fields.ttl_ms = map.next_value::<Option<f64>>()?.is_some()
             }
-            (Level::Payload, _) => map.next_value_seed(Skip { depth: 3 })?,
+            (Level::Payload, "by") => fields.by = map.next_value_seed(Skip { depth: 3 })?,
+            (Level::Payload, _) => _ = map.next_value_seed(Skip { depth: 3 })?,
         }
         Ok(())
     }
@@ -210,6 +213,15 @@ struct Skip {
     depth: usize,
 }
 
+/// What is kept of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Skipped {
+    #[default]
+    Null,
+    Whole(i64),
+    Other,
+}
+
 impl Skip {
     fn inner<E: de::Error>(self) -> Result<Self, E> {
         if self.depth > JSON_DEPTH_MAX {
@@ -220,56 +232,56 @@ impl Skip {
 }
 
 impl<'b> DeserializeSeed<'b> for Skip {
-    type Value = ();
+    type Value = Skipped;
 
-    fn deserialize<D: Deserializer<'b>>(self, json: D) -> Result<(), D::Error> {
+    fn deserialize<D: Deserializer<'b>>(self, json: D) -> Result<Skipped, D::Error> {
         json.deserialize_any(self)
     }
 }
 
 impl<'b> Visitor<'b> for Skip {
-    type Value = ();
+    type Value = Skipped;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value")
     }
 
-    fn visit_unit<E>(self) -> Result<(), E> {
-        Ok(())
+    fn visit_unit<E>(self) -> Result<Skipped, E> {
+        Ok(Skipped::Null)
     }
 
-    fn visit_bool<E>(self, _: bool) -> Result<(), E> {
-        Ok(())
+    fn visit_bool<E>(self, _: bool) -> Result<Skipped, E> {
+        Ok(Skipped::Other)
     }
 
-    fn visit_u64<E>(self, _: u64) -> Result<(), E> {
-        Ok(())
+    fn visit_u64<E>(self, number: u64) -> Result<Skipped, E> {
+        Ok(number.try_into().map_or(Skipped::Other, Skipped::Whole))
     }
 
-    fn visit_i64<E>(self, _: i64) -> Result<(), E> {
-        Ok(())
+    fn visit_i64<E>(self, number: i64) -> Result<Skipped, E> {
+        Ok(Skipped::Whole(number))
     }
 
-    fn visit_f64<E>(self, _: f64) -> Result<(), E> {
-        Ok(())
+    fn visit_f64<E>(self, _: f64) -> Result<Skipped, E> {
+        Ok(Skipped::Other)
     }
 
-    fn visit_str<E>(self, _: &str) -> Result<(), E> {
-        Ok(())
+    fn visit_str<E>(self, _: &str) -> Result<Skipped, E> {
+        Ok(Skipped::Other)
     }
 
-    fn visit_seq<A: SeqAccess<'b>>(self, mut seq: A) -> Result<(), A::Error> {
+    fn visit_seq<A: SeqAccess<'b>>(self, mut seq: A) -> Result<Skipped, A::Error> {
         let inner = self.inner()?;
         while seq.next_element_seed(inner)?.is_some() {}
-        Ok(())
+        Ok(Skipped::Other)
     }
 
-    fn visit_map<M: MapAccess<'b>>(self, mut map: M) -> Result<(), M::Error> {
+    fn visit_map<M: MapAccess<'b>>(self, mut map: M) -> Result<Skipped, M::Error> {
         let inner = self.inner()?;
         while map.next_key::<IgnoredAny>()?.is_some() {
             map.next_value_seed(inner)?;
         }
-        Ok(())
+        Ok(Skipped::Other)
     }
 }
 

@@ -2,54 +2,57 @@
 
 use api::service::{Call, Found, Get, Scan, Service, Write};
 
-use crate::command::reply::{self, Reply};
+use crate::auth::Guard;
+use crate::command::reply;
 use crate::command::request::{Action, Request};
 use crate::refused::Refused;
+use crate::reply::Reply;
 
-/// Asks `service` and puts its answer into the dialect's shape.
+/// Asks the service and puts its answer into the dialect's shape.
 pub(crate) async fn perform<S: Service>(
-    service: &S,
+    guard: &Guard<S>,
     call: Call,
     request: Request,
 ) -> Result<Reply, Refused> {
-    let Request { collection, action, consistency, writes } = request;
-    let failed = |failure| Refused::by_service(&failure, writes);
+    let Request { collection, action, consistency } = request;
     match action {
         Action::Write(operation) => {
             // Clones share the bytes.
             let write = Write { collection: collection.clone(), operation: operation.clone() };
-            let written = service.write(call, write).await.map_err(failed)?;
-            reply::written(&collection, &operation, &written)
+            let (written, shown) = guard.write(call, write).await?;
+            reply::written(&collection, &operation, &written, shown)
         }
         Action::Get { key } => {
             let get = Get { collection: collection.clone(), key, consistency };
-            let found = service.get(call, get).await.map_err(failed)?;
+            let found = guard.get(call, get).await?;
             reply::found(&collection, &found)
         }
         Action::GetValue { key, value } => {
             let get = Get { collection: collection.clone(), key, consistency };
-            let found = service.get(call, get).await.map_err(failed)?;
+            let found = guard.get_value(call, get).await?;
             match &found {
-                Found { row: Some(row), .. } if row.value != value => Err(reply::conflict()),
+                Found { row: Some(row), .. } if row.value != value => {
+                    Err(Refused::value_key_conflict())
+                }
                 found => reply::found(&collection, found),
             }
         }
         Action::Scan { range, limit, cursor } => {
             let collection_name = collection.clone();
             let scan = Scan { collection, range, limit, cursor, consistency };
-            let page = service.scan(call, scan).await.map_err(failed)?;
+            let page = guard.scan(call, scan).await?;
             reply::page(&collection_name, &page)
         }
         Action::Create => {
-            let ran = service.create_collection(call, collection.clone()).await.map_err(failed)?;
+            let ran = guard.create_collection(call, collection.clone()).await?;
             Ok(reply::catalogue(&collection, "created", ran))
         }
         Action::Drop => {
-            let ran = service.drop_collection(call, collection.clone()).await.map_err(failed)?;
+            let ran = guard.drop_collection(call, collection.clone()).await?;
             Ok(reply::catalogue(&collection, "dropped", ran))
         }
         Action::List => {
-            let names = service.list_collections(call).await.map_err(failed)?;
+            let names = guard.list_collections(call).await?;
             Ok(reply::collections(&names))
         }
     }

@@ -10,7 +10,7 @@ use api::{Condition, Operation};
 use bytes::Bytes;
 
 use crate::bounds;
-use crate::command::parse::{Expected, Fields, Text};
+use crate::command::parse::{Expected, Fields, Skipped, Text};
 use crate::refused::Refused;
 
 /// A request within all limits.
@@ -20,8 +20,6 @@ pub(crate) struct Request {
     pub(crate) collection: String,
     pub(crate) action: Action,
     pub(crate) consistency: Consistency,
-    /// Whether it may change anything.
-    pub(crate) writes: bool,
 }
 
 /// What a request wants.
@@ -49,7 +47,7 @@ pub(crate) enum Action {
 
 /// One value of the field `action`.
 pub(crate) struct Verb {
-    name: &'static str,
+    pub(crate) name: &'static str,
     /// The label `op` in metrics.
     pub(crate) op: &'static str,
     /// Whether it may change anything.
@@ -71,6 +69,7 @@ pub(crate) const VERBS: &[Verb] = &[
     Verb::read("get", &["key"], |draft| draft.get()),
     Verb::write("delete", &["key", "if_version"], |draft| draft.delete().map(Action::Write)),
     Verb::write("append", &["key"], |draft| draft.append().map(Action::Write)),
+    Verb::write("increment", &["key"], |draft| draft.increment().map(Action::Write)),
     Verb::write("cas", &["key", "if_version", "expected"], |draft| draft.cas().map(Action::Write)),
     Verb::read("range", &["key", "end", "prefix", "limit", "cursor"], |draft| draft.range()),
     Verb::read("find", &["limit", "cursor"], |draft| draft.scan(Range::Value(draft.value()?))),
@@ -122,7 +121,7 @@ pub(crate) fn check(
     }
     only_fields_of(verb, &fields)?;
     let consistency = match fields.consistency.as_deref() {
-        Some(name) => consistency(name, asked)?,
+        Some(name) => bounds::consistency(name, asked)?,
         None => asked.unwrap_or_default(),
     };
     let mut collection = "";
@@ -131,7 +130,7 @@ pub(crate) fn check(
         bounds::collection(collection, "payload.collection")?;
     }
     let action = (verb.build)(&Draft { collection, fields: &fields, body, value_bytes_max })?;
-    Ok(Request { collection: collection.to_owned(), action, consistency, writes: verb.writes })
+    Ok(Request { collection: collection.to_owned(), action, consistency })
 }
 
 /// A field that would be ignored may be the one that mattered: `drop
@@ -153,24 +152,6 @@ fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), Refused> {
         }
     }
     Ok(())
-}
-
-/// Parses a consistency. It must agree with an `earlier` one of the same request.
-pub(crate) fn consistency(
-    name: &str,
-    earlier: Option<Consistency>,
-) -> Result<Consistency, Refused> {
-    let named = match name {
-        "linearizable" => Consistency::Linearizable,
-        "stale" => Consistency::Stale,
-        _ => {
-            return Err(Refused::bad_request("consistency is unknown: give linearizable or stale"));
-        }
-    };
-    if earlier.is_some_and(|earlier| earlier != named) {
-        return Err(Refused::bad_request("consistency is given twice and differs: give one"));
-    }
-    Ok(named)
 }
 
 /// The input for validating one request.
@@ -213,6 +194,18 @@ impl Draft<'_> {
         let value = self.value()?;
         let bytes_max = u32::try_from(self.value_bytes_max).unwrap_or(u32::MAX);
         Ok(Operation::Append { key, value, bytes_max })
+    }
+
+    fn increment(&self) -> Result<Operation, Refused> {
+        let key = self.needed_key()?;
+        match (self.fields.by, self.fields.value.as_deref().unwrap_or_default()) {
+            (Skipped::Null, "") => Ok(Operation::Increment { key, by: 1 }),
+            (Skipped::Whole(by), "") => Ok(Operation::Increment { key, by }),
+            _ => Err(Refused::bad_request(
+                "increment takes payload.by, a whole number of 64 bits without quotes, and no \
+                 payload.value",
+            )),
+        }
     }
 
     fn cas(&self) -> Result<Operation, Refused> {

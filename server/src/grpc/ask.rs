@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use tonic::{Request, Response, Streaming};
 
+use crate::auth::Guard;
 use crate::bounds;
 use crate::grpc::{Answers, Calls, Reply, status};
 use crate::metrics::requests::{MISMATCH, OK};
@@ -23,7 +24,7 @@ use crate::options::Options;
 use crate::refused::Refused;
 
 /// What metrics call the messages.
-pub(crate) const OPS: [&str; 5] = ["put", "delete", "append", "get", "range"];
+pub(crate) const OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
 
 /// A message's name in [`OPS`], and its request to the service if it is valid.
 pub(super) type Checked<A> = (&'static str, Result<A, Refused>);
@@ -47,6 +48,10 @@ impl<S: Service> Kv for Calls<S> {
         self.unary(request.map(|message| ("append", append(message, &self.0.options)))).await
     }
 
+    async fn increment(&self, request: Request<kv::IncrementRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("increment", increment(message)))).await
+    }
+
     async fn get(&self, request: Request<kv::GetRequest>) -> Reply<kv::GetResponse> {
         self.unary(request.map(|message| ("get", get(message)))).await
     }
@@ -66,6 +71,7 @@ pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Writ
         Action::Put(message) => Either::Left(("put", put(message, options))),
         Action::Delete(message) => Either::Left(("delete", delete(message))),
         Action::Append(message) => Either::Left(("append", append(message, options))),
+        Action::Increment(message) => Either::Left(("increment", increment(message))),
         Action::Get(message) => Either::Right(("get", get(message))),
     }
 }
@@ -90,8 +96,12 @@ fn delete(message: kv::DeleteRequest) -> Result<Write, Refused> {
 
 fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, Refused> {
     let (key, value) = (key(message.key)?, value(message.value, options.value_bytes_max)?);
-    let bytes_max = u32::try_from(options.value_bytes_max).unwrap_or(u32::MAX);
-    write(message.collection, Operation::Append { key, value, bytes_max })
+    write(message.collection, Operation::Append { key, value, bytes_max: options.append_max() })
+}
+
+fn increment(message: kv::IncrementRequest) -> Result<Write, Refused> {
+    let (key, by) = (key(message.key)?, message.by.unwrap_or(1));
+    write(message.collection, Operation::Increment { key, by })
 }
 
 fn write(collection: String, operation: Operation) -> Result<Write, Refused> {
@@ -124,10 +134,10 @@ pub(super) trait Ask: Send + 'static {
     /// Whether it may change anything.
     const WRITES: bool = false;
 
-    /// Calls `service`.
+    /// Calls the service.
     fn ask(
         self,
-        service: &impl Service,
+        guard: &Guard<impl Service>,
         call: Call,
     ) -> impl Future<Output = Routed<Self::Answer>> + Send;
 
@@ -141,11 +151,10 @@ impl Ask for Write {
     type Answer = kv::WriteResponse;
     const WRITES: bool = true;
 
-    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
+    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
         // Clones share the bytes.
         let operation = self.operation.clone();
-        let written = service.write(call, self).await;
-        answer(&operation, written.map_err(|failure| Refused::by_service(&failure, true))?)
+        answer(&operation, guard.write(call, self).await?.0)
     }
 
     fn code(answer: &Self::Answer) -> &'static str {
@@ -156,9 +165,8 @@ impl Ask for Write {
 impl Ask for Get {
     type Answer = kv::GetResponse;
 
-    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
-        let found = service.get(call, self).await;
-        let found = found.map_err(|failure| Refused::by_service(&failure, false))?;
+    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
+        let found = guard.get(call, self).await?;
         Ok((kv::GetResponse { row: found.row.map(row) }, found.route))
     }
 }
@@ -166,9 +174,8 @@ impl Ask for Get {
 impl Ask for Scan {
     type Answer = kv::RangeResponse;
 
-    async fn ask(self, service: &impl Service, call: Call) -> Routed<Self::Answer> {
-        let page = service.scan(call, self).await;
-        let page = page.map_err(|failure| Refused::by_service(&failure, false))?;
+    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
+        let page = guard.scan(call, self).await?;
         let rows = page.rows.into_iter().map(row).collect();
         Ok((kv::RangeResponse { rows, cursor: page.cursor.unwrap_or_default() }, None))
     }
@@ -176,11 +183,11 @@ impl Ask for Scan {
 
 fn answer(operation: &Operation, written: Written) -> Routed<kv::WriteResponse> {
     let Written { outcome, replay, route } = written;
+    Refused::by_verdict(operation, outcome.verdict)?;
     let result = match outcome.verdict {
         Verdict::Done | Verdict::Already => Done::Done,
         Verdict::NotFound => Done::NotFound,
-        Verdict::Mismatch | Verdict::Conflict => Done::Mismatch,
-        Verdict::TooLarge => return Err(Refused::result_too_large(operation)),
+        Verdict::Mismatch | Verdict::Conflict | Verdict::TooLarge => Done::Mismatch,
     };
     let value_left_out = outcome.value == Value::Omitted;
     let value = match outcome.value {

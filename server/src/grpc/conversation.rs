@@ -10,7 +10,7 @@
 //! are done. [`REQUESTS_PER_MESSAGE_MAX`] in one message.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::budget::Reservation;
 use api::service::{Call, Service};
@@ -24,6 +24,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
+use crate::auth::credentials::Credentials;
+use crate::auth::{Guard, Need, REFUSALS};
 use crate::door::Door;
 use crate::grpc::ask::{Ask, Checked, streamed};
 use crate::grpc::intake::Intake;
@@ -47,6 +49,10 @@ pub(super) struct Conversation<S> {
     pub(super) door: Arc<Door<S>>,
     /// The client's name, if it gave one.
     pub(super) client: Option<Arc<[u8]>>,
+    /// What its head showed. Each request is judged by them anew.
+    pub(super) credentials: Credentials,
+    /// When it was opened, by this node's clock.
+    pub(super) opened_ms: u64,
     /// How long each request may take.
     pub(super) timeout: Duration,
     pub(super) intake: Intake,
@@ -57,7 +63,7 @@ impl<S: Service> Conversation<S> {
     /// Answers until the client has nothing more to ask, or the node is to stop.
     pub(super) async fn run(self, mut inbox: Streaming<kv::StreamRequests>) {
         let mut heard_at = Instant::now();
-        let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: now_ms() };
+        let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
         let mut reads = self.outbox.send(Ok(greeting)).await.is_ok();
         let mut open = FuturesUnordered::new();
@@ -103,9 +109,15 @@ impl<S: Service> Conversation<S> {
         _hold: Arc<Reservation>,
     ) -> kv::StreamAnswer {
         let request_id = stream_id(self.client.as_deref(), &request);
-        let call = Call { request_id, timeout: self.timeout };
+        let call = Call { request_id, ..Call::within(self.timeout) };
+        // Older than this stream, it was on another one, and may have run as who it was then (H4).
+        let is_repeat = request_id.is_some() && request.sent_at_ms < self.opened_ms;
+        let ambiguous =
+            |it: Refused| if is_repeat && REFUSALS.contains(&it.code) { it.unknown() } else { it };
         let answered = match request.action.map(|action| streamed(action, &self.door.options)) {
-            Some(Either::Left(write)) => self.ask(call, write).await.map(Answered::Written),
+            Some(Either::Left(write)) => {
+                self.ask(call, write).await.map(Answered::Written).map_err(ambiguous)
+            }
             Some(Either::Right(get)) => self.ask(call, get).await.map(Answered::Found),
             None => Err(Refused::bad_request("a request without an action: give one")),
         };
@@ -118,8 +130,9 @@ impl<S: Service> Conversation<S> {
         let mut measured = door.grpc_requests.begin();
         measured.is(op);
         let answered = async {
+            let guard = Guard::new(&self.door, self.credentials.clone(), true, Need::Any)?;
             let _permit = door.permit()?;
-            asked?.ask(&*door.service, call).await.map(|(answer, _)| answer)
+            asked?.ask(&guard, call).await.map(|(answer, _)| answer)
         };
         let answered = answered.await;
         door.record(measured, answered.as_ref().map(A::code));
@@ -149,10 +162,4 @@ fn gather<F: Future<Output = kv::StreamAnswer>>(
         answers.push(next);
     }
     kv::StreamAnswers { answers, now_ms: 0 }
-}
-
-/// Milliseconds since 1970.
-fn now_ms() -> u64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }

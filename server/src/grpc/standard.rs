@@ -25,11 +25,8 @@ use crate::health;
 /// How often `Watch` checks for a change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The routes with these services as well.
-pub(crate) fn with_services<S: Service>(
-    routes: Router<Arc<Door<S>>>,
-    door: &Arc<Door<S>>,
-) -> Router<Arc<Door<S>>> {
+/// The routes of these services.
+pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
     let described = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(kv::DESCRIPTORS)
@@ -37,7 +34,7 @@ pub(crate) fn with_services<S: Service>(
     };
     let readable = "descriptors that the build made can be read";
     let health = HealthServer::new(Readiness(Arc::clone(door)));
-    routes
+    Router::new()
         .route_service("/grpc.health.v1.Health/{call}", health)
         .route_service(
             "/grpc.reflection.v1.ServerReflection/{call}",

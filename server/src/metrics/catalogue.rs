@@ -91,6 +91,15 @@ metrics! {
     REQUESTS_FORWARDED: Counter "rdb_requests_forwarded_total" ["group"],
         "Writes forwarded to the group's leader on another node.";
 
+    AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
+        "1 if rights are on, else 0.";
+    AUTH_OPEN: Gauge "rdb_auth_open" [],
+        "1 if the client port is beyond loopback and everybody may do everything there, else 0.";
+    AUTH_OLD: Gauge "rdb_auth_rights_old" [],
+        "1 if the node has not heard from a majority of the meta group for 30 s, else 0.";
+    AUTH_REFUSED: Counter "rdb_auth_refused_total" ["code"],
+        "Requests refused for their credentials, their rights or their role's limits.";
+
     CONNECTIONS_ACCEPTED: Counter "rdb_connections_accepted_total" [],
         "Client connections accepted.";
     CONNECTIONS_REFUSED: Counter "rdb_connections_refused_total" ["reason"],

@@ -4,12 +4,13 @@ use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::figures::{Figures, GroupFigures};
 use api::meter::Distribution;
 use api::service::Service;
-use api::status::Status;
+use api::status::{AuthStatus, Status};
 use api::{GroupId, ShardSet};
 
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Dialect, Exposition};
 use super::process::Process;
+use crate::auth::REFUSALS;
 use crate::counters::Counters;
 use crate::door::Door;
 use crate::health;
@@ -20,6 +21,7 @@ pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
     let mut page = Exposition::new(dialect);
     of_node(&mut page, door);
     of_requests(&mut page, door, &figures);
+    of_rights(&mut page, door);
     of_connections(&mut page, &door.counters);
     of_certificates(&mut page, door);
     of_cluster(&mut page, &door.service.status());
@@ -39,7 +41,8 @@ fn of_node<S: Service>(page: &mut Exposition, door: &Door<S>) {
 }
 
 fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figures) {
-    let apis = [("command", &door.requests), ("grpc", &door.grpc_requests)];
+    let apis =
+        [("command", &door.requests), ("grpc", &door.grpc_requests), ("rest", &door.rest_requests)];
     let mut ended = page.family(&metric::REQUESTS);
     for (api, requests) in apis {
         requests.read(|op, by_code, _| {
@@ -58,6 +61,17 @@ fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figu
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
     page.family(&metric::REQUEST_PANICS).sample(&[], door.counters.panics.get());
     each_group(page, &metric::REQUESTS_FORWARDED, figures, |group| group.raft.forwarded);
+}
+
+fn of_rights<S: Service>(page: &mut Exposition, door: &Door<S>) {
+    let AuthStatus { enabled, open, may_be_old } = door.auth_status();
+    page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
+    page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
+    page.family(&metric::AUTH_OLD).sample(&[], u8::from(may_be_old));
+    let mut refused = page.family(&metric::AUTH_REFUSED);
+    for (code, count) in REFUSALS.iter().zip(&door.auth_refusals) {
+        refused.sample(&[code], count.get());
+    }
 }
 
 fn of_connections(page: &mut Exposition, counters: &Counters) {

@@ -53,7 +53,7 @@ async fn each_route_gives_its_order() {
     }
     ask(&node, DRAIN, "", &[("idempotency-key", "k")]).await;
     let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
-    assert_eq!(node.fake.last_call.lock().unwrap().request_id, Some(id));
+    assert_eq!(node.fake.last_call.lock().clone().unwrap().request_id, Some(id));
 }
 
 #[tokio::test]

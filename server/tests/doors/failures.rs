@@ -104,7 +104,7 @@ async fn a_service_that_does_not_answer_is_given_up_on_in_time() {
     let answer = node.post_with(GET, &[("Rdb-Timeout-Ms", "100")]).await;
     assert_eq!((answer.status, answer.header("rdb-applied")), (504, Some("no")));
     assert!(started.elapsed() < Duration::from_secs(2));
-    let call = node.fake.last_call.lock().unwrap();
+    let call = node.fake.last_call.lock().clone().unwrap();
     assert_eq!(call.timeout, Duration::from_millis(100));
 }
 

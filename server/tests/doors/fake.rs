@@ -5,20 +5,23 @@
 #![allow(dead_code, unreachable_pub, reason = "three test binaries use different parts of it")]
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::cluster::{self, Map, Moves, Order, Overview, Plan, Step};
 use api::figures::Figures;
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::outcome::Value;
+use api::rights::audit::Record;
+use api::rights::{self, Changed, Enforcement, Rights, TokenId};
 use api::service::{
     Bounds, Call, Check, Consistency, Failure, Found, Get, OutsideId, Page, Ran, Range, Route, Row,
     Scan, Service, Write, Written,
 };
 use api::snapshot::{Goal, Noted};
 use api::status::{GroupStatus, Status};
-use api::{Condition, Fingerprint, GroupId, Operation, Outcome, RequestId, Verdict};
+use api::{Fingerprint, GroupId, MetaOperation, Operation, Outcome, RequestId, Verdict};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -45,6 +48,14 @@ pub struct Fake {
     /// What the last call carried.
     pub last_call: Mutex<Option<Call>>,
     pub last_consistency: Mutex<Option<Consistency>>,
+    /// The scans that it was asked for.
+    pub scans: Mutex<Vec<Scan>>,
+    pub rights: Mutex<Arc<Rights>>,
+    /// What it judges by instead of those.
+    pub enforcement: Mutex<Option<Enforcement>>,
+    /// The nodes that never confirm a change of them.
+    pub unconfirmed: Mutex<Vec<String>>,
+    audit: Mutex<Vec<Record>>,
 }
 
 #[derive(Default)]
@@ -119,6 +130,13 @@ impl Fake {
         self.world.lock().collections.contains_key(collection)
     }
 
+    /// Changes the rights past all doors, now.
+    pub fn grant(&self, change: &rights::Change) -> Result<(), Verdict> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let now_ms = now.as_millis().try_into().unwrap();
+        Arc::make_mut(&mut self.rights.lock()).apply(change, now_ms).map(drop)
+    }
+
     async fn mishap(&self, call: Call) -> Result<Option<Failure>, Failure> {
         self.calls.fetch_add(1, Ordering::SeqCst);
         *self.last_call.lock() = Some(call);
@@ -136,20 +154,23 @@ impl Fake {
     }
 }
 
-fn named(call: Call) -> Option<RequestId> {
+fn named(call: &Call) -> Option<RequestId> {
     Some(match call.request_id? {
-        OutsideId::Client(id) | OutsideId::Quoted { id, .. } | OutsideId::Dated { id, .. } => id,
+        OutsideId::Client(id)
+        | OutsideId::Quoted { id, .. }
+        | OutsideId::Dated { id, .. }
+        | OutsideId::Renamed { id, .. } => id,
     })
 }
 
 impl Service for Fake {
     async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
-        let after = self.mishap(call).await?;
+        let after = self.mishap(call.clone()).await?;
         let Write { collection, operation } = write;
         let route = route(&collection, operation.key());
         let fingerprint = operation.fingerprint(&collection);
         let mut world = self.world.lock();
-        if let Some((first, outcome)) = named(call).and_then(|id| world.seen.get(&id)) {
+        if let Some((first, outcome)) = named(&call).and_then(|id| world.seen.get(&id)) {
             if *first != fingerprint {
                 return Err(Failure::IdReused);
             }
@@ -160,7 +181,7 @@ impl Service for Fake {
             return Ok(Written { outcome, replay: true, route: Some(route) });
         }
         let outcome = world.apply(&collection, &operation);
-        if let Some(id) = named(call) {
+        if let Some(id) = named(&call) {
             world.seen.insert(id, (fingerprint, outcome.clone()));
         }
         match after {
@@ -187,6 +208,7 @@ impl Service for Fake {
     async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Failure> {
         self.mishap(call).await?;
         *self.last_consistency.lock() = Some(scan.consistency);
+        self.scans.lock().push(scan.clone());
         let skip = match &scan.cursor {
             None => 0,
             Some(cursor) => cursor.parse().map_err(|_| Failure::BadCursor)?,
@@ -279,6 +301,37 @@ impl Service for Fake {
         Ok(self.moves.lock().clone())
     }
 
+    async fn change_rights(&self, call: Call, change: rights::Change) -> Result<Changed, Failure> {
+        self.mishap(call.clone()).await?;
+        self.grant(&change).map_err(|verdict| change.refusal(verdict))?;
+        let (mut audit, actor) = (self.audit.lock(), Arc::unwrap_or_clone(call.actor.unwrap()));
+        let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Rights(change));
+        audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
+        let unconfirmed = self.unconfirmed.lock().clone();
+        Ok(Changed { version: self.rights.lock().version(), unconfirmed })
+    }
+
+    async fn rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
+        self.mishap(call).await?;
+        Ok(self.rights.lock().clone())
+    }
+
+    /// Two at a time.
+    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
+        self.mishap(call).await?;
+        Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
+    }
+
+    fn enforcement(&self) -> Enforcement {
+        let rights = self.rights.lock().clone();
+        let own = rights.switch.map(|_| Enforcement::On { rights, may_be_old: false });
+        self.enforcement.lock().clone().or(own).unwrap_or(Enforcement::Off)
+    }
+
+    fn note_use(&self, token: TokenId) {
+        self.grant(&rights::Change::Used([token].into())).unwrap();
+    }
+
     fn ask_snapshots(&self) -> Result<Noted, Failure> {
         self.snapshots_asked.fetch_add(1, Ordering::SeqCst);
         if let Some(failure) = self.snapshots_refused.lock().clone() {
@@ -321,7 +374,7 @@ impl World {
         let value = present.map(|(value, _)| value);
         let (write, result) = match operation {
             Operation::Put { condition, .. } | Operation::Delete { condition, .. }
-                if !holds(condition, value.as_ref(), version) =>
+                if !condition.holds(value.as_deref().map(|value| (version, value))) =>
             {
                 return carrying(Verdict::Mismatch, value);
             }
@@ -353,20 +406,20 @@ impl World {
                 let whole = Bytes::from(whole);
                 (whole.clone(), Some(whole))
             }
+            Operation::Increment { by, .. } => {
+                let text = String::from_utf8_lossy(value.as_deref().unwrap_or(b"0"));
+                let sum = match text.parse().map(|number: i64| number.checked_add(*by)) {
+                    Ok(Some(sum)) => Bytes::from(sum.to_string()),
+                    Ok(None) => return carrying(Verdict::TooLarge, None),
+                    Err(_) => return carrying(Verdict::Conflict, None),
+                };
+                (sum.clone(), Some(sum))
+            }
         };
         self.version += 1;
         rows.insert(operation.key().clone(), (write, self.version));
         let value = result.map_or(Value::None, Value::Bytes);
         Outcome { verdict: Verdict::Done, version: self.version, value }
-    }
-}
-
-fn holds(condition: &Condition, present: Option<&Bytes>, version: u64) -> bool {
-    match condition {
-        Condition::Always => true,
-        Condition::Absent => present.is_none(),
-        Condition::Version(expected) => version == *expected,
-        Condition::Value(expected) => present == Some(expected),
     }
 }
 

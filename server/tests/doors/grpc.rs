@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::fake::Mishap;
 use crate::harness::{Node, start, start_with};
 
-async fn client(node: &Node) -> KvClient<Channel> {
+pub(crate) async fn client(node: &Node) -> KvClient<Channel> {
     KvClient::connect(format!("http://{}", node.address)).await.unwrap()
 }
 
@@ -50,13 +50,13 @@ async fn converse(
     (requests, answers, greeting.now_ms)
 }
 
-fn append(sequence: u64, sent_at_ms: u64) -> kv::StreamRequests {
+pub(crate) fn append(sequence: u64, sent_at_ms: u64) -> kv::StreamRequests {
     let (collection, key, value) = ("c".into(), "k".into(), "x".into());
     let action = Some(Action::Append(kv::AppendRequest { collection, key, value }));
     kv::StreamRequests { requests: vec![kv::StreamRequest { sequence, sent_at_ms, action }] }
 }
 
-async fn written(answers: &mut Streaming<kv::StreamAnswers>) -> kv::WriteResponse {
+pub(crate) async fn written(answers: &mut Streaming<kv::StreamAnswers>) -> kv::WriteResponse {
     let answered = answers.message().await.unwrap().unwrap().answers;
     let [kv::StreamAnswer { result: Some(Answered::Written(written)), .. }] = &answered[..] else {
         panic!("{answered:?}")
@@ -78,7 +78,9 @@ async fn every_call_has_its_answer() {
     assert_eq!(mismatch.get_ref().value.as_deref(), Some(&b"v"[..]));
     let counted = r#"rdb_requests_total{api="grpc",op="put",code="mismatch"} 1"#;
     assert!(node.get("/metrics").await.text.contains(counted));
-    client.put(put("l", "w")).await.unwrap();
+    client.put(put("l", "7")).await.unwrap();
+    let increment = kv::IncrementRequest { collection: "c".into(), key: "l".into(), by: Some(-9) };
+    assert_eq!(client.increment(increment).await.unwrap().get_ref().value(), b"-2");
     let (collection, limit) = ("c".to_owned(), 1);
     let range = kv::RangeRequest { collection, limit, ..Default::default() };
     let page = client.range(range.clone()).await.unwrap().into_inner();

@@ -48,6 +48,11 @@ impl Answer {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 
+    /// Its status, and the code of a failure.
+    pub fn told(&self) -> (u16, &str) {
+        (self.status, self.header("rdb-error").unwrap_or_default())
+    }
+
     pub async fn read(response: reqwest::Response) -> Self {
         Self {
             status: response.status().as_u16(),
@@ -149,6 +154,14 @@ impl Node {
             request = request.header(*name, *value);
         }
         Answer::read(request.send().await.unwrap()).await
+    }
+
+    /// Sends a request such as `PUT /v1/kv/c/k`.
+    pub async fn send(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = self.http.request(method.parse().unwrap(), self.url(path));
+        let request = headers.iter().fold(request, |request, it| request.header(it.0, it.1));
+        Answer::read(request.body(body.to_vec()).send().await.unwrap()).await
     }
 
     pub async fn get(&self, path: &str) -> Answer {

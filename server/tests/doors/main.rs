@@ -20,6 +20,8 @@ mod hostile;
 mod http2;
 mod metrics;
 mod proxy;
+mod rest;
+mod rights;
 mod snapshots;
 mod sockets;
 mod standard;

@@ -126,7 +126,10 @@ async fn an_order_that_the_proxy_repeats_keeps_its_id_and_may_have_been_applied(
         let request = request.header("rdb-proxy-request", "1700000000000-a");
         let answer = request.header("rdb-proxy-repeat", "true").send().await.unwrap();
         assert_eq!(answer.headers()["rdb-applied"], applied);
-        assert_eq!(node.fake.last_call.lock().unwrap().request_id.is_some(), role.is_some());
+        assert_eq!(
+            node.fake.last_call.lock().clone().unwrap().request_id.is_some(),
+            role.is_some()
+        );
     }
 }
 

@@ -4,7 +4,7 @@
 //! carried out by the entry's batch.
 
 use api::limits::{KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
-use api::{Condition, Operation, Verdict};
+use api::{Operation, Verdict};
 use bytes::{Bytes, BytesMut};
 
 use crate::row::Row;
@@ -51,7 +51,7 @@ pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decisi
     }
     match operation {
         Operation::Put { condition, .. } | Operation::Delete { condition, .. }
-            if !holds(condition, present) =>
+            if !condition.holds(present.map(|row| (row.version, row.value))) =>
         {
             Decision { reply: Reply::Present, ..keep(Verdict::Mismatch) }
         }
@@ -71,17 +71,15 @@ pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decisi
             Some(_) => keep(Verdict::Conflict),
         },
         Operation::Append { value, bytes_max, .. } => append(present, value, *bytes_max),
+        Operation::Increment { by, .. } => increment(present, *by),
     }
 }
 
-/// Whether `condition` holds of the present row. A version of 0 means absent.
-fn holds(condition: &Condition, present: Option<&Row<'_>>) -> bool {
-    match condition {
-        Condition::Always => true,
-        Condition::Absent => present.is_none(),
-        Condition::Version(version) => present.map_or(0, |row| row.version) == *version,
-        Condition::Value(value) => present.is_some_and(|row| row.value == value),
-    }
+fn increment(present: Option<&Row<'_>>, by: i64) -> Decision {
+    let number = |row: &Row<'_>| str::from_utf8(row.value).ok()?.parse::<i64>().ok();
+    let Some(number) = present.map_or(Some(0), number) else { return keep(Verdict::Conflict) };
+    let Some(sum) = number.checked_add(by) else { return keep(Verdict::TooLarge) };
+    Decision { reply: Reply::Written, ..write(sum.to_string().into()) }
 }
 
 fn append(present: Option<&Row<'_>>, more: &Bytes, bytes_max: u32) -> Decision {
@@ -113,7 +111,7 @@ fn remove() -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use api::CollectionId;
+    use api::{CollectionId, Condition};
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
-    ShardId, ShardSet, Verdict, reshard, topology,
+    ShardId, ShardSet, Verdict, reshard, rights, topology,
 };
 
 use super::history;
@@ -41,6 +41,8 @@ pub(super) enum Change {
     Sharding,
     /// What differs from the map before.
     Map(history::Groups),
+    /// This part of the rights.
+    Rights(rights::Part),
 }
 
 /// Whether the operation must wait: until a drop is decided, or until there is
@@ -56,7 +58,8 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::AckSwept { .. }
         | MetaOperation::IndexValues { .. }
         | MetaOperation::Change(_)
-        | MetaOperation::Reshard(_) => false,
+        | MetaOperation::Reshard(_)
+        | MetaOperation::Rights(_) => false,
     }
 }
 
@@ -74,6 +77,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
+        MetaOperation::Rights(change) => change_rights(state, change, now_ms),
         MetaOperation::Reshard(change) => {
             let before = state.clone();
             Step { outcome: state.reshard(change, now_ms), changes: changes(&before, state) }
@@ -96,6 +100,24 @@ fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
         outcome: Outcome::bare(verdict, state.topology.version),
         changes: changes(&before, state),
     }
+}
+
+fn change_rights(state: &mut MetaState, change: &rights::Change, now_ms: u64) -> Step {
+    if state.founding.is_none() || state.topology.level < rights::LEVEL {
+        return unchanged(Verdict::Mismatch, 0);
+    }
+    let (verdict, parts) = match Arc::make_mut(&mut state.rights).apply(change, now_ms) {
+        Ok(parts) if parts.is_empty() => (Verdict::Already, parts),
+        Ok(parts) => (Verdict::Done, parts),
+        Err(verdict) => (verdict, Vec::new()),
+    };
+    let mut changes = Vec::from_iter(parts.into_iter().map(Change::Rights));
+    if state.rights.switch.is_some() && !state.topology.has_rights {
+        let topology = Arc::make_mut(&mut state.topology);
+        (topology.has_rights, topology.version) = (true, topology.version + 1);
+        changes.push(Change::Topology);
+    }
+    Step { outcome: Outcome::bare(verdict, state.rights.version()), changes }
 }
 
 /// What differs after a change of nodes, groups or shards. That makes no collection and no drop.

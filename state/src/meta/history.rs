@@ -97,8 +97,8 @@ impl View {
             return Ok(Err(Failure::NoSuchMap { number, oldest, latest }));
         }
         let (mut groups, after) = (groups(&state), key(number));
-        let later =
-            self.tables.meta.range(&self.txn, &(Bound::Excluded(&after[..]), Bound::Unbounded));
+        let later = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_HISTORY + 1][..]));
+        let later = self.tables.meta.range(&self.txn, &later);
         for row in later.or_fault("read history", path)? {
             let (key, value) = row.or_fault("read history", path)?;
             let change = seal::open(key, value).and_then(|body| serde_json::from_slice(body).ok());

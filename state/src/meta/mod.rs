@@ -1,7 +1,7 @@
 //! Meta: what does the cluster know of itself?
 //!
 //! The meta group's log adds up to the cluster's id, its nodes and groups, who
-//! owns which shard, and the catalogue of collections. [`MetaState`] holds all
+//! owns which shard, the catalogue of collections, and the rights. [`MetaState`] holds all
 //! of it in memory; `MetaMachine` applies commands to it and writes every
 //! change through to the `meta` table. Readers get the state of the last commit
 //! from a watch.
@@ -18,6 +18,7 @@
 //!   has fenced it, so nobody sees the drop half done.
 
 mod apply;
+mod audit;
 mod history;
 mod reshard;
 mod rows;
@@ -28,7 +29,7 @@ pub(crate) mod tests;
 
 use std::sync::Arc;
 
-use api::limits::MAP_CHANGES_KEPT;
+use api::limits::{AUDIT_RECORDS_KEPT, MAP_CHANGES_KEPT};
 use api::{Answer, MetaCommand};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
@@ -51,6 +52,8 @@ pub(crate) struct MetaMachine {
     pub(crate) views: watch::Sender<MetaView>,
     /// The length of the history: a constant of the format, smaller in tests.
     pub(crate) changes_kept: u64,
+    /// The same for the audit log.
+    pub(crate) records_kept: u64,
 }
 
 impl MetaMachine {
@@ -60,6 +63,7 @@ impl MetaMachine {
             views: watch::Sender::new(Arc::new(state.clone())),
             state,
             changes_kept: MAP_CHANGES_KEPT,
+            records_kept: AUDIT_RECORDS_KEPT,
         })
     }
 
@@ -69,8 +73,9 @@ impl MetaMachine {
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         dedup: &mut Dedup,
-        MetaCommand { header, operation }: &MetaCommand,
+        command: &MetaCommand,
     ) -> Result<Answer, Fault> {
+        let MetaCommand { header, operation, actor } = command;
         let blocked = apply::is_blocked(&self.state, operation);
         if let Some(answer) = dedup.judge(tables, txn, header, blocked)? {
             return Ok(answer);
@@ -82,6 +87,9 @@ impl MetaMachine {
             }
         }
         rows::write(tables, txn, &self.state, &changes)?;
+        if actor.is_some() && !changes.is_empty() {
+            audit::record(tables, txn, command, &self.state, self.records_kept)?;
+        }
         Ok(dedup.record(header, outcome))
     }
 

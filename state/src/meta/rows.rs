@@ -13,6 +13,9 @@
 //! * `8` -> the topology as a text, from level 1 on; without it, all founders vote everywhere
 //! * `9` -> pins and moves as a text, from level 2 on
 //! * `10 | config:8` -> a change of the map: see `history`
+//! * `11 | number:8` -> a record of the audit log: see `audit`
+//! * `12` -> that rights are on; `13 | name` -> a role; `14 | id:8` -> a token;
+//!   `15 | common name` -> a certificate's role: each as a text, from level 3 on
 //!
 //! Texts carry a 32-bit length. Kinds, states and moves that are not listed
 //! are of a later release and stop this one.
@@ -23,6 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::codec::{Malformed, Reader, put_bytes};
+use api::rights::{Part, Rights, TokenId};
 use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
@@ -48,6 +52,11 @@ const KIND_DROP: u8 = 7;
 const KIND_TOPOLOGY: u8 = 8;
 const KIND_SHARDING: u8 = 9;
 pub(super) const KIND_HISTORY: u8 = 10;
+pub(super) const KIND_AUDIT: u8 = 11;
+const KIND_SWITCH: u8 = 12;
+const KIND_ROLE: u8 = 13;
+const KIND_TOKEN: u8 = 14;
+const KIND_CERTIFICATE: u8 = 15;
 
 const GROUP_ACTIVE: u8 = 1;
 const MOVE_NONE: u8 = 0;
@@ -59,9 +68,9 @@ const COLLECTION_INDEXED: u8 = 3;
 pub(super) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<MetaState, Fault> {
     let mut rows = Loading::default();
     let range = |bounds| tables.meta.range(txn, &bounds).or_fault("read meta rows", tables.path());
-    // The history stays on the disk.
+    // The history and the audit log stay on the disk.
     let before = range((Bound::Unbounded, Bound::Excluded(&[KIND_HISTORY][..])))?;
-    let behind = range((Bound::Included(&[KIND_HISTORY + 1][..]), Bound::Unbounded))?;
+    let behind = range((Bound::Included(&[KIND_AUDIT + 1][..]), Bound::Unbounded))?;
     for row in before.chain(behind) {
         let (key, value) = row.or_fault("read meta rows", tables.path())?;
         let body = seal::open(key, value).ok_or_else(|| seal::broken(key, tables.path()))?;
@@ -110,6 +119,10 @@ pub(super) fn write(
             Change::Topology => set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?,
             Change::Sharding => set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?,
             Change::Map(_) => {}
+            Change::Rights(part) => {
+                let (key, body) = rights_row(&state.rights, part);
+                set(key, body)?;
+            }
             Change::Counters => {
                 let mut body = state.config.0.to_be_bytes().to_vec();
                 body.extend_from_slice(&state.next_collection.0.to_be_bytes());
@@ -138,11 +151,13 @@ struct Loading {
     shards: BTreeMap<ShardId, ShardOwner>,
     collections: BTreeMap<Arc<str>, Collection>,
     drops: BTreeMap<CollectionId, Drop>,
+    rights: Rights,
 }
 
 impl Loading {
     fn take(&mut self, key: &[u8], body: &[u8]) -> Result<(), Malformed> {
-        let name = key.get(1..).unwrap_or_default();
+        let name = str::from_utf8(key.get(1..).unwrap_or_default());
+        let name = name.map_err(|_| Malformed::NotText { field: "name" });
         let mut key = Reader::new(Bytes::copy_from_slice(key));
         let mut body = Reader::new(Bytes::copy_from_slice(body));
         match key.u8("row kind")? {
@@ -162,9 +177,7 @@ impl Loading {
                 self.shards.insert(ShardId(key.u16("shard")?), read_owner(&mut body)?);
             }
             KIND_COLLECTION => {
-                let field = "collection name";
-                let name = str::from_utf8(name).map_err(|_| Malformed::NotText { field })?;
-                self.collections.insert(name.into(), read_collection(&mut body)?);
+                self.collections.insert(name?.into(), read_collection(&mut body)?);
                 return body.end();
             }
             KIND_DROP => {
@@ -172,6 +185,21 @@ impl Loading {
             }
             KIND_SHARDING => self.sharding = topology::decode(&body.bytes("sharding")?)?,
             KIND_TOPOLOGY => self.topology = Some(topology::decode(&body.bytes("topology")?)?),
+            KIND_SWITCH => self.rights.switch = Some(topology::decode(&body.bytes("switch")?)?),
+            KIND_TOKEN => {
+                let token = Arc::new(topology::decode(&body.bytes("token")?)?);
+                self.rights.tokens.insert(TokenId(key.array("token id")?), token);
+            }
+            KIND_ROLE => {
+                let role = Arc::new(topology::decode(&body.bytes("role")?)?);
+                self.rights.roles.insert(name?.to_owned(), role);
+                return body.end();
+            }
+            KIND_CERTIFICATE => {
+                let binding = topology::decode(&body.bytes("binding")?)?;
+                self.rights.certificates.insert(name?.to_owned(), binding);
+                return body.end();
+            }
             tag => return Err(Malformed::UnknownTag { field: "row kind", tag: tag.into() }),
         }
         key.end()?;
@@ -200,6 +228,7 @@ impl Loading {
             collections: Arc::new(self.collections),
             drops: Arc::new(self.drops),
             next_collection,
+            rights: Arc::new(self.rights),
         })
     }
 }
@@ -210,6 +239,21 @@ fn key(kind: u8, name: &[u8]) -> Vec<u8> {
 
 fn collection_key(name: &str) -> Vec<u8> {
     key(KIND_COLLECTION, name.as_bytes())
+}
+
+/// The key of a part of the rights, and its body unless it is gone.
+fn rights_row(rights: &Rights, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
+    let Rights { switch, roles, tokens, certificates } = rights;
+    match part {
+        Part::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
+        Part::Role(name) => {
+            (key(KIND_ROLE, name.as_bytes()), roles.get(name).map(|it| json_body(&**it)))
+        }
+        Part::Token(id) => (key(KIND_TOKEN, &id.0), tokens.get(id).map(|it| json_body(&**it))),
+        Part::Certificate(name) => {
+            (key(KIND_CERTIFICATE, name.as_bytes()), certificates.get(name).map(json_body))
+        }
+    }
 }
 
 fn json_body(value: &impl serde::Serialize) -> Vec<u8> {

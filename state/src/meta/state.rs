@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api::rights::Rights;
 use api::topology::Topology;
 use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, ShardSet};
 
@@ -32,6 +33,8 @@ pub struct MetaState {
     pub drops: Arc<BTreeMap<CollectionId, Drop>>,
     /// The id that the next collection gets.
     pub next_collection: CollectionId,
+    /// Who may do what.
+    pub rights: Arc<Rights>,
 }
 
 /// How the cluster was founded.
@@ -90,6 +93,7 @@ impl Default for MetaState {
             drops: Arc::default(),
             // 0 stands for "no collection" in a header.
             next_collection: CollectionId(1),
+            rights: Arc::default(),
         }
     }
 }

@@ -1,17 +1,20 @@
 //! Client: how is one node asked?
 
 use std::fs;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
-use reqwest::{Certificate, Method};
+use reqwest::header::AUTHORIZATION;
+use reqwest::{Certificate, Identity, Method};
 use serde_json::{Value, json};
 
 use api::cluster::{Order, Overview, Setting};
 use api::status::Status;
 
 use crate::answer::{Answer, NoAnswer, Reply};
+use crate::authority::Pair;
 use crate::command::Command;
 
 /// Longer than a node works on a request, so that its own answer comes first.
@@ -23,6 +26,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Client {
     http: reqwest::Client,
     base: Arc<str>,
+}
+
+/// Who a client is.
+#[derive(Clone, Debug, Default)]
+pub struct Shown {
+    /// Its bearer token.
+    pub token: Option<String>,
+    /// Its certificate.
+    pub certificate: Option<Pair>,
+    /// Which of this machine's addresses it has.
+    pub address: Option<IpAddr>,
 }
 
 /// Which HTTP a client speaks.
@@ -42,14 +56,32 @@ impl Client {
     /// If the certificate cannot be read.
     #[must_use]
     pub fn new(base: &str, ca: &Path, protocol: Protocol) -> Self {
+        Self::showing(base, ca, protocol, &Shown::default())
+    }
+
+    /// The same as somebody.
+    ///
+    /// # Panics
+    ///
+    /// If a certificate cannot be read.
+    #[must_use]
+    pub fn showing(base: &str, ca: &Path, protocol: Protocol, shown: &Shown) -> Self {
         install_crypto();
         let pem = fs::read(ca).unwrap_or_else(|error| panic!("read {}: {error}", ca.display()));
         let ca = Certificate::from_pem(&pem).expect("dev.json names a PEM certificate");
-        let builder = reqwest::Client::builder()
+        let bearer = |token| (AUTHORIZATION, format!("Bearer {token}").parse().expect("a token"));
+        let mut builder = reqwest::Client::builder()
+            .default_headers(shown.token.iter().map(bearer).collect())
+            .local_address(shown.address)
             .tls_certs_only([ca])
             .no_proxy()
             .timeout(TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT);
+        if let Some(Pair { cert, key }) = &shown.certificate {
+            let pem = [cert, key].map(|path| fs::read(path).expect("read a certificate")).concat();
+            builder =
+                builder.identity(Identity::from_pem(&pem).expect("a certificate and its key"));
+        }
         let builder = match protocol {
             Protocol::Http1 => builder.http1_only(),
             Protocol::Http2 => builder,
@@ -101,6 +133,20 @@ impl Client {
     pub async fn request(&self, method: &str, path: &str, body: impl Into<reqwest::Body>) -> Reply {
         let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");
         answered(self.http.request(method, self.url(path)).body(body)).await
+    }
+
+    /// Sends a request after which its connection of HTTP/1.1 ends.
+    pub async fn request_once(&self, method: &str, path: &str) -> Reply {
+        let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");
+        answered(self.http.request(method, self.url(path)).header("connection", "close")).await
+    }
+
+    /// Calls a method of gRPC, such as `rdb.v1.Kv/Get`, with one message.
+    pub async fn call(&self, method: &str, message: &[u8]) -> Reply {
+        let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();
+        let request = self.http.post(self.url(&format!("/{method}")));
+        let request = request.header("content-type", "application/grpc").header("te", "trailers");
+        answered(request.body([&[0], &length[..], message].concat())).await
     }
 
     /// Asks for a page.

@@ -238,9 +238,24 @@ impl Cluster {
     /// If the authority's certificate cannot be read.
     #[must_use]
     pub fn library(&self) -> client::Client {
+        self.builder().build().expect("a client")
+    }
+
+    /// The same with the operator's certificate.
+    ///
+    /// # Panics
+    ///
+    /// If that cannot be read.
+    #[must_use]
+    pub fn operator(&self) -> client::Client {
+        let read = |file| fs::read(self.ca.with_file_name(file)).expect("read the certificate");
+        self.builder().identity_pem(read("admin.crt"), read("admin.key")).build().expect("a client")
+    }
+
+    fn builder(&self) -> client::Builder {
         let ca = fs::read(&self.ca).expect("read the authority's certificate");
         let bases = self.nodes.iter().map(|node| node.client.base());
-        client::Client::builder().endpoints(bases).ca_pem(ca).build().expect("a client")
+        client::Client::builder().endpoints(bases).ca_pem(ca)
     }
 
     /// Two addresses on which no node of the cluster listens.

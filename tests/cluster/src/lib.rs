@@ -77,7 +77,7 @@ pub mod upstream;
 pub mod workload;
 
 pub use answer::{Answer, Effect, NoAnswer, Reply};
-pub use client::{Client, Protocol};
+pub use client::{Client, Protocol, Shown};
 pub use cluster::{Cluster, Options};
 pub use command::Command;
 pub use ledger::Ledger;

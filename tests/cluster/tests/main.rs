@@ -39,7 +39,13 @@ mod memory;
 #[cfg(test)]
 mod metrics;
 #[cfg(test)]
+mod once;
+#[cfg(test)]
+mod openapi;
+#[cfg(test)]
 mod pause;
+#[cfg(test)]
+mod principals;
 #[cfg(test)]
 mod proxy;
 #[cfg(test)]
@@ -50,6 +56,8 @@ mod reconciler;
 mod releases;
 #[cfg(test)]
 mod repeats;
+#[cfg(test)]
+mod rights;
 #[cfg(test)]
 mod scripts;
 #[cfg(test)]

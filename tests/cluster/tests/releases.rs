@@ -147,7 +147,7 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     compare(&cluster).await;
 }
 
-/// No change of nodes, groups or shards is taken while `old` runs the release.
+/// No change of the cluster or the rights, and no increment, is taken while `old` runs the release.
 async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     let name = cluster.node(old).name.clone();
     for order in [
@@ -157,6 +157,11 @@ async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
         Order::Pin { shards: api::ShardSet::ALL, to: 2 },
     ] {
         waits_for(cluster, order, &name).await;
+    }
+    let increment = cluster.node(0).client.request("POST", "/v1/kv/n/n?op=increment", "").await;
+    let enable = cluster.operator().enable_auth(false, None).await.unwrap_err();
+    for text in [increment.unwrap().text(), format!("{enable:?}")] {
+        assert!(text.contains("upgrade_pending") && text.contains(&name), "{text}");
     }
     cluster.add_node(0);
     let joiner = cluster.nodes.pop().unwrap();

@@ -16,7 +16,7 @@ use tests::{Cluster, Command};
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// What only the proxy may say, or nobody.
-const SPOOFED: [(&str, &str); 12] = [
+const SPOOFED: [(&str, &str); 14] = [
     ("Rdb-Proxy-Request", "1700000000000-spoofed"),
     ("rdb-proxy-request", "1700000000000-spoofed-again"),
     ("RDB-PROXY-REPEAT", "spoofed"),
@@ -24,6 +24,8 @@ const SPOOFED: [(&str, &str); 12] = [
     ("X-Forwarded-For", "192.0.2.2"),
     ("x-forwarded-host", "spoofed"),
     ("X-Forwarded-Proto", "spoofed"),
+    ("X-Forwarded-Client-Name", "spoofed"),
+    ("X-Forwarded-Client-Role", "admin"),
     ("X-Forwarded-", "spoofed"),
     ("Forwarded", "for=192.0.2.1;by=spoofed"),
     ("X-Real-IP", "192.0.2.1"),
@@ -98,9 +100,11 @@ async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     for head in &heads {
         for (name, _) in SPOOFED.map(|(name, value)| (name.to_lowercase(), value)) {
             let left = values(head, &name);
-            let ours = name == "rdb-proxy-request" || name == "rdb-proxy-repeat";
+            let ours =
+                ["rdb-proxy-request", "rdb-proxy-repeat", "x-forwarded-for"].contains(&&*name);
             assert!(ours || left.is_empty() || IGNORED.contains(&&*name), "{left:?} in {head}");
         }
+        assert_eq!(values(head, "x-forwarded-for"), ["127.0.0.1"], "{head}");
         let [name] = values(head, "rdb-proxy-request")[..] else { panic!("{head}") };
         let (sent_at, unique) = name.split_once('-').unwrap();
         assert!((start..=now_ms()).contains(&sent_at.parse().unwrap()), "{name}");

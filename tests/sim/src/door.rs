@@ -83,7 +83,7 @@ async fn perform(service: &impl Service, request: Request) -> Reply {
     let key = request.key.clone().into_bytes().into();
     let id = request.idempotency_key.as_deref();
     let id = id.map(|key| OutsideId::Client(RequestId::from_idempotency_key(key.as_bytes())));
-    let call = Call { request_id: id, timeout: Duration::from_millis(request.timeout_ms) };
+    let call = Call { request_id: id, ..Call::within(Duration::from_millis(request.timeout_ms)) };
     let operation = match request.action {
         Action::Get | Action::GetStale => {
             let stale = request.action == Action::GetStale;

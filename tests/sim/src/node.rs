@@ -168,7 +168,7 @@ impl SimNode {
 
     /// Gives the node an order.
     pub fn order(&self, order: Order) -> oneshot::Receiver<Ordered> {
-        let call = Call { request_id: None, timeout: ORDER_MAX };
+        let call = Call::within(ORDER_MAX);
         self.call(async move |router| Service::order(&*router, call, order, false).await)
     }
 

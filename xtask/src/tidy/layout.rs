@@ -32,7 +32,7 @@ const PRODUCT: [&str; 13] = [
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
 /// Everything in `raft/src`.
-const RAFT: [&str; 10] = [
+const RAFT: [&str; 11] = [
     "lib.rs",
     "campaign/",
     "membership/",
@@ -40,6 +40,7 @@ const RAFT: [&str; 10] = [
     "placement/",
     "replication/",
     "request/",
+    "rights/",
     "sharding/",
     "snapshot/",
     "transport/",

@@ -54,15 +54,14 @@ settings! {
          For containers, which are started again whatever the code.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
-        "Where clients connect. Until authentication exists, whoever reaches it may read and \
-         write.";
+        "Where clients connect. Until `rdbctl auth enable`, whoever reaches it may do everything.";
     HTTPS_CERT: "https" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
         "Certificate chain for clients, PEM.";
     HTTPS_KEY: "https" "key", Kind::Path, None, "certs/rdb_replica_0.key",
         "Private key of https.cert, PEM, not readable by others.";
     HTTPS_CLIENT_CA: "https" "client_ca", Kind::Path, None, "certs/ca.crt",
-        "The authority of the proxy's certificate, PEM. A proxy that shows one may retry requests \
-         at other nodes.";
+        "The authority of the certificates of the proxy, the operator and clients, PEM. A proxy \
+         that shows one may retry requests at other nodes, and say who its clients are.";
     HTTPS_PLAIN: "https" "plain", Kind::Switch, Some("false"), "",
         "Serve clients without TLS. Only behind a proxy on the same machine.";
 

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use certificates::Expiry;
+use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 use disk::Fault;
 use disk::fault::OrFault;
 use rcgen::{
@@ -76,7 +77,7 @@ pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
     let authority = open(plan)?;
     let nodes = plan.nodes.iter().map(|node| (node.name.as_str(), NODE_ROLE));
     let mut ensured = Ensured { made: 0, kept: 0 };
-    for (name, role) in nodes.chain([("client", "client"), ("admin", "admin")]) {
+    for (name, role) in nodes.chain([("client", ROLE_CLIENT), ("admin", ROLE_ADMIN)]) {
         if !fresh && is_good(&directory, name, RENEW_DAYS) {
             ensured.kept += 1;
             continue;

@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use api::cluster::{Action, GroupState, Node, NodeState, Overview, WarningCode};
 use api::status::{GroupStatus, Status};
+use certificates::Files;
 use futures::future::join_all;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -42,17 +40,12 @@ pub struct Readiness {
 pub struct StatusClient(TlsConnector);
 
 impl StatusClient {
-    /// Trusts only the authority of that certificate.
+    /// Trusts only the authority of that certificate. Shows the operator's from beside it, so that
+    /// it is answered whatever the rights are.
     pub fn new(ca: &Path) -> Result<Self, Failure> {
-        let read = format!("read certificate {}", ca.display());
-        let authority = CertificateDer::from_pem_file(ca).map_err(Failure::cannot(&read))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority).map_err(Failure::cannot(&read))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(Failure::cannot("make an HTTPS client"))?;
-        Ok(Self(Arc::new(tls.with_root_certificates(roots).with_no_client_auth()).into()))
+        let (chain, key) = (ca.with_file_name("admin.crt"), ca.with_file_name("admin.key"));
+        let read = Files { chain, key, authorities: Some(ca.to_owned()) }.read()?;
+        Ok(Self(Arc::new(read.client(&[])?).into()))
     }
 
     /// Asks all ports at once; `None` for those that do not answer in time.

@@ -103,6 +103,10 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
         return Ok(match command.operation {
             MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
+            MetaOperation::Rights(change) => {
+                let (action, detail) = api::rights::audit::of_rights(&change);
+                format!("rights: {action} {detail}")
+            }
             MetaOperation::Found { cluster, groups, members, .. } => {
                 format!("found {cluster}, {groups} groups, {} members", members.len())
             }

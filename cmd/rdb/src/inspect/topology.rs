@@ -55,6 +55,7 @@ pub fn describe(change: &Change) -> String {
     match change {
         Change::Raise => "raise the level to 1".to_owned(),
         Change::RaiseToReshard => "raise the level to 2".to_owned(),
+        Change::RaiseToRights => "raise the level to 3".to_owned(),
         Change::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }

@@ -32,6 +32,11 @@ pub enum DataVerb {
   rdbctl append log today 'one more line'
   date | rdbctl append log today -")]
     Append(Append),
+    /// Add to the whole number that a row holds; a row that is not there counts as 0.
+    #[command(after_help = "Examples:
+  rdbctl increment visits today
+  rdbctl increment stock apples --by -5")]
+    Increment(Increment),
     /// Write a value if the row is what you expect; exit code 6 if it is not.
     #[command(after_help = "Examples:
   rdbctl cas users alice 1 --if-absent
@@ -140,6 +145,21 @@ pub struct Append {
     /// What to add, or `-` for stdin.
     #[arg(allow_negative_numbers = true)]
     pub value: String,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    pub once: Once,
+}
+
+/// The arguments of `increment`.
+#[derive(Debug, Args)]
+pub struct Increment {
+    /// The collection; made if it is not there.
+    pub collection: String,
+    /// The row's key.
+    pub key: String,
+    /// What to add.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
+    pub by: i64,
     /// What makes it safe to repeat.
     #[command(flatten)]
     pub once: Once,
@@ -301,7 +321,7 @@ impl DataVerb {
                 std::iter::once(&mut cas.value).chain(&mut cas.condition.expect).collect()
             }
             Self::Find(find) => vec![&mut find.value],
-            Self::Scan(_) | Self::Collections(_) => Vec::new(),
+            Self::Increment(_) | Self::Scan(_) | Self::Collections(_) => Vec::new(),
         }
     }
 }

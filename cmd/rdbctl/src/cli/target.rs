@@ -49,6 +49,9 @@ pub struct Target {
         requires = "client_cert"
     )]
     pub key: Option<PathBuf>,
+    /// A file with the token to show [default: the token in RDBCTL_TOKEN].
+    #[arg(long, global = true, env = "RDBCTL_TOKEN_FILE", value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
     /// Trust whoever answers; anybody on the way can read and change everything.
     #[arg(long, global = true)]
     pub insecure_skip_verify: bool,

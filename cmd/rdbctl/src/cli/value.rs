@@ -9,6 +9,9 @@ use api::limits::{IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 const UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1_000), ("min", 60_000), ("m", 60_000), ("h", 3_600_000)];
 
+/// Read, but never shown: the nodes' settings have no such unit.
+const DAY: (&str, u64) = ("d", 86_400_000);
+
 /// The word that selects this choice on the command line.
 pub(crate) fn name(choice: impl clap::ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -27,13 +30,13 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let read = || {
         let digits = text.find(|c: char| !c.is_ascii_digit())?;
         let (number, unit) = text.split_at(digits);
-        let (_, scale) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        number.parse::<u64>().ok()?.checked_mul(*scale)
+        let (_, scale) = UNITS.into_iter().chain([DAY]).find(|(name, _)| *name == unit)?;
+        number.parse::<u64>().ok()?.checked_mul(scale)
     };
     match read() {
         Some(0) => Err("no time at all is too little".to_owned()),
         Some(millis) => Ok(Duration::from_millis(millis)),
-        None => Err("it is not a duration such as 250ms, 5s, 2m or 1h".to_owned()),
+        None => Err("it is not a duration such as 250ms, 5s, 2m, 1h or 30d".to_owned()),
     }
 }
 
@@ -92,7 +95,8 @@ mod tests {
     fn durations_have_units() {
         assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        for wrong in ["", "10", "s", "0s", "-1s", "1.5s", "1d", "99999999999999999999s"] {
+        assert_eq!(duration("30d"), Ok(Duration::from_hours(720)));
+        for wrong in ["", "10", "s", "0s", "-1s", "1.5s", "1w", "99999999999999999999s"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }
     }

@@ -29,6 +29,8 @@ pub(super) const WAIT_PAUSE: Duration = Duration::from_millis(200);
 /// Nodes notice a death within this time: they greet every second, and wait a second for it.
 const NOTICED_WITHIN: Duration = Duration::from_millis(2_200);
 
+const NO_STATUS: &str = "no endpoint gives a status";
+
 /// Does what a verb says.
 pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Done, Failure> {
     let form = contact.form_or(Form::Table);
@@ -80,7 +82,7 @@ async fn report(contact: &Contact) -> Result<Report, Failure> {
         let is_last = started.elapsed() >= NOTICED_WITHIN;
         let seen = contact.client.statuses().await;
         let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
-        if let Some(failure) = all_silent(silent, "no endpoint gives a status") {
+        if let Some(failure) = all_silent(silent, NO_STATUS) {
             return Err(failure);
         }
         let report = Report::of(&seen);
@@ -160,6 +162,11 @@ async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failur
     let mut progress = Progress::new(contact.verbosity);
     let mut missing = "no endpoint answered in time".to_owned();
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
+        let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
+        // Waiting does not bring a right.
+        if let Some(denied) = all_silent(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
+            return Err(denied);
+        }
         let report = Report::of(&seen);
         let is_early = started.elapsed() < NOTICED_WITHIN.min(args.patience / 4);
         match wait::missing(&report, args.nodes) {

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use api::limits::RANGE_ROWS_MAX;
 use client::{Client, Error, Expected, Page};
 
-use crate::cli::data::{Append, Cas, Del};
+use crate::cli::data::{Append, Cas, Del, Increment};
 use crate::cli::{
     Collections, Consistency, DataVerb, Find, Form, Fresh, Get, Once, Order, Part, Put, Scan,
 };
@@ -24,6 +24,7 @@ pub(super) async fn perform(contact: &Contact, verb: &DataVerb) -> Result<Done, 
         DataVerb::Get(args) => get(client, args, alone).await,
         DataVerb::Del(args) => Writer::new(client, &args.once).del(args, alone).await,
         DataVerb::Append(args) => Writer::new(client, &args.once).append(args, listed).await,
+        DataVerb::Increment(args) => Writer::new(client, &args.once).increment(args, listed).await,
         DataVerb::Cas(args) => Writer::new(client, &args.once).cas(args, listed).await,
         DataVerb::Scan(args) => scan(client, args, listed).await,
         DataVerb::Find(args) => find(client, args, listed).await,
@@ -61,6 +62,11 @@ impl Writer {
 
     async fn append(&self, args: &Append, form: Form) -> Result<Done, Failure> {
         let done = self.client.append(&args.collection, &args.key, &args.value).await;
+        Ok(rows::written(&self.judge(done)?, form).into())
+    }
+
+    async fn increment(&self, args: &Increment, form: Form) -> Result<Done, Failure> {
+        let done = self.client.increment(&args.collection, &args.key, args.by).await;
         Ok(rows::written(&self.judge(done)?, form).into())
     }
 

@@ -37,6 +37,8 @@ pub struct Report {
     pub transfers: Vec<Transfer>,
     /// What the nodes warn of.
     pub warnings: Vec<Warning>,
+    /// What those that answered say about rights, each with their names.
+    pub auth_warnings: Vec<String>,
 }
 
 /// An address that was asked.
@@ -152,6 +154,7 @@ impl Report {
             steps: overview.steps.clone(),
             transfers: overview.transfers.clone(),
             warnings: overview.warnings.clone(),
+            auth_warnings: auth_warnings(&answers),
         }
     }
 
@@ -192,6 +195,16 @@ impl Group {
     pub fn voters_up(&self) -> (usize, usize) {
         (self.voters().filter(|replica| replica.up).count(), self.voters().count())
     }
+}
+
+fn auth_warnings(answers: &[&Status]) -> Vec<String> {
+    let mut nodes = BTreeMap::<_, Vec<&str>>::new();
+    for status in answers {
+        for warning in status.auth.unwrap_or_default().warnings() {
+            nodes.entry(warning).or_default().push(&status.node);
+        }
+    }
+    nodes.iter().map(|(warning, nodes)| format!("{}: {warning}", nodes.join(", "))).collect()
 }
 
 /// Whether the id was removed, or a later one has taken its name.

@@ -60,16 +60,17 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
         let (what, hint) = (visible(&problem.what), visible(&problem.hint));
         text += &format!("\nproblem: {what}\n   hint: {hint}\n");
     }
-    for warning in mere_warnings(report) {
-        text += &format!("\nwarning: {}\n", visible(&warning.message));
+    for (_, warning) in mere_warnings(report) {
+        text += &format!("\nwarning: {}\n", visible(warning));
     }
     text
 }
 
-/// The warnings that no problem covers.
-fn mere_warnings(report: &Report) -> impl Iterator<Item = &Warning> {
-    let all = report.warnings.iter();
-    all.filter(|warning| warning.code != WarningCode::NoMajority && of_warning(warning).is_none())
+/// Code and message of the warnings that no problem covers.
+fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
+    let is_mere = |it: &&Warning| it.code != WarningCode::NoMajority && of_warning(it).is_none();
+    let own = report.warnings.iter().filter(is_mere).map(|it| (it.code.to_string(), &it.message));
+    own.chain(report.auth_warnings.iter().map(|message| ("auth".to_owned(), message)))
 }
 
 fn cluster_line(report: &Report) -> String {
@@ -243,8 +244,8 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
         let (from, to) = (from.to_string(), to.to_string());
         lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
     }
-    for Warning { code, message } in mere_warnings(report) {
-        lines.push(vec!["warning".to_owned(), code.to_string(), message.clone()]);
+    for (code, message) in mere_warnings(report) {
+        lines.push(vec!["warning".to_owned(), code, message.clone()]);
     }
     for problem in problems {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);

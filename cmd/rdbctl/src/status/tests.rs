@@ -52,6 +52,7 @@ fn status(me: &str, reached: &[&str], committed: u64) -> Status {
     });
     let place = NAMES.iter().position(|name| *name == me).unwrap();
     Status {
+        auth: None,
         cluster_id: "c1".to_owned(),
         node: me.to_owned(),
         node_id: place as u64 + 1,

@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
+use std::path::Path;
 use std::sync::Arc;
 
 use api::status::{
@@ -25,12 +26,19 @@ pub struct Doors {
 
 impl Doors {
     pub fn open(doors: usize) -> Self {
+        Self::open_with(doors, None)
+    }
+
+    /// The same with the operator's one-time code in this file.
+    pub fn open_with(doors: usize, code: Option<&Path>) -> Self {
         let runtime = Runtime::new().unwrap();
         let fake = Arc::new(Fake::default());
         let endpoints = runtime.block_on(async {
             let mut endpoints = Vec::new();
             for n in 0..doors {
-                let server = Server::new(Arc::clone(&fake), Options::new(format!("n{n}"))).unwrap();
+                let admin_code_file = code.map(Path::to_owned);
+                let options = Options { admin_code_file, ..Options::new(format!("n{n}")) };
+                let server = Server::new(Arc::clone(&fake), options).unwrap();
                 let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
                 endpoints.push(format!("http://{}", listener.local_addr().unwrap()));
                 let never = CancellationToken::new();
@@ -83,6 +91,7 @@ pub fn whole() -> Status {
         ready: true,
         reason: None,
         cluster: None,
+        auth: None,
         storage: Some(StorageStatus {
             log_bytes: Some(3 << 20),
             free_bytes: 5 << 30,

@@ -9,11 +9,12 @@ use rdbctl::cli::{Collections, DataVerb, Form, Order, Verb};
 use crate::process::ran;
 
 /// What is promised, in the order of --help.
-const VERBS: [&str; 27] = [
+const VERBS: [&str; 29] = [
     "put",
     "get",
     "del",
     "append",
+    "increment",
     "cas",
     "scan",
     "find",
@@ -33,6 +34,7 @@ const VERBS: [&str; 27] = [
     "snapshot",
     "inspect-key",
     "bench",
+    "auth",
     "completion",
     "man",
     "version",

@@ -7,6 +7,7 @@
 )]
 
 mod answers;
+mod auth;
 mod bench;
 mod change;
 mod cluster;

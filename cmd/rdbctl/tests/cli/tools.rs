@@ -22,6 +22,7 @@ endpoints             https://localhost:8443  default
 cacert                -                       default
 cert                  -                       default
 key                   -                       default
+token-file            -                       default
 insecure-skip-verify  false                   default
 timeout               2000ms                  flag
 output                -                       default

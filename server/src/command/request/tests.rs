@@ -202,7 +202,7 @@ proptest! {
 fn an_unknown_action_is_answered_with_all_that_there_are() {
     assert_eq!(
         read(&request("sing", "")).unwrap_err().text,
-        "action is unknown: give one of put, get, delete, append, cas, range, find, \
+        "action is unknown: give one of put, get, delete, append, increment, cas, range, find, \
          \"create collection\", \"drop collection\", \"list collections\""
     );
 }

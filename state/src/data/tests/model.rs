@@ -92,6 +92,8 @@ impl Model {
             Condition::Absent | Condition::Version(0) => held.is_none(),
             Condition::Version(expected) => version == *expected,
             Condition::Value(expected) => held.as_ref() == Some(expected),
+            Condition::Among(versions) => versions.contains(&version),
+            Condition::NotAmong(versions) => !versions.contains(&version),
         };
         let mut next = || {
             let sequence = self.sequences.entry(shard).or_default();
@@ -126,6 +128,13 @@ impl Model {
                     Operation::Delete { .. } => carrying(Verdict::Done),
                     _ => bare(Verdict::Done),
                 }
+            }
+            Operation::Increment { by, .. } => {
+                let text = String::from_utf8_lossy(held.as_deref().unwrap_or(b"0"));
+                let Ok(number) = text.parse::<i64>() else { return bare(Verdict::Conflict) };
+                let (version, value) = (next(), Bytes::from((number + by).to_string()));
+                self.rows.insert(place, (version, value.clone()));
+                Outcome { verdict: Verdict::Done, version, value: Value::Bytes(value) }
             }
             Operation::Append { value, bytes_max, .. } => {
                 let whole = [held.as_deref().unwrap_or_default(), value].concat();
@@ -345,6 +354,8 @@ fn condition() -> impl Strategy<Value = Condition> {
         1 => Just(Condition::Absent),
         1 => (0..8_u64).prop_map(Condition::Version),
         1 => value().prop_map(Condition::Value),
+        1 => proptest::collection::vec(0..8_u64, 0..3).prop_map(Condition::Among),
+        1 => proptest::collection::vec(0..8_u64, 0..3).prop_map(Condition::NotAmong),
     ]
 }
 
@@ -358,6 +369,7 @@ fn operation() -> impl Strategy<Value = Operation> {
         2 => (key(), value()).prop_map(|(key, value)| Operation::Append {
             key, value, bytes_max: BYTES_MAX
         }),
+        2 => (key(), -20..20_i64).prop_map(|(key, by)| Operation::Increment { key, by }),
     ]
 }
 

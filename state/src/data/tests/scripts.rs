@@ -3,7 +3,7 @@
 //! The vocabulary:
 //!
 //! * `time MS`: the stamp of the entries that follow
-//! * `put|putvalue|delete|deletevalue|append shard= c= k= [v=] [if=] [max=]`
+//! * `put|putvalue|delete|deletevalue|append|increment shard= c= k= [v=] [if=] [max=] [by=]`
 //!   `[id=] [class=client] [issued=] [asks=]`: a command in an entry of its own;
 //!   a line that starts with `+` belongs to the entry before it
 //! * `assign epoch= shards=`, `fence c= config=`, `sweep c= max=`, `index c= max=`:
@@ -69,7 +69,9 @@ fn parse(block: &[&str]) -> Vec<Step> {
                 continue;
             }
             "time" => Step::Time(arguments.named.keys().next().unwrap().parse().unwrap()),
-            "put" | "putvalue" | "delete" | "deletevalue" | "append" => Step::Run(vec![arguments]),
+            "put" | "putvalue" | "delete" | "deletevalue" | "append" | "increment" => {
+                Step::Run(vec![arguments])
+            }
             "assign" => Step::System(Content::Assign {
                 epoch: arguments.number("epoch").into(),
                 shards: arguments.shards().unwrap(),
@@ -309,6 +311,7 @@ impl Arguments {
             "putvalue" => Operation::PutValue { key, value },
             "delete" => Operation::Delete { key, condition: self.condition() },
             "deletevalue" => Operation::DeleteValue { key, value },
+            "increment" => Operation::Increment { key, by: self.named["by"].parse().unwrap() },
             _ => {
                 let max = self.named.get("max").map_or("1048576", |max| max);
                 Operation::Append { key, value, bytes_max: max.parse().unwrap() }

@@ -2,6 +2,7 @@
 
 use api::limits::SHARDS;
 use api::reshard::Reshard;
+use api::rights::audit::Actor;
 use api::topology::Change;
 use api::{
     Answer, Answers, ClusterId, Content, GroupId, Header, Incarnation, Member, MetaCommand,
@@ -94,9 +95,10 @@ impl Harness {
         self.reshard(Reshard::Abort { id, why: "full".to_owned() })
     }
 
-    /// Shortens the history, until the machine is loaded again.
+    /// Shortens the history and the audit log, until the machine is loaded again.
     pub(super) fn keep_changes(&mut self, count: u64) {
-        self.machine.meta.as_mut().unwrap().changes_kept = count;
+        let meta = self.machine.meta.as_mut().unwrap();
+        (meta.changes_kept, meta.records_kept) = (count, count);
     }
 
     pub(super) fn view(&self) -> View {
@@ -140,6 +142,16 @@ impl Harness {
 
 /// A payload of one command per operation, asked under ids from `number` on.
 pub(super) fn payload(number: u64, time_ms: u64, operations: &[MetaOperation]) -> Payload {
+    payload_by(None, number, time_ms, operations)
+}
+
+/// The same, for the audit log.
+pub(super) fn payload_by(
+    actor: Option<&Actor>,
+    number: u64,
+    time_ms: u64,
+    operations: &[MetaOperation],
+) -> Payload {
     let numbered = (number..).zip(operations);
     let commands = numbered.map(|(number, operation)| {
         let header = Header {
@@ -150,7 +162,7 @@ pub(super) fn payload(number: u64, time_ms: u64, operations: &[MetaOperation]) -
             shard: ShardId(0),
             collection: api::CollectionId(0),
         };
-        MetaCommand { header, operation: operation.clone() }.encode()
+        MetaCommand { header, operation: operation.clone(), actor: actor.cloned() }.encode()
     });
     Payload::encode(time_ms, &Content::Commands(commands.collect()))
 }

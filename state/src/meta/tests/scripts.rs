@@ -3,19 +3,21 @@
 //! The vocabulary:
 //!
 //! * `found cluster groups [shards]`, `create name`, `drop name`,
-//!   `fence cid group`, `sweep cid group`, `index cid`, `change json`: a command in its own entry.
-//!   `name*times` repeats a name; `@number` behind a command asks under that
-//!   id, to retry or to collide
+//!   `fence cid group`, `sweep cid group`, `index cid`, `change json`, `rights json`: a command
+//!   in its own entry. `HASH` is that of a token; `name*times` repeats a name;
+//!   `@number` behind a command asks under that id, to retry or to collide
 //! * `time MS`: the time of the entries that follow
 //! * `state`: the whole state; `worker group`: what that group has to do
+//! * `as principal`: who asks from here on; `keep n`: the audit log's length; `audit`: shows it
 //! * `reopen`
 
 use std::fmt::Write;
 
 use api::limits::SHARDS;
+use api::rights::audit::Actor;
 use api::{Answer, ClusterId, CollectionId, GroupId, MetaOperation, ShardId};
 
-use super::harness::{Harness, member, payload};
+use super::harness::{Harness, member, payload_by};
 use crate::tests::run_scripts;
 
 /// Ids of requests that a script does not number itself.
@@ -25,11 +27,13 @@ struct Run {
     harness: Harness,
     next_id: u64,
     time_ms: u64,
+    actor: Option<Actor>,
 }
 
 #[test]
 fn scripts_answer_as_they_are_written() {
-    let new = || Run { harness: Harness::new(), next_id: FIRST_ID, time_ms: 1_000_000 };
+    let new =
+        || Run { harness: Harness::new(), next_id: FIRST_ID, time_ms: 1_000_000, actor: None };
     run_scripts("meta", new, |run, block, answered| {
         for command in block {
             run.perform(command, answered);
@@ -43,6 +47,18 @@ impl Run {
         match words[0] {
             "time" => self.time_ms = words[1].parse().unwrap(),
             "reopen" => self.harness.reopen(),
+            "keep" => self.harness.keep_changes(words[1].parse().unwrap()),
+            "as" => {
+                let (address, node) = ("::1".to_owned(), "n".to_owned());
+                self.actor = Some(Actor { principal: words[1].to_owned(), address, node });
+            }
+            "audit" => {
+                for it in self.harness.view().audit(0, &self.harness.state().topology).unwrap() {
+                    let (number, who) = (it.number, it.actor.principal);
+                    writeln!(answered, "{number} {} {who} {} {}", it.time, it.action, it.detail)
+                        .unwrap();
+                }
+            }
             "state" => self.show_state(answered),
             "worker" => self.show_worker(GroupId(words[1].parse().unwrap()), answered),
             _ => self.run(&words, answered),
@@ -58,7 +74,8 @@ impl Run {
             }
         };
         let operation = parse(words);
-        let answers = self.harness.apply_all(&[payload(id, self.time_ms, &[operation])]);
+        let payload = payload_by(self.actor.as_ref(), id, self.time_ms, &[operation]);
+        let answers = self.harness.apply_all(&[payload]);
         match &answers[0].0[..] {
             [Answer::Executed { outcome, replay }] => {
                 let again = if *replay { " again" } else { "" };
@@ -131,6 +148,10 @@ fn parse(words: &[&str]) -> MetaOperation {
             members: (1..=3).map(member).collect(),
         },
         "change" => MetaOperation::Change(api::topology::decode(words[1].as_bytes()).unwrap()),
+        "rights" => {
+            let json = words[1].replace("HASH", &"07".repeat(32));
+            MetaOperation::Rights(serde_json::from_str(&json).unwrap())
+        }
         "create" => MetaOperation::CreateCollection { name: name() },
         "drop" => MetaOperation::BeginDrop { name: name() },
         "fence" => MetaOperation::AckFence {

@@ -272,7 +272,7 @@ pub(super) fn payload(number: u64, operation: MetaOperation) -> Payload {
         shard: ShardId(0),
         collection: api::CollectionId(0),
     };
-    let command = MetaCommand { header, operation };
+    let command = MetaCommand { header, operation, actor: None };
     Payload::encode(1_000_000 + number, &Content::Commands(vec![command.encode()]))
 }
 

@@ -66,7 +66,7 @@ fn last_group(scene: &mut Scene<'_, '_>) -> Held {
     let sent_at_ms = EPOCH_MS + millis(scene.stand.sim.elapsed());
     let request_id = Some(OutsideId::Dated { id: RequestId::from_proxy(b"old"), sent_at_ms });
     let (old, write) = (Call { request_id, ..PATIENT }, || put("c", "row", "x", Condition::Absent));
-    let first = scene.write(0, old, write())??.outcome;
+    let first = scene.write(0, old.clone(), write())??.outcome;
     for last in [None, Some("another cluster".to_owned())] {
         let said = scene.answer(scene.stand.node(0).order(Order::RemoveGroup { gid: 1, last }))?;
         ensure(matches!(said, Err(Failure::ChangeRefused(_))), || format!("{said:?}"))?;

@@ -48,7 +48,7 @@ fn lost_reply(scene: &mut Scene<'_, '_>) -> Held {
     let request_id = Some(OutsideId::Client(RequestId::from_idempotency_key(b"once")));
     let call = Call { request_id, ..PATIENT };
     let write = put(COLLECTION, &moving_row(), "x", Condition::Absent);
-    let first = scene.write(entry, call, write.clone())??;
+    let first = scene.write(entry, call.clone(), write.clone())??;
     let before = scene.value()?;
     scene.stand.links(&[source], &[entry], |sim, a, b| sim.partition_oneway(a, b));
     let open = scene.submit_for(entry, COMMIT_MAX);

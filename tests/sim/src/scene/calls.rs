@@ -12,10 +12,10 @@ use crate::scene::members::CHANGE_MAX;
 use crate::scene::{Held, Scene};
 
 /// A call that should be answered.
-pub const PATIENT: Call = Call { request_id: None, timeout: Duration::from_secs(5) };
+pub const PATIENT: Call = Call::within(Duration::from_secs(5));
 
 /// One that should not.
-pub const BRIEF: Call = Call { request_id: None, timeout: Duration::from_millis(300) };
+pub const BRIEF: Call = Call::within(Duration::from_millis(300));
 
 const PAGE_ROWS: usize = 16;
 
@@ -87,7 +87,7 @@ impl Scene<'_, '_> {
         self.call(n, async move |it| {
             let mut rows = Vec::new();
             loop {
-                let page = it.scan(call, scan.clone()).await?;
+                let page = it.scan(call.clone(), scan.clone()).await?;
                 rows.extend(page.rows);
                 scan.cursor = page.cursor;
                 if scan.cursor.is_none() {

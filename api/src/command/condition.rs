@@ -1,0 +1,97 @@
+//! Condition: what must hold of a row for a write to happen, and its log form.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::codec::{Malformed, Reader, put_bytes, put_counted};
+use crate::limits::CONDITION_VERSIONS_MAX;
+
+const CONDITION_ALWAYS: u8 = 0;
+const CONDITION_ABSENT: u8 = 1;
+const CONDITION_VERSION: u8 = 2;
+const CONDITION_VALUE: u8 = 3;
+const CONDITION_AMONG: u8 = 4;
+const CONDITION_NOT_AMONG: u8 = 5;
+
+/// What must hold of the present row for a conditional write to happen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// Nothing: always write.
+    Always,
+    /// There is no row.
+    Absent,
+    /// The row has this version.
+    Version(u64),
+    /// The row holds exactly these bytes.
+    Value(Bytes),
+    /// The row has one of these versions. From level 3 on.
+    Among(Vec<u64>),
+    /// It has none of them; with 0 among them, there is a row. From level 3 on.
+    NotAmong(Vec<u64>),
+}
+
+impl Condition {
+    /// That the row has this version. 0 is the version of no row.
+    #[must_use]
+    pub fn version(version: u64) -> Self {
+        match version {
+            0 => Self::Absent,
+            version => Self::Version(version),
+        }
+    }
+
+    /// Whether it holds of a row with this version and value, or of none.
+    #[must_use]
+    pub fn holds(&self, row: Option<(u64, &[u8])>) -> bool {
+        let version = row.map_or(0, |(version, _)| version);
+        match self {
+            Self::Always => true,
+            Self::Absent => row.is_none(),
+            Self::Version(expected) => version == *expected,
+            Self::Value(expected) => row.is_some_and(|(_, value)| value == expected),
+            Self::Among(versions) => versions.contains(&version),
+            Self::NotAmong(versions) => !versions.contains(&version),
+        }
+    }
+
+    pub(super) fn encoded(&self) -> BytesMut {
+        let mut form = BytesMut::new();
+        self.encode(&mut form);
+        form
+    }
+
+    pub(super) fn encode(&self, form: &mut BytesMut) {
+        match self {
+            Self::Always => form.put_u8(CONDITION_ALWAYS),
+            Self::Absent => form.put_u8(CONDITION_ABSENT),
+            Self::Version(version) => {
+                form.put_u8(CONDITION_VERSION);
+                form.put_u64(*version);
+            }
+            Self::Value(value) => {
+                form.put_u8(CONDITION_VALUE);
+                put_bytes(form, value);
+            }
+            Self::Among(versions) | Self::NotAmong(versions) => {
+                let is_among = matches!(self, Self::Among(_));
+                form.put_u8(if is_among { CONDITION_AMONG } else { CONDITION_NOT_AMONG });
+                put_counted(form, versions, |version, form| form.put_u64(*version));
+            }
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
+        let tag = reader.u8("condition")?;
+        let versions = |reader: &mut Reader| {
+            reader.counted("versions", CONDITION_VERSIONS_MAX, |it| it.u64("expected version"))
+        };
+        Ok(match tag {
+            CONDITION_ALWAYS => Self::Always,
+            CONDITION_ABSENT => Self::Absent,
+            CONDITION_VERSION => Self::Version(reader.u64("expected version")?),
+            CONDITION_VALUE => Self::Value(reader.bytes("expected value")?),
+            CONDITION_AMONG => Self::Among(versions(reader)?),
+            CONDITION_NOT_AMONG => Self::NotAmong(versions(reader)?),
+            _ => return Err(Malformed::UnknownTag { field: "condition", tag: tag.into() }),
+        })
+    }
+}

@@ -1,0 +1,340 @@
+//! Change: what can happen to the rights, and under which conditions. Pure.
+//!
+//! [`Rights::apply`] is part of the log's format: replicas of the meta group must agree on it.
+//! [`Change::check`] and the wording of refusals are the proposer's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ADMIN, ANONYMOUS, Binding, EVERYTHING, Limit, Right, Rights, Role, Rule, Switch, Token,
+    TokenHash, TokenId,
+};
+use crate::Verdict;
+use crate::limits::{
+    CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, PRINCIPAL_NAME_BYTES_MAX,
+    ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX,
+};
+use crate::service::Failure;
+
+/// One change of the rights.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Switches rights on, unless they are, and adds an administrator's token.
+    Enable {
+        /// Of the token.
+        hash: TokenHash,
+        /// Also takes every right from `anonymous`.
+        closed: bool,
+    },
+    /// Makes a role, or changes it.
+    PutRole {
+        /// The role.
+        name: String,
+        /// What it gets.
+        change: RoleChange,
+        /// Whether it first loses all rules and limits.
+        replace: bool,
+    },
+    /// Deletes a role that nobody has.
+    DeleteRole(String),
+    /// Adds a token.
+    CreateToken {
+        /// Of its secret.
+        hash: TokenHash,
+        /// Its role.
+        role: String,
+        /// Its principal; by default its id.
+        name: Option<String>,
+        /// How long it lasts; by default for ever.
+        ttl_ms: Option<u64>,
+    },
+    /// Forgets a token.
+    RevokeToken(TokenId),
+    /// Gives the clients' certificates of this common name a role.
+    PutCertificate {
+        /// The common name.
+        name: String,
+        /// The role.
+        role: String,
+    },
+    /// Takes that back.
+    DeleteCertificate(String),
+    /// A node has seen these tokens.
+    Used(BTreeSet<TokenId>),
+}
+
+/// Rules and limits for a role. It keeps those that are not named.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RoleChange {
+    /// Each replaces the rule on its collection and prefix; without rights, it removes it.
+    pub rules: Vec<Rule>,
+    /// `None` restores the default.
+    pub limits: BTreeMap<Limit, Option<u64>>,
+}
+
+/// A part of the rights that is stored by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// [`Rights::switch`].
+    Switch,
+    /// The role of this name.
+    Role(String),
+    /// The token of this id.
+    Token(TokenId),
+    /// The binding of this common name.
+    Certificate(String),
+}
+
+/// The parts that changed.
+type Applied = Result<Vec<Part>, Verdict>;
+
+fn require(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
+    holds.then_some(()).ok_or(otherwise)
+}
+
+impl Rights {
+    /// Makes the change at `now_ms`, and returns the parts that differ. It makes nothing if rights
+    /// are off (`Mismatch`), what it names is not there (`NotFound`), something is in its way
+    /// (`Conflict`), or there would be too many (`TooLarge`).
+    pub fn apply(&mut self, change: &Change, now_ms: u64) -> Applied {
+        require(
+            self.switch.is_some() || matches!(change, Change::Enable { .. }),
+            Verdict::Mismatch,
+        )?;
+        let mut parts = match change {
+            Change::Enable { hash, closed } => self.enable(*hash, *closed, now_ms)?,
+            Change::PutRole { name, change, replace } => self.put_role(name, change, *replace)?,
+            Change::DeleteRole(name) => self.delete_role(name)?,
+            Change::CreateToken { hash, role, name, ttl_ms } => {
+                self.can_have(role)?;
+                let expires_ms = ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms));
+                let token = Token { expires_ms, ..token(*hash, role, name.as_deref(), now_ms) };
+                self.add_token(token, TOKENS_MAX)?
+            }
+            Change::RevokeToken(id) => {
+                self.tokens.remove(id).ok_or(Verdict::NotFound)?;
+                vec![Part::Token(*id)]
+            }
+            Change::PutCertificate { name, role } => self.bind(name, role, now_ms)?,
+            Change::DeleteCertificate(name) => {
+                self.certificates.remove(name).ok_or(Verdict::NotFound)?;
+                vec![Part::Certificate(name.clone())]
+            }
+            Change::Used(ids) => return Ok(self.note_use(ids, now_ms)),
+        };
+        if let Some(switch) = self.switch.as_mut().filter(|_| !parts.is_empty()) {
+            switch.version += 1;
+            parts.push(Part::Switch);
+        }
+        Ok(parts)
+    }
+
+    fn enable(&mut self, hash: TokenHash, closed: bool, now_ms: u64) -> Applied {
+        // No number of tokens keeps the operator out.
+        let mut parts = self.add_token(token(hash, ADMIN, Some(ADMIN), now_ms), usize::MAX)?;
+        if self.switch.is_none() {
+            self.switch = Some(Switch { since_ms: now_ms, version: 0, narrowed: false });
+            let open = Role { limits: [(Limit::QueuePercent, 100)].into(), ..Role::admin() };
+            for (name, role) in [(ADMIN, Role::admin()), (ANONYMOUS, open)] {
+                self.roles.insert(name.to_owned(), Arc::new(role));
+                parts.push(Part::Role(name.to_owned()));
+            }
+        }
+        if closed {
+            parts.extend(self.put_role(ANONYMOUS, &RoleChange::default(), true)?);
+        }
+        Ok(parts)
+    }
+
+    fn put_role(&mut self, name: &str, change: &RoleChange, replace: bool) -> Applied {
+        require(name != ADMIN, Verdict::Conflict)?;
+        let old = self.roles.get(name);
+        require(old.is_some() || self.roles.len() < ROLES_MAX, Verdict::TooLarge)?;
+        let mut role = old.filter(|_| !replace).map(|it| Role::clone(it)).unwrap_or_default();
+        // Beside the rule that allows everything, another one would narrow nothing.
+        let narrows = name == ANONYMOUS
+            && self.switch.is_some_and(|switch| !switch.narrowed)
+            && (replace || !change.rules.is_empty());
+        if narrows {
+            role.rules.clear();
+            role.limits.retain(|limit, most| (*limit, *most) != (Limit::QueuePercent, 100));
+        }
+        for rule in &change.rules {
+            role.rules
+                .retain(|it| (&it.collection, &it.prefix) != (&rule.collection, &rule.prefix));
+            role.rules.extend((!rule.allow.is_empty()).then(|| rule.clone()));
+        }
+        require(role.rules.len() <= RULES_MAX, Verdict::TooLarge)?;
+        role.rules.sort_by(|a, b| (&a.collection, &a.prefix).cmp(&(&b.collection, &b.prefix)));
+        for (limit, most) in &change.limits {
+            role.limits.remove(limit);
+            role.limits.extend(most.map(|most| (*limit, most)));
+        }
+        if !narrows && old.is_some_and(|old| **old == role) {
+            return Ok(Vec::new());
+        }
+        self.switch.iter_mut().for_each(|switch| switch.narrowed |= narrows);
+        self.roles.insert(name.to_owned(), Arc::new(role));
+        Ok(vec![Part::Role(name.to_owned())])
+    }
+
+    fn delete_role(&mut self, name: &str) -> Applied {
+        let is_used = [ADMIN, ANONYMOUS].contains(&name)
+            || self.tokens.values().any(|token| token.role == name)
+            || self.certificates.values().any(|binding| binding.role == name);
+        require(!is_used, Verdict::Conflict)?;
+        self.roles.remove(name).ok_or(Verdict::NotFound)?;
+        Ok(vec![Part::Role(name.to_owned())])
+    }
+
+    fn can_have(&self, role: &str) -> Result<(), Verdict> {
+        require(role != ANONYMOUS, Verdict::Conflict)?;
+        require(self.roles.contains_key(role), Verdict::NotFound)
+    }
+
+    /// Expired tokens stay listed until their places are needed.
+    fn add_token(&mut self, token: Token, most: usize) -> Applied {
+        let id = token.hash.id();
+        if let Some(old) = self.tokens.get(&id) {
+            let is_same =
+                (old.hash, &old.name, &old.role) == (token.hash, &token.name, &token.role);
+            return require(is_same, Verdict::Conflict).map(|()| Vec::new());
+        }
+        let mut parts = vec![Part::Token(id)];
+        if self.tokens.len() >= most {
+            let expired = self.tokens.extract_if(.., |_, it| it.has_expired(token.created_ms));
+            parts.extend(expired.map(|(id, _)| Part::Token(id)));
+            require(parts.len() > 1, Verdict::TooLarge)?;
+        }
+        self.tokens.insert(id, Arc::new(token));
+        Ok(parts)
+    }
+
+    fn bind(&mut self, name: &str, role: &str, now_ms: u64) -> Applied {
+        self.can_have(role)?;
+        let old = self.certificates.get(name);
+        require(old.is_some() || self.certificates.len() < CERTIFICATES_MAX, Verdict::TooLarge)?;
+        if old.is_some_and(|old| old.role == role) {
+            return Ok(Vec::new());
+        }
+        let since_ms = old.map_or(now_ms, |old| old.since_ms);
+        self.certificates.insert(name.to_owned(), Binding { role: role.to_owned(), since_ms });
+        Ok(vec![Part::Certificate(name.to_owned())])
+    }
+
+    fn note_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<Part> {
+        let note = |id: &TokenId| {
+            let token = Arc::make_mut(self.tokens.get_mut(id)?);
+            token.last_used_ms = token.last_used_ms.max(Some(now_ms));
+            Some(Part::Token(*id))
+        };
+        ids.iter().filter_map(note).collect()
+    }
+}
+
+fn token(hash: TokenHash, role: &str, name: Option<&str>, created_ms: u64) -> Token {
+    let name = name.map_or_else(|| hash.id().to_string(), str::to_owned);
+    Token { hash, name, role: role.to_owned(), created_ms, expires_ms: None, last_used_ms: None }
+}
+
+impl Change {
+    /// Says what is wrong with it, whatever the rights are.
+    pub fn check(&self) -> Result<(), String> {
+        match self {
+            Self::PutRole { name, change, .. } => {
+                check_name(name, "a role's name")?;
+                change.check()
+            }
+            Self::CreateToken { name, ttl_ms, .. } => {
+                name.iter().try_for_each(|name| check_name(name, "a token's name"))?;
+                let lasts = ttl_ms.is_none_or(|ms| (1..=TOKEN_TTL_MAX_MS).contains(&ms));
+                ensure(lasts, || "a token lasts from 1 ms to 100 years, or for ever".to_owned())
+            }
+            Self::PutCertificate { name, .. } => {
+                let fits = (1..=PRINCIPAL_NAME_BYTES_MAX).contains(&name.len());
+                ensure(fits && !name.contains(char::is_control), || {
+                    format!("a common name has 1 to {PRINCIPAL_NAME_BYTES_MAX} bytes of text")
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What it means that [`Rights::apply`] has refused it with `verdict`.
+    #[must_use]
+    pub fn refusal(&self, verdict: Verdict) -> Failure {
+        let missing = |what, name: &str| Failure::NoSuch { what, name: format!("{name:.128}") };
+        Failure::ChangeRefused(match (verdict, self) {
+            (Verdict::Mismatch, _) => return Failure::RightsOff,
+            (Verdict::NotFound, Self::RevokeToken(id)) => return missing("token", &id.to_string()),
+            (Verdict::NotFound, Self::DeleteCertificate(name)) => {
+                return missing("certificate", name);
+            }
+            (
+                Verdict::NotFound,
+                Self::DeleteRole(role)
+                | Self::CreateToken { role, .. }
+                | Self::PutCertificate { role, .. },
+            ) => return missing("role", role),
+            (Verdict::TooLarge, _) => format!(
+                "at most {ROLES_MAX} roles of {RULES_MAX} rules, {TOKENS_MAX} tokens and \
+                 {CERTIFICATES_MAX} certificates fit; delete some"
+            ),
+            (_, Self::PutRole { .. }) => format!("the role {ADMIN} cannot be changed"),
+            (_, Self::DeleteRole(name)) if [ADMIN, ANONYMOUS].contains(&&**name) => {
+                format!("the role {name} cannot be deleted")
+            }
+            (_, Self::DeleteRole(name)) => {
+                format!("tokens or certificates have the role {name}; revoke or delete them first")
+            }
+            (_, Self::CreateToken { role, .. } | Self::PutCertificate { role, .. })
+                if role == ANONYMOUS =>
+            {
+                format!("{ANONYMOUS} is the role of those who have none; name another")
+            }
+            _ => "this token exists with another role or name; make a new one".to_owned(),
+        })
+    }
+}
+
+impl RoleChange {
+    fn check(&self) -> Result<(), String> {
+        ensure(self.rules.len() <= RULES_MAX, || format!("a role has up to {RULES_MAX} rules"))?;
+        for Rule { collection, prefix, allow } in &self.rules {
+            ensure((1..=COLLECTION_NAME_BYTES_MAX).contains(&collection.len()), || {
+                format!("a rule names a collection of 1 to {COLLECTION_NAME_BYTES_MAX} bytes, or *")
+            })?;
+            let fits = prefix.len() <= KEY_BYTES_MAX;
+            ensure(fits, || format!("a prefix has up to {KEY_BYTES_MAX} bytes"))?;
+            let is_on_all = collection == EVERYTHING && prefix.is_empty();
+            ensure(is_on_all || !allow.contains(&Right::Monitor), || {
+                "monitor is a right on the cluster: give it on *, without a prefix".to_owned()
+            })?;
+        }
+        self.limits.iter().try_for_each(|(limit, most)| {
+            let top = if *limit == Limit::QueuePercent { 100 } else { 1 << 40 };
+            let fits = most.is_none_or(|most| (1..=top).contains(&most));
+            ensure(fits, || format!("{limit} must be from 1 to {top}"))
+        })
+    }
+}
+
+fn check_name(name: &str, what: &str) -> Result<(), String> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
+    let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    ensure(is_plain && begins_well && name.len() <= PRINCIPAL_NAME_BYTES_MAX, || {
+        format!(
+            "{what} has 1 to {PRINCIPAL_NAME_BYTES_MAX} ASCII letters and digits, and . _ - @ \
+             after the first"
+        )
+    })
+}
+
+fn ensure(holds: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(why_not()) }
+}

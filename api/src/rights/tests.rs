@@ -1,0 +1,110 @@
+//! Tests: what rules allow, and what changes make of them.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::Verdict;
+use crate::limits::{ROLES_MAX, TOKENS_MAX};
+
+fn enabled() -> Rights {
+    let mut rights = Rights::default();
+    rights.apply(&enable("first", false), 0).unwrap();
+    rights
+}
+
+fn enable(secret: &str, closed: bool) -> Change {
+    Change::Enable { hash: TokenHash::of(secret), closed }
+}
+
+fn role(name: &str, change: Value) -> Change {
+    let change = serde_json::from_value(change).unwrap();
+    Change::PutRole { name: name.into(), change, replace: false }
+}
+
+fn rule(collection: &str, prefix: &str, allow: &[&str]) -> Value {
+    json!({"rules": [{"collection": collection, "prefix": prefix, "allow": allow}]})
+}
+
+fn token(secret: &str, role: &str, ttl_ms: Option<u64>) -> Change {
+    Change::CreateToken { hash: TokenHash::of(secret), role: role.into(), name: None, ttl_ms }
+}
+
+#[test]
+fn a_rule_allows_its_rights_on_its_keys_and_nothing_else() {
+    let mut rights = enabled();
+    for it in [rule("c", "a/", &["write"]), rule("*", "p", &["read"]), rule("d", "", &["admin"])] {
+        rights.apply(&role("r", it), 0).unwrap();
+    }
+    let allowed = |collection, key: &str| {
+        let rights =
+            Right::ALL.iter().filter(|it| rights.roles["r"].allows(**it, collection, key.as_ref()));
+        Vec::from_iter(rights.map(|it| it.name())).join(",")
+    };
+    let cases = [("c", "a/1"), ("c", "a"), ("c", ""), ("cc", "a/"), ("x", "pq"), ("*", "")];
+    assert_eq!(cases.map(|it| allowed(it.0, it.1)), ["write", "", "", "", "read", ""]);
+    assert_eq!(allowed("d", ""), "read,write,admin,monitor");
+    rights.apply(&role("r", rule("c", "a/", &[])), 0).unwrap();
+    assert_eq!(rights.roles["r"].rules.len(), 2);
+}
+
+#[test]
+fn anonymous_may_do_everything_until_its_first_rule_and_enabling_again_opens_nothing() {
+    let is_open = |rights: &Rights| rights.roles[ANONYMOUS].allows(Right::Write, "x", b"k");
+    let mut rights = enabled();
+    assert_eq!(rights.apply(&enable("first", false), 9), Ok(vec![]));
+    rights.apply(&role(ANONYMOUS, json!({"limits": {"requests_per_second": 5}})), 0).unwrap();
+    assert!(is_open(&rights));
+    rights.apply(&role(ANONYMOUS, rule("c", "", &["read"])), 0).unwrap();
+    rights.apply(&role(ANONYMOUS, rule("d", "", &["read"])), 0).unwrap();
+    rights.apply(&enable("second", false), 0).unwrap();
+    let Role { rules, limits } = &*rights.roles[ANONYMOUS];
+    assert_eq!((is_open(&rights), rules.len(), rights.tokens.len()), (false, 2, 2));
+    assert_eq!(*limits, [(Limit::RequestsPerSecond, 5)].into());
+    rights.apply(&enable("second", true), 0).unwrap();
+    assert_eq!(*rights.roles[ANONYMOUS], Role::default());
+}
+
+#[test]
+fn a_refused_change_changes_nothing() {
+    assert_eq!(Rights::default().apply(&role("r", json!({})), 0), Err(Verdict::Mismatch));
+    let mut rights = enabled();
+    (2..ROLES_MAX).for_each(|n| _ = rights.apply(&role(&format!("r{n}"), json!({})), 0).unwrap());
+    rights.apply(&token("t", "r2", None), 0).unwrap();
+    rights.apply(&Change::PutCertificate { name: "n".into(), role: "r3".into() }, 0).unwrap();
+    let before = rights.clone();
+    for (change, why) in [
+        (role(ADMIN, json!({})), "cannot be changed"),
+        (role("more", json!({})), "delete some"),
+        (Change::DeleteRole(ANONYMOUS.into()), "cannot be deleted"),
+        (Change::DeleteRole("r2".into()), "revoke or delete them first"),
+        (Change::DeleteRole("r3".into()), "revoke or delete them first"),
+        (token("u", "nobody", None), "nobody"),
+        (token("u", ANONYMOUS, None), "name another"),
+        (token("t", ADMIN, None), "another role"),
+        (enable("t", true), "another role"),
+        (Change::RevokeToken(TokenHash::of("u").id()), "token"),
+    ] {
+        let text = change.refusal(rights.apply(&change, 1).unwrap_err()).to_string();
+        assert!(text.contains(why) && rights == before, "{change:?}: {text}");
+    }
+}
+
+#[test]
+fn expired_tokens_make_room_and_the_operator_always_has_some() {
+    let mut rights = enabled();
+    for n in 1..TOKENS_MAX {
+        rights.apply(&token(&n.to_string(), ADMIN, (n == 1).then_some(5)), 0).unwrap();
+    }
+    assert_eq!(rights.apply(&token("more", ADMIN, None), 4), Err(Verdict::TooLarge));
+    rights.apply(&token("more", ADMIN, None), 5).unwrap();
+    rights.apply(&enable("spare", false), 5).unwrap();
+    let has = |secret| rights.token(&TokenHash::of(secret)).is_some();
+    assert_eq!(["1", "2", "more", "spare"].map(has), [false, true, true, true]);
+}
+
+#[test]
+fn a_hash_that_only_begins_like_a_tokens_is_unknown() {
+    let mut hash = TokenHash::of("first");
+    hash.0[31] ^= 1;
+    assert_eq!(enabled().token(&hash), None);
+}

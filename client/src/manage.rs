@@ -1,0 +1,119 @@
+//! Manage: a request to a route below `/v1`, which nodes of earlier releases may lack.
+
+use std::collections::BTreeMap;
+
+use api::Applied;
+use api::wire::headers::ADMIN_CODE;
+use reqwest::{Method, StatusCode, Url};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::answer::json;
+use crate::attempt::{Failed, Received, command, refused};
+use crate::builder::secret;
+use crate::calls::Client;
+use crate::error::Error;
+use crate::retry::Trouble;
+
+/// How often a node without these routes is asked. A proxy may pick another node next time.
+const OLD_ANSWERS_MAX: u32 = 3;
+
+/// The code with which newer nodes, too, refuse changes while an old one is left.
+const UPGRADE_PENDING: &str = "upgrade_pending";
+
+/// One request.
+pub(crate) struct Request<'r> {
+    /// What traces call it.
+    pub(crate) what: &'r str,
+    pub(crate) method: Method,
+    pub(crate) path: &'r [&'r str],
+    pub(crate) query: &'r [(&'r str, &'r str)],
+    /// Null for none.
+    pub(crate) body: Value,
+    /// The one-time code of one of the endpoints.
+    pub(crate) code: Option<&'r str>,
+}
+
+impl<'r> Request<'r> {
+    pub(crate) fn new(what: &'r str, method: Method, path: &'r [&'r str]) -> Self {
+        Self { what, method, path, query: &[], body: Value::Null, code: None }
+    }
+}
+
+impl Client {
+    /// Sends a request, and reads its answer as JSON.
+    pub(crate) async fn manage<T: DeserializeOwned>(&self, it: Request<'_>) -> Result<T, Error> {
+        json(&self.send(it).await?)
+    }
+
+    /// Retries a request under one idempotency key. Returns the body of its answer.
+    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Vec<u8>, Error> {
+        let Request { what, method, path, query, body, code } = request;
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let request = |url, key: &str, patience| {
+            let mut url = at(url, path);
+            for (name, value) in query {
+                url.query_pairs_mut().append_pair(name, value);
+            }
+            let code = code.map(|code| (ADMIN_CODE, secret(code))).into_iter().collect();
+            let request = self.shared.http.request(method.clone(), url).headers(code);
+            command(request, body.as_bytes(), key, patience)
+        };
+        let mut refusals = Refusals { endpoints: self.shared.urls.len(), ..Refusals::default() };
+        let read = |endpoint, it: Received| {
+            if !it.status.is_success() {
+                return Err(refusals.note(&it));
+            }
+            self.shared.prefer(endpoint);
+            Ok(Ok(it.body))
+        };
+        let reads = query.contains(&("dry_run", "true")) || method.is_safe();
+        let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
+        match (result, refusals.last) {
+            // A node's own reason says more than a dead or old endpoint that came last.
+            (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
+            (result, _) => result,
+        }
+    }
+}
+
+/// The refusals that one call has met.
+#[derive(Default)]
+struct Refusals {
+    /// How often each node answered that it has no such route.
+    old: BTreeMap<String, u32>,
+    /// The last other one.
+    last: Option<Failed>,
+    /// How many may still be the one whose code it has.
+    endpoints: usize,
+}
+
+impl Refusals {
+    fn note(&mut self, it: &Received) -> Failed {
+        let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
+        let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
+        let Some(node) = node.filter(|_| is_old) else {
+            let mut failed = self.last.insert(refused(it.status, &it.headers, &it.body)).clone();
+            if failed.code == "wrong_code" && self.endpoints > 1 {
+                self.endpoints -= 1;
+                failed.trouble = Trouble::Unavailable(failed.trouble.applied());
+            }
+            return failed;
+        };
+        let answers = self.old.entry(node.to_owned()).or_default();
+        *answers += 1;
+        let retryable = *answers < OLD_ANSWERS_MAX || self.last.is_some();
+        let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
+        let message = format!(
+            "an older release runs on {names}, which does not know this request: upgrade every node"
+        );
+        let trouble = Trouble::refused(Applied::No, false, retryable);
+        Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
+    }
+}
+
+/// The endpoint's URL of a path below `/v1`. Segments are escaped.
+pub(crate) fn at(mut url: Url, path: &[&str]) -> Url {
+    url.path_segments_mut().expect("an HTTP URL has a path").clear().push("v1").extend(path);
+    url
+}

@@ -1,0 +1,107 @@
+//! Rights: roles, tokens, certificates and the audit log, as text. Pure.
+
+use api::rights::audit::time_text;
+use client::auth::{Binding, Changed, Listed, Named, NewToken, Record, Role};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::cli::Form;
+use crate::sheet::{Sheet, or_dash, visible};
+
+/// What goes to stdout, which is the secret alone unless JSON is asked for, and a note.
+#[must_use]
+pub fn new_token(NewToken { id, token, changed }: &NewToken, form: Form) -> (String, String) {
+    let text = match form {
+        Form::Table | Form::Plain => token.clone(),
+        Form::Json | Form::Ndjson => {
+            json!({"id": id, "token": token, "unconfirmed": changed.unconfirmed}).to_string()
+        }
+    };
+    (text + "\n", format!("keep token {id}: it cannot be shown again{}", unconfirmed(changed)))
+}
+
+/// That `what` was done, and which nodes may not know it.
+#[must_use]
+pub fn changed(what: &str, changed: &Changed, form: Form) -> String {
+    match form {
+        Form::Table | Form::Plain => format!("{}{}\n", visible(what), unconfirmed(changed)),
+        Form::Json | Form::Ndjson => format!("{}\n", json!(changed)),
+    }
+}
+
+fn unconfirmed(Changed { unconfirmed, .. }: &Changed) -> String {
+    if unconfirmed.is_empty() {
+        return String::new();
+    }
+    let names = visible(&unconfirmed.join(", "));
+    format!("\nnot confirmed by {names}: there the old rights hold until the meta group is heard")
+}
+
+/// One role.
+#[must_use]
+pub fn role(role: Named<Role>, form: Form) -> String {
+    if form == Form::Json { format!("{}\n", json!(role)) } else { roles(&[role], form) }
+}
+
+/// A line for each rule.
+#[must_use]
+pub fn roles(roles: &[Named<Role>], form: Form) -> String {
+    let mut sheet = Sheet::new(["ROLE", "ON", "PREFIX", "ALLOW", "LIMITS"]);
+    let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));
+    for Named { name, it: Role { rules, limits } } in roles {
+        let limits = Vec::from_iter(limits.iter().map(|(limit, most)| format!("{limit}={most}")));
+        let lines = rules.iter().map(|rule| {
+            let allow = Vec::from_iter(rule.allow.iter().map(|right| right.name())).join(",");
+            [rule.collection.clone(), rule.prefix.clone(), allow]
+        });
+        let nothing = rules.is_empty().then(|| ["", "", "none"].map(str::to_owned));
+        for [on, prefix, allow] in lines.chain(nothing) {
+            sheet.add([name.clone(), on, prefix, allow, limits.join(",")].map(cell));
+        }
+    }
+    sheet.render(form, || objects(roles))
+}
+
+/// Oldest first.
+#[must_use]
+pub fn tokens(mut tokens: Vec<Listed>, form: Form) -> String {
+    tokens.sort_by_key(|token| token.created_ms);
+    let mut sheet = Sheet::new(["ID", "NAME", "ROLE", "CREATED", "EXPIRES", "LAST USED"]);
+    let time = |ms: Option<u64>| ms.map_or("never".to_owned(), time_text);
+    for Listed { id, name, role, created_ms, expires_ms, last_used_ms } in tokens.clone() {
+        let times = [Some(created_ms), expires_ms, last_used_ms].map(time);
+        sheet.add([id.to_string(), name, role].into_iter().chain(times));
+    }
+    sheet.render(form, || objects(&tokens))
+}
+
+/// By common name.
+#[must_use]
+pub fn certificates(all: &[Named<Binding>], form: Form) -> String {
+    let mut sheet = Sheet::new(["NAME", "ROLE", "SINCE"]);
+    for Named { name, it } in all {
+        sheet.add([name.clone(), it.role.clone(), time_text(it.since_ms)]);
+    }
+    sheet.render(form, || objects(all))
+}
+
+/// Records of the audit log.
+#[must_use]
+pub fn audit(records: &[Record], form: Form) -> String {
+    let mut sheet = Sheet::new(["NUMBER", "TIME", "WHO", "FROM", "ACTION", "DETAIL"]);
+    for Record { number, time, actor, action, detail } in records.iter().cloned() {
+        sheet.add([
+            number.to_string(),
+            time,
+            actor.principal,
+            actor.address,
+            action,
+            detail.to_string(),
+        ]);
+    }
+    sheet.render(form, || objects(records))
+}
+
+fn objects(all: &[impl Serialize]) -> Vec<Value> {
+    all.iter().map(|it| json!(it)).collect()
+}

@@ -1,0 +1,121 @@
+//! Rights: what does this node judge requests by, and how fresh is that?
+//!
+//! The meta group keeps the rights, and every node applies its log. No request asks another node,
+//! so a meta group without a majority stops no data group. `orders` are what administrators ask
+//! for. The judging itself is the `server` crate's.
+//!
+//! # Invariants
+//!
+//! * Z1: a node that knows that rights are on never acts as if they were off, whatever its copy
+//!   of the meta group's state lacks.
+
+mod orders;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use api::limits::RIGHTS_OLD_AFTER;
+use api::rights::{Change, Enforcement, TokenId};
+use api::{GroupId, MetaOperation};
+
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::placement::OWN_CALL;
+use crate::request::router::Router;
+
+/// How often a node makes sure of the meta group, and reports the tokens that it has seen.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a node that has started waits for the meta group, before it judges by what it has.
+const START_PATIENCE: Duration = Duration::from_secs(3);
+
+/// What a node keeps in memory about rights. Each lock is held for a look-up only.
+#[derive(Default)]
+pub(crate) struct Upkeep {
+    contact: Mutex<Contact>,
+    /// The tokens whose use is not reported yet.
+    used: Mutex<BTreeSet<TokenId>>,
+}
+
+/// What this process has heard from a majority of the meta group.
+#[derive(Clone, Copy, Default)]
+enum Contact {
+    /// It is about to ask.
+    #[default]
+    Starting,
+    Never,
+    /// It has everything that was decided before this time.
+    Since(Instant),
+}
+
+impl Upkeep {
+    pub(crate) fn note_use(&self, token: TokenId) {
+        self.used.lock().insert(token);
+    }
+
+    /// This node has applied all that the meta group had decided at this time.
+    pub(crate) fn caught_up(&self, asked: Instant) {
+        *self.contact.lock() = Contact::Since(asked);
+    }
+}
+
+impl Node {
+    /// See [`Service::enforcement`](api::service::Service::enforcement).
+    pub(crate) fn enforcement(&self) -> Enforcement {
+        // Without a cluster it serves nothing.
+        let Some(cluster) = self.member.get() else { return Enforcement::Off };
+        let rights = cluster.meta().ok().map(|meta| meta.rights.clone());
+        let Some(rights) = rights.filter(|rights| rights.switch.is_some()) else {
+            let is_on = cluster.topology().has_rights;
+            return if is_on { Enforcement::Pending } else { Enforcement::Off };
+        };
+        // A new replica passes through all earlier rights.
+        let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
+        let may_be_old = match *self.rights.contact.lock() {
+            Contact::Since(at) => at.elapsed() >= RIGHTS_OLD_AFTER,
+            Contact::Never if !is_copy => true,
+            Contact::Never | Contact::Starting => return Enforcement::Pending,
+        };
+        Enforcement::On { rights, may_be_old }
+    }
+}
+
+/// Keeps in touch with the meta group while rights are on.
+pub(crate) async fn run(router: &Router, cluster: &Cluster) {
+    let (upkeep, started) = (&router.node.rights, Instant::now());
+    loop {
+        sleep(LOOK_EVERY).await;
+        let (asked, is_on) = (Instant::now(), cluster.topology().has_rights);
+        let contact = *upkeep.contact.lock();
+        let is_fresh = match (contact, cluster.group(GroupId::META)) {
+            // Rights that are switched on come from the meta group at that moment.
+            (Contact::Since(_), _) if !is_on => true,
+            (_, Ok(meta)) if is_on => meta.catch_up(LOOK_EVERY).await.is_ok(),
+            _ => false,
+        };
+        if is_fresh {
+            upkeep.caught_up(asked);
+            report_use(router, cluster).await;
+        } else if started.elapsed() >= START_PATIENCE {
+            let mut contact = upkeep.contact.lock();
+            if matches!(*contact, Contact::Starting) {
+                *contact = Contact::Never;
+            }
+        }
+    }
+}
+
+async fn report_use(router: &Router, cluster: &Cluster) {
+    let used = &router.node.rights.used;
+    let tokens = std::mem::take(&mut *used.lock());
+    if tokens.is_empty() {
+        return;
+    }
+    let report = MetaOperation::Rights(Change::Used(tokens.clone()));
+    if router.meta_write(cluster, OWN_CALL, report).await.is_err() {
+        used.lock().extend(tokens);
+    }
+}

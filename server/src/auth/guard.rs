@@ -1,0 +1,251 @@
+//! Guard: the service, as one request may use it.
+
+use std::sync::Arc;
+
+use api::budget::MemoryBudget;
+use api::outcome::Value;
+use api::rights::audit::Actor;
+use api::rights::{Enforcement, Right, Rights};
+use api::service::{
+    Call, Consistency, Failure, Found, Get, Page, Ran, Range, Scan, Service, Write, Written,
+};
+use api::{Refusal, Verdict};
+use axum::http::StatusCode;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::credentials::Credentials;
+use super::principal::{Need, Principal, UNKNOWN_TOKEN};
+use super::quota::{Quota, Share};
+use super::range;
+use crate::clock::now_ms;
+use crate::door::Door;
+use crate::refused::Refused;
+
+/// One request's way to the service. It holds a place in its principal's share of the requests.
+#[derive(Debug)]
+pub(crate) struct Guard<S> {
+    pub(crate) door: Arc<Door<S>>,
+    pub(crate) credentials: Credentials,
+    /// The proxy's id for the request is unique as it is, and stays the same for every principal.
+    has_own_id: bool,
+    /// `None` while rights are off.
+    quota: Option<(Arc<Quota>, OwnedSemaphorePermit)>,
+}
+
+/// Whether the answer to a write may show the row's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Yes,
+    /// Its outcome has [`Value::Omitted`] in its place.
+    Withheld,
+}
+
+impl<S: Service> Guard<S> {
+    /// Lets a request in, or refuses it; a wrong token waits for that.
+    pub(crate) async fn admit(
+        door: &Arc<Door<S>>,
+        credentials: Credentials,
+        has_own_id: bool,
+        need: Need,
+    ) -> Result<Self, Refused> {
+        let address = credentials.address;
+        match Self::new(door, credentials, has_own_id, need) {
+            Err(refused) if refused.code == UNKNOWN_TOKEN => {
+                Err(Box::pin(door.guesses.slow_down(address, refused)).await)
+            }
+            admitted => admitted,
+        }
+    }
+
+    /// The same at once.
+    pub(crate) fn new(
+        door: &Arc<Door<S>>,
+        credentials: Credentials,
+        has_own_id: bool,
+        need: Need,
+    ) -> Result<Self, Refused> {
+        let mut guard = Self { door: Arc::clone(door), credentials, has_own_id, quota: None };
+        if need == Need::Nothing {
+            return Ok(guard);
+        }
+        let Some(principal) = guard.principal(Consistency::Linearizable)? else { return Ok(guard) };
+        principal.use_to_note.into_iter().for_each(|token| door.service.note_use(token));
+        principal.meets(need)?;
+        let quota = door.quotas.of(door, principal);
+        let place = quota.requests.take(1)?;
+        quota.begin()?;
+        guard.quota = Some((quota, place));
+        Ok(guard)
+    }
+
+    /// Who asks, by the rights of this moment (Z2). `None`: they are off.
+    pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, Refused> {
+        let shown = &self.credentials;
+        match self.door.service.enforcement() {
+            Enforcement::Off => Ok(None),
+            // Other calls need a majority of their group, and so cannot go on unnoticed for long.
+            Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
+                let text = "this node's rights may be old, so it answers no stale reads; ask \
+                            another node, or read linearizably";
+                let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
+                Err(Refused { retryable: true, ..refused })
+            }
+            Enforcement::On { rights, .. } => Principal::of(shown, &rights, now_ms()).map(Some),
+            Enforcement::Pending if shown.operator().is_some() => {
+                Principal::of(shown, &Rights::default(), now_ms()).map(Some)
+            }
+            Enforcement::Pending => {
+                let reason = "it is catching up with the rights".to_owned();
+                Err(Refused::by_service(&Refusal::NotReady { reason }.into(), false))
+            }
+        }
+    }
+
+    /// The call as its principal's: with an id of its own, and its name for the audit log.
+    fn sign(&self, call: Call, principal: &Principal) -> Call {
+        let own = |id| if self.has_own_id { principal.own(id) } else { id };
+        let request_id = call.request_id.map(own);
+        Call { request_id, actor: Some(self.actor(&principal.name)), ..call }
+    }
+
+    pub(super) fn actor(&self, principal: &str) -> Arc<Actor> {
+        let (address, node) =
+            (self.credentials.address.to_string(), self.door.options.node.clone());
+        Arc::new(Actor { principal: principal.to_owned(), address, node })
+    }
+
+    /// Judges a change of the cluster or the rights once its body is there, and signs the call.
+    pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, Refused> {
+        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
+        principal.meets(need)?;
+        Ok(self.sign(call, &principal))
+    }
+
+    /// What its body may take.
+    pub(crate) fn bodies(&self) -> &MemoryBudget {
+        self.quota.as_ref().map_or(&self.door.body_bytes, |(quota, _)| &quota.bodies)
+    }
+
+    /// What its answer may take.
+    pub(crate) fn answers(&self) -> &MemoryBudget {
+        self.quota.as_ref().map_or(&self.door.answer_bytes, |(quota, _)| &quota.answers)
+    }
+
+    /// A place in its principal's share of the streams.
+    pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, Refused> {
+        self.take(|quota| &quota.streams, 1)
+    }
+
+    fn take(
+        &self,
+        share: fn(&Quota) -> &Share,
+        units: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, Refused> {
+        self.quota.as_ref().map(|(quota, _)| share(quota).take(units)).transpose()
+    }
+
+    fn spend(&self, bytes: usize) {
+        self.quota.iter().for_each(|(quota, _)| quota.spend(bytes));
+    }
+
+    /// [`Service::write`].
+    pub(crate) async fn write(
+        &self,
+        mut call: Call,
+        write: Write,
+    ) -> Result<(Written, Shown), Refused> {
+        let mut shown = Shown::Yes;
+        if let Some(principal) = self.principal(Consistency::Linearizable)? {
+            shown = if principal.may_write(&write)? { Shown::Yes } else { Shown::Withheld };
+            call = self.sign(call, &principal);
+        }
+        let bytes = write.operation.size();
+        let _place = self.take(|quota| &quota.writes, bytes)?;
+        self.spend(bytes);
+        let mut written = self.door.service.write(call, write).await.map_err(of_write)?;
+        let outcome = &mut written.outcome;
+        match (&outcome.value, shown) {
+            (Value::Bytes(value), Shown::Yes) => self.spend(value.len()),
+            (Value::Bytes(_), Shown::Withheld) => outcome.value = Value::Omitted,
+            (Value::None | Value::Omitted, _) => {}
+        }
+        let has_row = outcome.version > 0 && outcome.verdict != Verdict::NotFound;
+        Ok((written, if has_row { shown } else { Shown::Yes }))
+    }
+
+    /// [`Service::get`].
+    pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, Refused> {
+        self.read_row(call, get, true).await
+    }
+
+    /// The same for a row that is looked for by its value.
+    pub(crate) async fn get_value(&self, call: Call, get: Get) -> Result<Found, Refused> {
+        self.read_row(call, get, false).await
+    }
+
+    async fn read_row(&self, call: Call, get: Get, by_key: bool) -> Result<Found, Refused> {
+        if let Some(principal) = self.principal(get.consistency)? {
+            principal.may(Right::Read, &get.collection, by_key.then_some(&get.key))?;
+        }
+        let found = self.door.service.get(call, get).await.map_err(of_read)?;
+        self.spend(range::bytes(found.row.as_slice()));
+        Ok(found)
+    }
+
+    /// [`Service::scan`], of the rows that may be read (Z3).
+    pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Refused> {
+        let (service, collection) = (&*self.door.service, &scan.collection);
+        let principal = self.principal(scan.consistency)?;
+        let partial = principal.filter(|it| !it.role.allows(Right::Read, collection, b""));
+        let _place = self.take(|quota| &quota.scans, 1)?;
+        let page = match (partial, &scan.range) {
+            (None, _) => service.scan(call, scan).await,
+            (Some(it), Range::Keys(bounds))
+                if it.role.prefixes(Right::Read, collection).count() > 0 =>
+            {
+                let prefixes =
+                    range::cut(it.role.prefixes(Right::Read, collection), &bounds.prefix);
+                Box::pin(range::page(service, call, (&scan, bounds), &prefixes)).await
+            }
+            (Some(it), _) => {
+                return Err(it.lacks(Right::Read, &format!("all of collection {collection:?}")));
+            }
+        };
+        page.map_err(of_read).inspect(|page| self.spend(range::bytes(&page.rows)))
+    }
+
+    /// [`Service::create_collection`].
+    pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Refused> {
+        let call = self.administer(call, &name)?;
+        self.door.service.create_collection(call, name).await.map_err(of_write)
+    }
+
+    /// [`Service::drop_collection`].
+    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Refused> {
+        let call = self.administer(call, &name)?;
+        self.door.service.drop_collection(call, name).await.map_err(of_write)
+    }
+
+    fn administer(&self, call: Call, collection: &str) -> Result<Call, Refused> {
+        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
+        principal.may(Right::Admin, collection, None)?;
+        Ok(self.sign(call, &principal))
+    }
+
+    /// [`Service::list_collections`], of those in which it has a right.
+    pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, Refused> {
+        let principal = self.principal(Consistency::Linearizable)?;
+        let mut names = self.door.service.list_collections(call).await.map_err(of_read)?;
+        names.retain(|name| principal.as_ref().is_none_or(|it| it.role.sees(name)));
+        self.spend(names.iter().map(String::len).sum());
+        Ok(names)
+    }
+}
+
+fn of_read(failure: Failure) -> Refused {
+    Refused::by_service(&failure, false)
+}
+
+fn of_write(failure: Failure) -> Refused {
+    Refused::by_service(&failure, true)
+}

@@ -1,0 +1,209 @@
+//! Principal: who sends a request, and what may they do? Pure.
+
+use std::sync::Arc;
+
+use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_EVERY};
+use api::rights::{ANONYMOUS, EVERYTHING, Right, Rights, Role, TokenId};
+use api::service::{OutsideId, Write};
+use api::{Condition, Operation};
+use axum::http::StatusCode;
+use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
+
+use super::credentials::Credentials;
+use crate::refused::Refused;
+
+pub(super) const UNAUTHENTICATED: &str = "unauthenticated";
+pub(super) const UNKNOWN_TOKEN: &str = "unknown_token";
+const TOKEN_EXPIRED: &str = "token_expired";
+pub(super) const WRONG_CODE: &str = "wrong_code";
+const FORBIDDEN: &str = "forbidden";
+pub(super) const TOO_MANY_GUESSES: &str = "too_many_guesses";
+pub(super) const RATE_LIMITED: &str = "rate_limited";
+pub(super) const OVER_SHARE: &str = "over_share";
+
+/// The codes of all refusals that are about who asks.
+pub(crate) const REFUSALS: [&str; 8] = [
+    UNAUTHENTICATED,
+    UNKNOWN_TOKEN,
+    TOKEN_EXPIRED,
+    WRONG_CODE,
+    FORBIDDEN,
+    TOO_MANY_GUESSES,
+    RATE_LIMITED,
+    OVER_SHARE,
+];
+
+/// What a route asks for before it reads a request's body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// Nothing: credentials are not looked at.
+    Nothing,
+    /// Any right. The call itself is judged when it is known.
+    Any,
+    /// `monitor` on everything.
+    Monitor,
+    /// `admin` on everything.
+    Admin,
+    /// The same, and not as `anonymous`, or anybody could take the cluster over.
+    KnownAdmin,
+}
+
+/// Who asks.
+#[derive(Debug)]
+pub(super) struct Principal {
+    kind: Kind,
+    /// Its kind and its name, as in `token:app`.
+    pub(super) name: String,
+    pub(super) role_name: String,
+    pub(super) role: Arc<Role>,
+    /// Its token, if it is time to note that it was used.
+    pub(super) use_to_note: Option<TokenId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Anonymous,
+    Token,
+    /// While it `is_new`, its retries may be of requests that it sent as `anonymous`.
+    Certificate {
+        is_new: bool,
+    },
+}
+
+impl Credentials {
+    /// The name of the operator, if that is who shows them.
+    pub(super) fn operator(&self) -> Option<String> {
+        let subject = self.certificate.as_ref().filter(|subject| subject.role == ROLE_ADMIN)?;
+        Some(format!("operator:{}", subject.name))
+    }
+}
+
+impl Principal {
+    /// The operator's certificate counts first, then a token, then a client's certificate.
+    pub(super) fn of(shown: &Credentials, rights: &Rights, now_ms: u64) -> Result<Self, Refused> {
+        let certificate = |since_ms: u64| {
+            let age_ms = u128::from(now_ms.saturating_sub(since_ms));
+            Kind::Certificate { is_new: age_ms <= (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis() }
+        };
+        let with = |kind, name, role_name: &str| {
+            let role = rights.roles.get(role_name).cloned().unwrap_or_default();
+            Self { kind, name, role_name: role_name.to_owned(), role, use_to_note: None }
+        };
+        if let Some(name) = shown.operator() {
+            let kind = certificate(rights.switch.map_or(now_ms, |switch| switch.since_ms));
+            return Ok(Self {
+                role: Arc::new(Role::admin()),
+                ..with(kind, name, api::rights::ADMIN)
+            });
+        }
+        if let Some(hash) = &shown.token {
+            let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
+            let token = rights.token(hash).ok_or_else(unknown)?;
+            if token.has_expired(now_ms) {
+                return Err(unauthorized(TOKEN_EXPIRED, "this token has expired"));
+            }
+            let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
+            let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_EVERY.as_millis());
+            let it = with(Kind::Token, ["token:", &token.name].concat(), &token.role);
+            return Ok(Self { use_to_note: is_due.then(|| hash.id()), ..it });
+        }
+        let client = shown.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
+        Ok(match client.and_then(|subject| rights.certificates.get_key_value(&subject.name)) {
+            Some((name, it)) => with(certificate(it.since_ms), format!("cert:{name}"), &it.role),
+            None => with(Kind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
+        })
+    }
+
+    /// Whether it is anybody but `anonymous`.
+    pub(super) fn is_known(&self) -> bool {
+        self.kind != Kind::Anonymous
+    }
+
+    /// Refuses unless it has what a route needs.
+    pub(super) fn meets(&self, need: Need) -> Result<(), Refused> {
+        match need {
+            Need::Nothing => Ok(()),
+            Need::Any if self.role.rules.is_empty() => Err(self.lacks(Right::Read, "anything")),
+            Need::Any => Ok(()),
+            Need::KnownAdmin if !self.is_known() => Err(self.lacks(Right::Admin, "the rights")),
+            Need::Monitor | Need::Admin | Need::KnownAdmin => {
+                let right = if need == Need::Monitor { Right::Monitor } else { Right::Admin };
+                let has = self.role.allows(right, EVERYTHING, b"");
+                if has { Ok(()) } else { Err(self.lacks(right, "everything (*)")) }
+            }
+        }
+    }
+
+    /// Refuses unless it has the right on the row, or with `None` on the whole collection.
+    pub(super) fn may(
+        &self,
+        right: Right,
+        collection: &str,
+        key: Option<&[u8]>,
+    ) -> Result<(), Refused> {
+        if self.role.allows(right, collection, key.unwrap_or_default()) {
+            return Ok(());
+        }
+        let part = if key.is_some() { "this key" } else { "all" };
+        Err(self.lacks(right, &format!("{part} of collection {collection:?}")))
+    }
+
+    /// Refuses unless it may make the write. Returns whether it may read the row, too.
+    pub(super) fn may_write(
+        &self,
+        Write { collection, operation }: &Write,
+    ) -> Result<bool, Refused> {
+        let key = &operation.key()[..];
+        self.may(Right::Write, collection, Some(key))?;
+        if matches!(operation, Operation::PutValue { .. } | Operation::DeleteValue { .. }) {
+            self.may(Right::Read, collection, None)?;
+        }
+        if let Some(Condition::Value(_)) = operation.condition() {
+            self.may(Right::Read, collection, Some(key))?;
+        }
+        Ok(self.role.allows(Right::Read, collection, key))
+    }
+
+    /// 403, or 401 for whoever has not said who they are.
+    pub(super) fn lacks(&self, right: Right, on: &str) -> Refused {
+        let (right, Self { name, role_name, .. }) = (right.name(), self);
+        let refused = match self.kind {
+            Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{right}` on {on}")),
+            _ => forbidden(format!("{name} with role {role_name} lacks `{right}` on {on}")),
+        };
+        Refused { missing: Some(right), ..refused }
+    }
+
+    /// The id under which its request runs, so that it meets no other principal's.
+    pub(super) fn own(&self, given: OutsideId) -> OutsideId {
+        let (former, sent_at_ms) = match given {
+            OutsideId::Client(id) | OutsideId::Quoted { id, .. } => (id, None),
+            OutsideId::Dated { id, sent_at_ms } => (id, Some(sent_at_ms)),
+            OutsideId::Renamed { .. } => return given,
+        };
+        let id = || former.of_principal(&self.name);
+        match (self.kind, sent_at_ms) {
+            (Kind::Anonymous, _) => given,
+            (Kind::Certificate { is_new: true }, _) => {
+                OutsideId::Renamed { id: id(), former, sent_at_ms }
+            }
+            (_, Some(sent_at_ms)) => OutsideId::Dated { id: id(), sent_at_ms },
+            (_, None) => OutsideId::Client(id()),
+        }
+    }
+}
+
+fn unauthorized(code: &'static str, why: &str) -> Refused {
+    let text = format!("{why}; an administrator makes one with `rdbctl auth token create`");
+    Refused::new(StatusCode::UNAUTHORIZED, code, text)
+}
+
+/// Of a request that shows nothing that counts.
+fn unauthenticated(why: &str) -> Refused {
+    let text = format!("{why}; send `Authorization: Bearer TOKEN`, or a certificate with a role");
+    Refused::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)
+}
+
+pub(super) fn forbidden(text: String) -> Refused {
+    Refused::new(StatusCode::FORBIDDEN, FORBIDDEN, text)
+}

@@ -1,0 +1,140 @@
+//! Quota: how much of a node one principal may take.
+//!
+//! Its role may limit requests and bytes a second. And of each of the node's bounded queues it has
+//! a share only, so that it is refused before the others are `busy`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::budget::MemoryBudget;
+use api::limits::{
+    CERTIFICATES_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX, TOKENS_MAX,
+};
+use api::rights::Limit;
+use api::service::Service;
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use super::pace::Pace;
+use super::principal::{OVER_SHARE, Principal, RATE_LIMITED};
+use crate::door::Door;
+use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX};
+use crate::refused::Refused;
+
+/// So long a time's worth may be used at once.
+const BURST: Duration = Duration::from_secs(1);
+
+/// Beyond so many, those that nobody uses are forgotten: their principals may be gone.
+const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
+
+/// By principal and role. The lock is held for a look-up only.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas(Mutex<HashMap<(String, String), Arc<Quota>>>);
+
+/// One principal's.
+#[derive(Debug)]
+pub(super) struct Quota {
+    /// What it was made from.
+    limits: BTreeMap<Limit, u64>,
+    /// Held for an addition only.
+    paces: Mutex<BTreeMap<Limit, Pace>>,
+    pub(super) requests: Share,
+    pub(super) scans: Share,
+    pub(super) streams: Share,
+    /// Of the bytes that wait for a group's log.
+    pub(super) writes: Share,
+    pub(super) bodies: MemoryBudget,
+    pub(super) answers: MemoryBudget,
+}
+
+/// Its part of one queue.
+#[derive(Debug)]
+pub(super) struct Share {
+    of: &'static str,
+    size: usize,
+    free: Arc<Semaphore>,
+}
+
+impl Quotas {
+    /// The principal's quota. It begins anew when its limits change.
+    pub(super) fn of<S: Service>(&self, door: &Door<S>, principal: Principal) -> Arc<Quota> {
+        let (Principal { name, role_name, role, .. }, mut quotas) = (principal, self.0.lock());
+        let key = (name, role_name);
+        if let Some(quota) = quotas.get(&key).filter(|quota| quota.limits == role.limits) {
+            return Arc::clone(quota);
+        }
+        if quotas.len() >= QUOTAS_MAX {
+            quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
+        }
+        let quota = Arc::new(Quota::new(door, role.limits.clone()));
+        quotas.insert(key, Arc::clone(&quota));
+        quota
+    }
+}
+
+impl Quota {
+    fn new<S: Service>(door: &Door<S>, limits: BTreeMap<Limit, u64>) -> Self {
+        let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
+        let part = |whole: usize| match usize::try_from(*percent) {
+            Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
+            // Then the queue itself says when it is full.
+            _ => usize::MAX,
+        };
+        let part = |whole| part(whole).min(Semaphore::MAX_PERMITS);
+        let share =
+            |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
+        // The longest body or page fits every share.
+        let bytes = |whole| part(whole).max(2 * door.options.body_bytes_max());
+        let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
+        let paces = rates.map(|(limit, rate)| (*limit, Pace::new(*rate, Instant::now())));
+        Self {
+            paces: Mutex::new(paces.collect()),
+            requests: share("requests", door.options.requests_max),
+            scans: share("scans", SCANS_MAX),
+            streams: share("streams", CONVERSATIONS_MAX),
+            writes: share("waiting writes", QUEUE_BYTES_MAX),
+            bodies: door.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
+            answers: door.answer_bytes.share(bytes(ANSWER_BYTES_IN_FLIGHT)),
+            limits,
+        }
+    }
+
+    /// Counts a request, unless the principal is ahead of a rate.
+    pub(super) fn begin(&self) -> Result<(), Refused> {
+        let mut paces = self.paces.lock();
+        if let Some((limit, _)) = paces.iter().find(|(_, it)| it.debt(Instant::now()) >= BURST) {
+            return Err(slow_down(RATE_LIMITED, format!("this client is over its {limit}")));
+        }
+        charge(&mut paces, Limit::RequestsPerSecond, 1);
+        Ok(())
+    }
+
+    /// Counts keys and values. Later requests pay for them, so one of any length passes.
+    pub(super) fn spend(&self, bytes: usize) {
+        charge(&mut self.paces.lock(), Limit::BytesPerSecond, bytes as u64);
+    }
+}
+
+fn charge(paces: &mut BTreeMap<Limit, Pace>, limit: Limit, units: u64) {
+    if let Some(pace) = paces.get_mut(&limit) {
+        pace.charge(units, Instant::now());
+    }
+}
+
+impl Share {
+    /// Takes so much of it, or all if it is smaller.
+    pub(super) fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, Refused> {
+        let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);
+        Arc::clone(&self.free).try_acquire_many_owned(units).map_err(|_| {
+            slow_down(OVER_SHARE, format!("this client has its whole share of the {}", self.of))
+        })
+    }
+}
+
+fn slow_down(code: &'static str, why: String) -> Refused {
+    let text = format!("{why}; back off, or have an administrator change its role's limits");
+    Refused { retryable: true, ..Refused::new(StatusCode::TOO_MANY_REQUESTS, code, text) }
+}

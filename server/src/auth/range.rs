@@ -1,0 +1,67 @@
+//! Range: cuts a scan by key to the prefixes that its principal may read.
+//!
+//! Each prefix is a scan of its own, so no other row is read, whatever the cursor says. A cursor
+//! is the prefix in hex, a dot, and that scan's cursor.
+
+use api::limits::RANGE_BYTES_MAX;
+use api::service::{Bounds, Call, Failure, Page, Range, Row, Scan, Service};
+use bytes::Bytes;
+use tokio::time::Instant;
+
+/// The `allowed` prefixes within the `asked` one, in order, and none within another.
+pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, asked: &'a [u8]) -> Vec<Bytes> {
+    let narrower = |allowed: &'a [u8]| match asked.starts_with(allowed) {
+        true => Some(asked),
+        false => allowed.starts_with(asked).then_some(allowed),
+    };
+    let mut prefixes = Vec::from_iter(allowed.filter_map(narrower));
+    prefixes.sort_unstable();
+    prefixes.dedup_by(|later, kept| later.starts_with(kept));
+    prefixes.into_iter().map(Bytes::copy_from_slice).collect()
+}
+
+/// One page of the rows within `bounds` that have one of these prefixes.
+pub(super) async fn page(
+    service: &impl Service,
+    call: Call,
+    (scan, bounds): (&Scan, &Bounds),
+    prefixes: &[Bytes],
+) -> Result<Page, Failure> {
+    let (first, mut cursor) = match &scan.cursor {
+        None => (0, None),
+        Some(text) => resume(text, prefixes).ok_or(Failure::BadCursor)?,
+    };
+    let (mut rows, deadline) = (Vec::new(), Instant::now() + call.timeout);
+    for prefix in prefixes.iter().skip(first) {
+        let at = |inner: &str| Some(format!("{}.{inner}", hex::encode(prefix)));
+        let limit = scan.limit - rows.len();
+        if limit == 0 {
+            return Ok(Page { rows, cursor: at("") });
+        }
+        let range = Range::Keys(Bounds { prefix: prefix.clone(), ..bounds.clone() });
+        let part = Scan { range, limit, cursor: cursor.take(), ..scan.clone() };
+        let left = deadline.saturating_duration_since(Instant::now());
+        let part = service.scan(Call::within(left), part).await?;
+        if !rows.is_empty() && bytes(&rows) + bytes(&part.rows) > RANGE_BYTES_MAX {
+            return Ok(Page { rows, cursor: at("") });
+        }
+        rows.extend(part.rows);
+        if let Some(inner) = part.cursor {
+            return Ok(Page { rows, cursor: at(&inner) });
+        }
+    }
+    Ok(Page { rows, cursor: None })
+}
+
+/// The place of a cursor's prefix, and its own cursor.
+fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<String>)> {
+    let (prefix, inner) = text.split_once('.')?;
+    let prefix = hex::decode(prefix).ok()?;
+    let place = prefixes.iter().position(|it| *it == prefix)?;
+    Some((place, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
+}
+
+/// Of keys and values.
+pub(super) fn bytes(rows: &[Row]) -> usize {
+    rows.iter().map(|row| row.key.len() + row.value.len()).sum()
+}

@@ -1,0 +1,221 @@
+//! Routes: `/v1/auth`, where roles, tokens and certificates are shown and changed.
+
+use std::sync::Arc;
+
+use api::budget::Reservation;
+use api::rights::{Change, Changed, Named, Rights, Token, TokenHash, TokenId};
+use api::service::{Call, Consistency, Failure, Service};
+use api::wire::headers::ADMIN_CODE;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use super::Guard;
+use super::principal::{self, Need};
+use crate::body::{self, RequestBody};
+use crate::proxy::Caller;
+use crate::query::{self, Query};
+use crate::refused::Refused;
+use crate::reply::Reply;
+use crate::{form, header};
+
+/// What a path names. Names are as they stand there.
+#[derive(Debug)]
+pub(crate) enum Resource {
+    Enable,
+    Roles,
+    Role(String),
+    Tokens,
+    Token(String),
+    Certificates,
+    Certificate(String),
+    Audit,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Enable {
+    hash: Option<TokenHash>,
+    #[serde(default)]
+    closed: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewToken {
+    hash: Option<TokenHash>,
+    role: String,
+    name: Option<String>,
+    ttl_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewBinding {
+    role: String,
+}
+
+/// The answer to a change.
+#[derive(Serialize)]
+struct Answer {
+    #[serde(flatten)]
+    changed: Changed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<TokenId>,
+    /// The secret, if the node has made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+}
+
+/// Answers a request for `resource`.
+pub(crate) async fn answer<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    resource: Resource,
+) -> Result<Reply, Refused> {
+    let door = Arc::clone(&guard.door);
+    let known: &[_] = if matches!(resource, Resource::Audit) { &["after"] } else { &[] };
+    let after = Query::parse(head.uri.query(), known)?.number("after")?.unwrap_or(0);
+    let (call, service) = (door.call(caller, &head.headers)?, Arc::clone(&door.service));
+    if head.method.is_safe() {
+        let call = as_administrator(&guard, call)?;
+        let (timeout, hold) = (call.timeout, Reservation::default());
+        let shown = async move { show(&*service, call, resource, after).await };
+        return door.carry_out(timeout, false, hold, shown).await?.held(guard.answers(), false);
+    }
+    let (bytes, hold) =
+        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
+    let mut secret = None;
+    let change = change(resource, &head.method, &bytes, &mut secret)?;
+    let (call, id) = match &change {
+        Change::Enable { hash, .. } => {
+            let actor = Some(guard.actor(&operator(&guard, head, *hash).await?));
+            (Call { actor, ..call }, Some(hash.id()))
+        }
+        Change::CreateToken { hash, .. } => (as_administrator(&guard, call)?, Some(hash.id())),
+        _ => (as_administrator(&guard, call)?, None),
+    };
+    change.check().map_err(Refused::bad_request)?;
+    let timeout = call.timeout;
+    let changed = async move {
+        let changed = service.change_rights(call, change).await;
+        changed.map_err(|failure| Refused::by_service(&failure, true))
+    };
+    let changed = door.carry_out(timeout, true, hold, changed).await?;
+    Ok(Reply::json(&Answer { changed, id, token: secret }).private())
+}
+
+/// While rights are off at this node, nobody is one.
+fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, Refused> {
+    let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
+    signed.ok_or_else(|| Refused::by_service(&Failure::RightsOff, false))
+}
+
+/// What a writing request asks for. If it brings no hash for a token, `secret` is made.
+fn change(
+    resource: Resource,
+    method: &Method,
+    body: &[u8],
+    secret: &mut Option<String>,
+) -> Result<Change, Refused> {
+    let mut or_new = |hash: Option<TokenHash>| {
+        hash.unwrap_or_else(|| TokenHash::of(secret.insert(Token::secret(rand::random()))))
+    };
+    let deletes = method == Method::DELETE;
+    Ok(match resource {
+        Resource::Enable => {
+            let Enable { hash, closed } = form::object_or_none(body, r#"{"closed":true}"#)?;
+            Change::Enable { hash: or_new(hash), closed }
+        }
+        Resource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
+        Resource::Role(name) => {
+            let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
+            let (name, change) = (decoded(&name)?, form::object(body, example)?);
+            Change::PutRole { name, change, replace: method == Method::PUT }
+        }
+        Resource::Tokens => {
+            let example = r#"{"role":"app","name":"web","ttl_ms":86400000}"#;
+            let NewToken { hash, role, name, ttl_ms } = form::object(body, example)?;
+            Change::CreateToken { hash: or_new(hash), role, name, ttl_ms }
+        }
+        // Not echoed: it may be the secret itself.
+        Resource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
+            Refused::bad_request("name a token by its id of 16 hex digits, as the list has it")
+        })?),
+        Resource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
+        Resource::Certificate(name) => {
+            let NewBinding { role } = form::object(body, r#"{"role":"app"}"#)?;
+            Change::PutCertificate { name: decoded(&name)?, role }
+        }
+        Resource::Roles | Resource::Certificates | Resource::Audit => {
+            return Err(Refused::wrong_method());
+        }
+    })
+}
+
+/// The name of the operator who asks for this token.
+async fn operator<S: Service>(
+    guard: &Guard<S>,
+    head: &Parts,
+    token: TokenHash,
+) -> Result<String, Refused> {
+    if let Some(name) = guard.credentials.operator() {
+        return Ok(name);
+    }
+    let why = "only the operator switches rights on: show a certificate with the role admin or, \
+               where the node verifies none, the one-time code in its data directory";
+    let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
+        let principal = guard.principal(Consistency::Linearizable);
+        return Err(match principal.is_ok_and(|it| it.is_some_and(|it| it.is_known())) {
+            true => principal::forbidden(why.to_owned()),
+            false => Refused::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
+        });
+    };
+    let (door, node) = (Arc::clone(&guard.door), &guard.door.options.node);
+    let spend = move || door.admin_code.as_ref().is_some_and(|it| it.spend(code.as_bytes(), token));
+    if spawn_blocking(spend).await.unwrap_or(false) {
+        return Ok("operator:code".to_owned());
+    }
+    let text = format!("this is not the one-time code of {node}; read its file admin-code again");
+    let wrong = Refused::new(StatusCode::UNAUTHORIZED, principal::WRONG_CODE, text);
+    Err(guard.door.guesses.slow_down(guard.credentials.address, wrong).await)
+}
+
+async fn show(
+    service: &impl Service,
+    call: Call,
+    resource: Resource,
+    after: u64,
+) -> Result<Reply, Refused> {
+    let failed = |failure| Refused::by_service(&failure, false);
+    if matches!(resource, Resource::Audit) {
+        return Ok(Reply::lines(service.audit(call, after).await.map_err(failed)?).private());
+    }
+    let Rights { roles, tokens, certificates, .. } =
+        &*service.rights(call).await.map_err(failed)?;
+    let shown = match resource {
+        Resource::Role(name) => {
+            let name = decoded(&name)?;
+            let absent = || failed(Failure::NoSuch { what: "role", name: format!("{name:.128}") });
+            named(&name, &**roles.get(&name).ok_or_else(absent)?)
+        }
+        Resource::Roles => {
+            json!({"roles": Vec::from_iter(roles.iter().map(|(name, it)| named(name, &**it)))})
+        }
+        Resource::Certificates => {
+            json!({"certs": Vec::from_iter(certificates.iter().map(|(name, it)| named(name, it)))})
+        }
+        _ => json!({"tokens": Vec::from_iter(tokens.values().map(|token| token.listed()))}),
+    };
+    Ok(Reply::json(&shown).private())
+}
+
+fn named(name: &str, it: &impl Serialize) -> Value {
+    json!(Named { name: name.to_owned(), it })
+}
+
+fn decoded(name: &str) -> Result<String, Refused> {
+    query::segment(name, "the name")
+}

@@ -1,0 +1,180 @@
+//! Dispatch: finds a request's route, lets it in or not, and has it answered.
+
+use std::sync::Arc;
+
+use api::service::Service;
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::header::{ALLOW, CONTENT_LENGTH};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::Full;
+use tower::ServiceExt;
+
+use crate::auth::Guard;
+use crate::auth::credentials::Credentials;
+use crate::body::RequestBody;
+use crate::door::Door;
+use crate::proxy::Caller;
+use crate::refused::Refused;
+use crate::reply::Reply;
+use crate::route::{OPENAPI, Resource, Route, Target};
+use crate::{
+    auth, cluster, command, grpc, header, health, introspect, metrics, origin, relayed, rest,
+    snapshots,
+};
+
+/// Every route of the client door.
+#[derive(Debug)]
+pub(crate) struct Routes<S> {
+    pub(crate) door: Arc<Door<S>>,
+    calls: Arc<grpc::Calls<S>>,
+    /// gRPC's own services, which need no right, and the answer to an unknown path.
+    others: Router,
+}
+
+impl<S: Service> Routes<S> {
+    pub(crate) fn of(door: &Arc<Door<S>>) -> Self {
+        let calls = Arc::new(grpc::Calls(Arc::clone(door)));
+        let others = grpc::standard::services(door).fallback(unknown_path);
+        Self { door: Arc::clone(door), calls, others }
+    }
+
+    /// Answers a request. The future is boxed because it takes kilobytes, and the runtime
+    /// copies a task's future when the task starts and ends.
+    pub(crate) fn answer(
+        self: &Arc<Self>,
+        caller: Caller,
+        request: Request<RequestBody>,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(Arc::clone(self).dispatch(caller, request))
+    }
+
+    /// Picks the route, and adds the node's name and the request's id to its answer.
+    async fn dispatch(self: Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
+        // A request on the gateway's stream cannot open another such stream.
+        let is_direct = matches!(request.body(), RequestBody::Left(_));
+        let request_id = header::request_id(request.headers());
+        let (path, is_head) = (request.uri().path(), request.method() == Method::HEAD);
+        let mut response = match Route::at(path) {
+            Some((route, target)) => self.serve(&caller, route, target, request).await,
+            None if path == relayed::PATH && is_direct && caller.relays(request.headers()) => {
+                self.relay(caller, request).await
+            }
+            None => self.others.clone().oneshot(request.map(Body::new)).await.into_response(),
+        };
+        if is_head {
+            let length = std::mem::take(response.body_mut()).size_hint().exact();
+            if let Some(length) = length.filter(|_| response.status() != StatusCode::NOT_MODIFIED) {
+                response.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+            }
+        }
+        let headers = response.headers_mut();
+        headers.insert(header::SERVED_BY, self.door.served_by.clone());
+        if let Some(request_id) = request_id {
+            headers.insert(header::REQUEST_ID, request_id);
+        }
+        response
+    }
+
+    async fn serve(
+        &self,
+        caller: &Caller,
+        route: &Route,
+        target: Target,
+        request: Request<RequestBody>,
+    ) -> Response {
+        let door = &self.door;
+        let admitted = origin::check(caller, &request, &door.options.allowed_origins);
+        let (head, body) = request.into_parts();
+        // Another node may have applied it already (H4).
+        let is_repeat = caller.repeats(&head.headers) && !head.method.is_safe();
+        let ambiguous = |refused: Refused| if is_repeat { refused.unknown() } else { refused };
+        let admitted = match (admitted, route.need(&head.method)) {
+            (Err(foreign), _) if matches!(target, Target::Grpc) => {
+                return ambiguous(foreign).answer(&head.headers).into_response();
+            }
+            (Err(foreign), _) => Err(foreign),
+            (Ok(()), None) => Err(Refused::wrong_method()),
+            (Ok(()), Some(need)) => {
+                let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
+                Guard::admit(door, Credentials::of(caller, &head.headers), has_own_id, need).await
+            }
+        };
+        let is_problem = matches!(target, Target::Rest | Target::Node(Resource::Auth(_)));
+        let (asked, mut measured) = ((caller, &head, body), None);
+        // All but the two busiest are boxed, so that they do not enlarge every request's future.
+        let answered = match (target, admitted) {
+            (Target::Grpc, admitted) => {
+                let body = asked.2;
+                let request = Request::from_parts(head, body);
+                return grpc::answer(&self.calls, caller, admitted, request).await.map(Body::new);
+            }
+            (Target::Command, admitted) => {
+                let measured = measured.insert(door.requests.begin());
+                // Once its body is read, it knows itself whether it writes.
+                async { command::answer(admitted.map_err(ambiguous)?, asked, measured).await }.await
+            }
+            (Target::Rest, admitted) => {
+                let measured = measured.insert(door.rest_requests.begin());
+                let answer = Box::pin(async { rest::answer(admitted?, asked, measured).await });
+                answer.await.map_err(ambiguous)
+            }
+            (Target::Node(resource), admitted) => {
+                let answer = Box::pin(async { node(resource, admitted?, asked).await });
+                answer.await.map_err(ambiguous)
+            }
+        };
+        match (measured, &answered) {
+            (Some(measured), _) => door.record(measured, answered.as_ref().map(|reply| reply.code)),
+            (None, Err(refused)) => door.count(refused),
+            (None, Ok(_)) => {}
+        }
+        let refusal =
+            |it: Refused| if is_problem { it.problem() } else { it.answer(&head.headers) };
+        match answered.unwrap_or_else(refusal) {
+            reply if reply.status == StatusCode::METHOD_NOT_ALLOWED => {
+                reply.with(ALLOW, route.methods)
+            }
+            reply => reply,
+        }
+        .into_response()
+    }
+
+    /// Opens the gateway's stream. Each request on it is answered like one from a socket.
+    async fn relay(self: &Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
+        let routes = Arc::clone(self);
+        let relayed = relayed::service(move |request: Request<Bytes>| {
+            routes.answer(caller.clone(), request.map(|body| RequestBody::Right(Full::new(body))))
+        });
+        relayed.oneshot(request.map(Body::new)).await.into_response()
+    }
+}
+
+/// Answers a request that is not about rows.
+async fn node<S: Service>(
+    resource: Resource,
+    guard: Guard<S>,
+    asked: (&Caller, &Parts, RequestBody),
+) -> Result<Reply, Refused> {
+    let (door, head) = (Arc::clone(&guard.door), asked.1);
+    Ok(match resource {
+        Resource::Cluster(resource) => cluster::answer(guard, asked, resource).await?,
+        Resource::Auth(resource) => auth::routes::answer(guard, asked, resource).await?,
+        Resource::Live => Reply::text(StatusCode::OK, "ok"),
+        Resource::Ready => health::ready(&door, head.uri.query()),
+        Resource::Metrics => metrics::scrape(door, &head.headers).await,
+        Resource::Status => introspect::status(&door),
+        Resource::Limits => introspect::limits(&door.options),
+        Resource::OpenApi => Reply::of("application/json", OPENAPI),
+        Resource::Snapshots => snapshots::ask(&door)?,
+    })
+}
+
+async fn unknown_path() -> (StatusCode, &'static str) {
+    (StatusCode::NOT_FOUND, "no such path; the data is behind POST /command")
+}

@@ -1,0 +1,101 @@
+//! Query: the parameters of a route, each known to it and given once, and percent-encoding. Pure.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use api::service::Consistency;
+use bytes::Bytes;
+
+use crate::bounds;
+use crate::refused::Refused;
+
+const BAD_ESCAPE: &str = "has a % without two hex digits; write % itself as %25";
+
+/// Decoded values by name; `None` for a name alone.
+pub(crate) struct Query<'q>(BTreeMap<&'q str, Option<Bytes>>);
+
+impl<'q> Query<'q> {
+    /// As in forms, `+` is a space.
+    pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, Refused> {
+        let mut values = BTreeMap::new();
+        for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1)));
+            if !known.contains(&name) {
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(wrong(name, &format!("is unknown; this request takes {known}")));
+            }
+            let value = value.map(|value| decode(&value.replace('+', " ")).map(Bytes::from));
+            let value = value.map(|value| value.ok_or_else(|| wrong(name, BAD_ESCAPE)));
+            if values.insert(name, value.transpose()?).is_some() {
+                return Err(wrong(name, "is given twice"));
+            }
+        }
+        Ok(Self(values))
+    }
+
+    /// The value as bytes.
+    pub(crate) fn bytes(&self, name: &str) -> Option<Bytes> {
+        self.0.get(name).map(|value| value.clone().unwrap_or_default())
+    }
+
+    /// The value as text.
+    pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, Refused> {
+        let value = self.0.get(name).map(|it| str::from_utf8(it.as_deref().unwrap_or_default()));
+        value.transpose().map_err(|_| wrong(name, "is not UTF-8"))
+    }
+
+    /// A name alone is true.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Refused> {
+        match self.0.get(name).map(Option::as_deref) {
+            Some(None | Some(b"true" | b"1")) => Ok(true),
+            Some(Some(b"false" | b"0")) | None => Ok(false),
+            Some(_) => Err(wrong(name, "must be true or false")),
+        }
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Refused> {
+        self.parsed(name, "must be a whole number from 0 on")
+    }
+
+    pub(crate) fn signed(&self, name: &str) -> Result<Option<i64>, Refused> {
+        self.parsed(name, "must be a whole number of 64 bits, such as 1 or -5")
+    }
+
+    pub(crate) fn consistency(&self) -> Result<Consistency, Refused> {
+        let named = self.text("consistency")?.map(|name| bounds::consistency(name, None));
+        Ok(named.transpose()?.unwrap_or_default())
+    }
+
+    /// The space that a `+` before a number has become is left out.
+    fn parsed<T: FromStr>(&self, name: &str, why_not: &str) -> Result<Option<T>, Refused> {
+        let number = self.text(name)?.map(|text| text.strip_prefix(' ').unwrap_or(text).parse());
+        number.transpose().map_err(|_| wrong(name, why_not))
+    }
+}
+
+fn wrong(name: &str, why: &str) -> Refused {
+    Refused::bad_request(format!("query parameter {name:.80} {why}"))
+}
+
+/// The bytes that a part of a path stands for.
+pub(crate) fn path(text: &str, what: &str) -> Result<Vec<u8>, Refused> {
+    decode(text).ok_or_else(|| Refused::bad_request(format!("{what} in the path {BAD_ESCAPE}")))
+}
+
+/// The same for a name, which is text.
+pub(crate) fn segment(text: &str, what: &str) -> Result<String, Refused> {
+    let not_text = |_| Refused::bad_request(format!("{what} in the path is not UTF-8"));
+    String::from_utf8(path(text, what)?).map_err(not_text)
+}
+
+/// Decodes once. A stray `%` is refused, because readers differ on what it means.
+pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
+    let mut pieces = text.as_bytes().split(|byte| *byte == b'%');
+    let mut bytes = pieces.next()?.to_vec();
+    for piece in pieces {
+        let ((digits, rest), mut byte) = (piece.split_at_checked(2)?, [0]);
+        hex::decode_to_slice(digits, &mut byte).ok()?;
+        bytes.extend(byte.iter().chain(rest));
+    }
+    Some(bytes)
+}

@@ -1,0 +1,200 @@
+//! Rest: `/v1/kv`, where a row is a resource and its value is the body.
+//!
+//! [`precondition`] reads `If-Match` and `If-None-Match`; [`list`] shows many rows.
+
+mod list;
+mod precondition;
+
+use std::sync::Arc;
+
+use api::budget::Reservation;
+use api::outcome::Value;
+use api::service::{Call, Get, Service, Write, Written};
+use api::{Condition, Operation, Verdict};
+use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode};
+use bytes::Bytes;
+
+use self::precondition::Preconditions;
+use crate::auth::Guard;
+use crate::body::{self, RequestBody};
+use crate::metrics::requests::{MISMATCH, Measured, OK};
+use crate::proxy::Caller;
+use crate::query::{self, Query};
+use crate::refused::Refused;
+use crate::reply::Reply;
+use crate::{bounds, header};
+
+/// What metrics call its requests.
+pub(crate) const OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
+
+const PATH: &str = "/v1/kv/";
+
+/// Answers a request below [`PATH`].
+pub(crate) async fn answer<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    measured: &mut Measured,
+) -> Result<Reply, Refused> {
+    let (door, guard) = (Arc::clone(&guard.door), Arc::new(guard));
+    let place = head.uri.path().strip_prefix(PATH).unwrap_or_default();
+    let (collection, key) = place.split_once('/').map_or((place, None), |it| (it.0, Some(it.1)));
+    let collection = query::segment(collection, "the collection")?;
+    bounds::collection(&collection, "the collection in the path")?;
+    let call = door.call(caller, &head.headers)?;
+    let (timeout, asking) = (call.timeout, Arc::clone(&guard));
+    let names_key = |query: &str| query.split('&').any(|it| it.split('=').next() == Some("key"));
+    let writes = !head.method.is_safe();
+    let reply = if writes {
+        let (operation, hold) = operation(&guard, (head, body), key, measured).await?;
+        let written = async move { write(&asking, call, Write { collection, operation }).await };
+        door.carry_out(timeout, true, hold, written).await
+    } else if key.is_none() && !head.uri.query().is_some_and(names_key) {
+        measured.is("range");
+        let (scan, form) = list::request(collection, head)?;
+        let page = async move { asking.scan(call, scan).await };
+        let page = door.carry_out(timeout, false, Reservation::default(), page).await;
+        page.map(|page| list::reply(&page, form))
+    } else {
+        measured.is("get");
+        let query = Query::parse(head.uri.query(), &["key", "consistency"])?;
+        let get = Get { collection, key: row_key(key, &query)?, consistency: query.consistency()? };
+        let preconditions = Preconditions::of(&head.headers)?;
+        let found = async move { read(&asking, call, get, &preconditions).await };
+        door.carry_out(timeout, false, Reservation::default(), found).await
+    };
+    // A cache must ask each time, and a browser must not take a value for a page.
+    let reply =
+        reply?.with(CACHE_CONTROL, "private, no-cache").with(X_CONTENT_TYPE_OPTIONS, "nosniff");
+    reply.held(guard.answers(), writes)
+}
+
+/// The key, from the path behind the collection's slash or from the query.
+fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, Refused> {
+    let key = match (in_path.unwrap_or_default(), query.bytes("key")) {
+        ("", key) => key.unwrap_or_default(),
+        (key, None) => query::path(key, "the key")?.into(),
+        (_, Some(_)) => {
+            return Err(Refused::bad_request("path and query both name a key: give one"));
+        }
+    };
+    if key.is_empty() {
+        let text = "the key is missing: give it behind the collection's slash, or as ?key=; \
+                    a list is read without that slash";
+        return Err(Refused::bad_request(text));
+    }
+    bounds::key(key.len(), "the key")?;
+    Ok(key)
+}
+
+/// What a writing request asks for.
+async fn operation<S: Service>(
+    guard: &Guard<S>,
+    (head, body): (&Parts, RequestBody),
+    key: Option<&str>,
+    measured: &mut Measured,
+) -> Result<(Operation, Reservation), Refused> {
+    let known: &[_] = if head.method == Method::POST { &["key", "op", "by"] } else { &["key"] };
+    let query = Query::parse(head.uri.query(), known)?;
+    let op = match (&head.method, query.text("op")?) {
+        (&Method::PUT, _) => "put",
+        (&Method::DELETE, _) => "delete",
+        (_, Some("append")) => "append",
+        (_, Some("increment")) => "increment",
+        _ => return Err(Refused::bad_request("POST takes op=append or op=increment; PUT writes")),
+    };
+    measured.is(op);
+    let (key, by) = (row_key(key, &query)?, query.signed("by")?);
+    let condition = Preconditions::of(&head.headers)?.condition();
+    if head.method == Method::POST && condition != Condition::Always {
+        let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
+        return Err(Refused { code: "not_supported", ..Refused::bad_request(text) });
+    }
+    if header::is_encoded(&head.headers) || head.headers.contains_key(CONTENT_RANGE) {
+        let text = "the body is stored as it is: send no Content-Encoding or Content-Range";
+        return Err(Refused::bad_request(text));
+    }
+    let options = &guard.door.options;
+    let (value, hold) = body::receive(body, guard.bodies(), body::Kind::Value, options).await?;
+    let operation = match op {
+        "put" => Operation::Put { key, value, condition },
+        "delete" => Operation::Delete { key, condition },
+        "append" if by.is_none() => {
+            Operation::Append { key, value, bytes_max: options.append_max() }
+        }
+        "increment" if value.is_empty() => Operation::Increment { key, by: by.unwrap_or(1) },
+        _ => return Err(Refused::bad_request("append takes a body and increment takes by=NUMBER")),
+    };
+    Ok((operation, hold))
+}
+
+async fn read<S: Service>(
+    guard: &Guard<S>,
+    call: Call,
+    get: Get,
+    preconditions: &Preconditions,
+) -> Result<Reply, Refused> {
+    let found = guard.get(call, get).await?;
+    let version = found.row.as_ref().map_or(0, |row| row.version);
+    let reply = match found.row {
+        None => no_row(),
+        Some(_) if !preconditions.matches(version) => failed(),
+        Some(_) if !preconditions.none_matches(version) => Reply::bare(StatusCode::NOT_MODIFIED),
+        Some(row) => value(row.value),
+    };
+    Ok(tagged(reply, version).of_row(found.route.as_ref(), version))
+}
+
+async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, Refused> {
+    // Clones share the bytes.
+    let operation = write.operation.clone();
+    let (written, shown) = guard.write(call, write).await?;
+    let Written { outcome, .. } = &written;
+    Refused::by_verdict(&operation, outcome.verdict)?;
+    let reply = match (outcome.verdict, &operation, &outcome.value) {
+        (Verdict::Mismatch, ..) => tagged(failed(), outcome.version),
+        // In a collection that does not exist, no condition was judged.
+        (Verdict::NotFound, ..) if operation.condition().is_some_and(|it| !it.holds(None)) => {
+            failed()
+        }
+        (Verdict::NotFound, ..) => no_row(),
+        (_, Operation::Delete { .. }, _) => Reply::bare(StatusCode::NO_CONTENT),
+        (_, Operation::Put { condition: Condition::Absent, .. }, _) => {
+            tagged(Reply::bare(StatusCode::CREATED), outcome.version)
+        }
+        (_, _, Value::Bytes(new)) => tagged(value(new.clone()), outcome.version),
+        _ => tagged(Reply::bare(StatusCode::NO_CONTENT), outcome.version),
+    };
+    Ok(match operation {
+        Operation::Append { .. } | Operation::Increment { .. } => reply.of_write(&written, shown),
+        _ => reply.of_row(written.route.as_ref(), outcome.version).replay(written.replay),
+    })
+}
+
+fn value(bytes: Bytes) -> Reply {
+    Reply::of("application/octet-stream", bytes)
+}
+
+/// With the `ETag` of this version, if there is a row.
+fn tagged(mut reply: Reply, version: u64) -> Reply {
+    if let Ok(tag) = HeaderValue::try_from(format!("\"{version}\"")).map(header::unindexed)
+        && version > 0
+    {
+        reply.headers.insert(ETAG, tag);
+    }
+    reply
+}
+
+/// Metrics count it as an answer like any other.
+fn no_row() -> Reply {
+    let mut reply =
+        Refused::new(StatusCode::NOT_FOUND, "not_found", "there is no such row").problem();
+    reply.code = OK;
+    reply
+}
+
+fn failed() -> Reply {
+    let text = "If-Match or If-None-Match does not hold; ETag has the row's version, if it exists";
+    Refused::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).problem()
+}

@@ -1,0 +1,82 @@
+//! List: many rows of a collection, by key, as JSON or as JSON lines. Pure.
+
+use std::borrow::Cow;
+
+use api::service::{Bounds, Page, Range, Row, Scan};
+use axum::http::HeaderValue;
+use axum::http::request::Parts;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+
+use crate::query::Query;
+use crate::refused::Refused;
+use crate::reply::{JSON_LINES, Reply};
+use crate::{bounds, header};
+
+/// How the rows are written.
+#[derive(Clone, Copy)]
+pub(super) enum Form {
+    Json,
+    Lines,
+}
+
+#[derive(Serialize)]
+struct Rows<'r> {
+    rows: Vec<Shown<'r>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<&'r str>,
+}
+
+#[derive(Serialize)]
+struct Shown<'r> {
+    key: Cow<'r, str>,
+    value: Cow<'r, str>,
+    /// Of both: `text`, or `base64` if either is no UTF-8.
+    encoding: &'static str,
+    version: u64,
+}
+
+/// What the query asks for. An empty parameter is like none.
+pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), Refused> {
+    let known = ["prefix", "start", "end", "limit", "cursor", "consistency", "format"];
+    let query = Query::parse(head.uri.query(), &known)?;
+    let key = |name| {
+        let key = query.bytes(name).unwrap_or_default();
+        bounds::key(key.len(), name).map(|()| key)
+    };
+    let text = |name| query.text(name).map(|text| text.filter(|text| !text.is_empty()));
+    let end = Some(key("end")?).filter(|end| !end.is_empty());
+    let range = Range::Keys(Bounds { start: key("start")?, end, prefix: key("prefix")? });
+    let limit = if text("limit")?.is_some() { query.number("limit")? } else { None };
+    let (limit, cursor) = (bounds::rows(limit, "limit")?, text("cursor")?.map(str::to_owned));
+    let accepts = |media_type| header::accepts(&head.headers, media_type);
+    let form = match text("format")? {
+        None if accepts(JSON_LINES) || accepts("application/jsonl") => Form::Lines,
+        None | Some("json") => Form::Json,
+        Some("ndjson" | "jsonl") => Form::Lines,
+        Some(_) => return Err(Refused::bad_request("format is unknown: give json or ndjson")),
+    };
+    Ok((Scan { collection, range, limit, cursor, consistency: query.consistency()? }, form))
+}
+
+/// The page. Its cursor is in a header too, since lines have no place for it.
+pub(super) fn reply(page: &Page, form: Form) -> Reply {
+    let (rows, cursor) = (page.rows.iter().map(shown), page.cursor.as_deref());
+    let mut reply = match form {
+        Form::Json => Reply::json(&Rows { rows: rows.collect(), cursor }),
+        Form::Lines => Reply::lines(rows),
+    };
+    if let Some(Ok(cursor)) = cursor.map(HeaderValue::from_str) {
+        reply.headers.insert(header::CURSOR, header::unindexed(cursor));
+    }
+    reply
+}
+
+fn shown(Row { key, value, version }: &Row) -> Shown<'_> {
+    let (key, value, encoding) = match (str::from_utf8(key), str::from_utf8(value)) {
+        (Ok(key), Ok(value)) => (key.into(), value.into(), "text"),
+        _ => (STANDARD.encode(key).into(), STANDARD.encode(value).into(), "base64"),
+    };
+    Shown { key, value, encoding, version: *version }
+}

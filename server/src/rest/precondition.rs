@@ -1,0 +1,121 @@
+//! Precondition: `If-Match` and `If-None-Match` (RFC 9110, 13.1) as a condition on versions. Pure.
+
+use api::Condition;
+use api::limits::CONDITION_VERSIONS_MAX;
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderName};
+
+use crate::refused::Refused;
+
+/// Both headers of a request.
+#[derive(Debug)]
+pub(super) struct Preconditions {
+    if_match: Option<Tags>,
+    if_none_match: Option<Tags>,
+}
+
+/// What one header names.
+#[derive(Debug)]
+enum Tags {
+    /// `*`: any row.
+    Any,
+    /// The versions among its tags. No row has another tag.
+    Versions(Vec<u64>),
+}
+
+impl Preconditions {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Refused> {
+        let if_match = Tags::of(headers, &IF_MATCH)?;
+        Ok(Self { if_match, if_none_match: Tags::of(headers, &IF_NONE_MATCH)? })
+    }
+
+    /// Whether `If-Match` holds of this version; 0 is no row.
+    pub(super) fn matches(&self, version: u64) -> bool {
+        self.if_match.as_ref().is_none_or(|tags| tags.have(version))
+    }
+
+    /// Whether `If-None-Match` does.
+    pub(super) fn none_matches(&self, version: u64) -> bool {
+        self.if_none_match.as_ref().is_none_or(|tags| !tags.have(version))
+    }
+
+    /// The simplest condition that holds when both do.
+    pub(super) fn condition(&self) -> Condition {
+        match (&self.if_match, &self.if_none_match) {
+            (None, None) => Condition::Always,
+            (None, Some(Tags::Any)) => Condition::Absent,
+            (None, Some(Tags::Versions(not))) => Condition::NotAmong(not.clone()),
+            (Some(Tags::Any), None) => Condition::NotAmong(vec![0]),
+            (Some(Tags::Any), Some(Tags::Any)) => Condition::Among(Vec::new()),
+            (Some(Tags::Any), Some(Tags::Versions(not))) => {
+                Condition::NotAmong([not, &[0][..]].concat())
+            }
+            (Some(Tags::Versions(versions)), _) => {
+                match Vec::from_iter(versions.iter().copied().filter(|it| self.none_matches(*it))) {
+                    one if one.len() == 1 => Condition::Version(one.into_iter().sum()),
+                    versions => Condition::Among(versions),
+                }
+            }
+        }
+    }
+}
+
+impl Tags {
+    /// A version counts without its quotes too, which shells take away.
+    fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, Refused> {
+        let values = headers.get_all(name).iter();
+        let tags = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        let tags = Vec::from_iter(tags.map(<[u8]>::trim_ascii).take(CONDITION_VERSIONS_MAX));
+        if tags.len() == CONDITION_VERSIONS_MAX {
+            let text =
+                format!("header {name} has {CONDITION_VERSIONS_MAX} tags or more: name fewer");
+            return Err(Refused::bad_request(text));
+        }
+        if tags.is_empty() || tags.contains(&&b"*"[..]) {
+            return Ok((!tags.is_empty()).then_some(Self::Any));
+        }
+        let version = |tag: &&[u8]| {
+            let tag = str::from_utf8(tag).ok()?;
+            // Only `If-None-Match` compares weakly.
+            let tag = tag.strip_prefix("W/").filter(|_| name == IF_NONE_MATCH).unwrap_or(tag);
+            tag.trim_matches('"').parse().ok().filter(|version| *version > 0)
+        };
+        Ok(Some(Self::Versions(tags.iter().filter_map(version).collect())))
+    }
+
+    fn have(&self, version: u64) -> bool {
+        match self {
+            Self::Any => version > 0,
+            Self::Versions(versions) => versions.contains(&version),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_condition_of_a_write_holds_exactly_when_both_headers_do() {
+        let forms = [
+            (None, [true; 3], [true; 3]),
+            (Some("*"), [false, true, true], [true, false, false]),
+            (Some("\"1\""), [false, true, false], [true, false, true]),
+            (Some("2"), [false, false, true], [true, true, false]),
+            (Some("\"1\" , \"2\""), [false, true, true], [true, false, false]),
+            (Some("W/\"1\""), [false; 3], [true, false, true]),
+            (Some("\"0\", \"x\","), [false; 3], [true; 3]),
+        ];
+        for ((one, matches, _), (other, _, none_matches)) in
+            forms.iter().flat_map(|one| forms.iter().map(move |other| (one, other)))
+        {
+            let given = [(IF_MATCH, one), (IF_NONE_MATCH, other)].into_iter();
+            let headers = given.filter_map(|(name, it)| Some((name, (*it)?.parse().unwrap())));
+            let condition = Preconditions::of(&headers.collect()).unwrap().condition();
+            for (version, (a, b)) in (0..).zip(matches.iter().zip(none_matches)) {
+                let holds = condition.holds((version > 0).then_some((version, b"")));
+                assert_eq!(holds, *a && *b, "{one:?} and {other:?} of version {version}");
+            }
+        }
+    }
+}

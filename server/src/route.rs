@@ -1,0 +1,177 @@
+//! Route: which paths a node serves, with which methods, and for whom. Pure.
+//!
+//! `api/openapi.json` describes exactly these, and gRPC's own services are the only others.
+
+use api::cluster::Order;
+use api::wire::kv;
+use axum::http::Method;
+
+use crate::auth::Need::{self, Admin, Any, KnownAdmin, Monitor, Nothing};
+use crate::auth::routes::Resource as Auth;
+use crate::cluster::Resource as Cluster;
+
+/// The description of every route.
+pub(crate) const OPENAPI: &str = include_str!("../../api/openapi.json");
+
+/// Who answers a request.
+#[derive(Debug)]
+pub(crate) enum Target {
+    Command,
+    Grpc,
+    Rest,
+    Node(Resource),
+}
+
+/// What a path names that is not about rows.
+#[derive(Debug)]
+pub(crate) enum Resource {
+    Live,
+    Ready,
+    Metrics,
+    Status,
+    Limits,
+    OpenApi,
+    Snapshots,
+    Cluster(Cluster),
+    Auth(Auth),
+}
+
+/// One path.
+#[derive(Debug)]
+pub(crate) struct Route {
+    /// `{key}` stands for all the rest, another name in braces for one segment.
+    path: &'static str,
+    /// As the header `Allow` lists them.
+    pub(crate) methods: &'static str,
+    /// What `GET` and `HEAD` need, and what other methods do.
+    needs: (Need, Need),
+    /// Is given the first segment in braces.
+    target: fn(&str) -> Target,
+}
+
+const READ: &str = "GET, HEAD";
+const ROW: &str = "GET, HEAD, PUT, POST, DELETE";
+
+const PUBLIC: (Need, Need) = (Nothing, Nothing);
+const DATA: (Need, Need) = (Any, Any);
+const CLUSTER: (Need, Need) = (Monitor, Admin);
+const RIGHTS: (Need, Need) = (KnownAdmin, KnownAdmin);
+
+/// The calls of `rdb.v1`. Their library refuses other methods.
+const GRPC: Route = route(kv::PATH, "", DATA, |_| Target::Grpc);
+
+const ROUTES: &[Route] = &[
+    route("/command", "POST", DATA, |_| Target::Command),
+    route("/v1/kv/{collection}/{key}", ROW, DATA, |_| Target::Rest),
+    route("/v1/kv/{collection}", ROW, DATA, |_| Target::Rest),
+    route("/livez", READ, PUBLIC, |_| Target::Node(Resource::Live)),
+    route("/readyz", READ, PUBLIC, |_| Target::Node(Resource::Ready)),
+    route("/v1/openapi.json", READ, PUBLIC, |_| Target::Node(Resource::OpenApi)),
+    route("/v1/limits", READ, DATA, |_| Target::Node(Resource::Limits)),
+    route("/metrics", READ, CLUSTER, |_| Target::Node(Resource::Metrics)),
+    route("/v1/status", READ, CLUSTER, |_| Target::Node(Resource::Status)),
+    route("/v1/snapshots", "POST", CLUSTER, |_| Target::Node(Resource::Snapshots)),
+    route("/v1/cluster", READ, CLUSTER, |_| cluster(Cluster::Cluster)),
+    route("/v1/cluster/settings", "GET, HEAD, PATCH", CLUSTER, |_| cluster(Cluster::Settings)),
+    route("/v1/nodes", READ, CLUSTER, |_| cluster(Cluster::Nodes)),
+    route("/v1/nodes/{name}", "DELETE", CLUSTER, |it| order(Order::Remove(it.into()))),
+    route("/v1/nodes/{name}/drain", "POST", CLUSTER, |it| order(Order::Drain(it.into()))),
+    route("/v1/nodes/{name}/undrain", "POST", CLUSTER, |it| order(Order::Undrain(it.into()))),
+    route("/v1/groups", "GET, HEAD, POST", CLUSTER, |_| cluster(Cluster::Groups)),
+    route("/v1/groups/{gid}", "DELETE", CLUSTER, |gid| cluster(Cluster::Group(gid.parse().ok()))),
+    route("/v1/groups/{gid}/keep", "POST", CLUSTER, |gid| cluster(Cluster::Keep(gid.parse().ok()))),
+    route("/v1/shards/move", "POST", CLUSTER, |_| cluster(Cluster::Pin)),
+    route("/v1/shards/unpin", "POST", CLUSTER, |_| cluster(Cluster::Unpin)),
+    route("/v1/leaders/balance", "POST", CLUSTER, |_| order(Order::BalanceLeaders)),
+    route("/v1/map", READ, CLUSTER, |_| cluster(Cluster::Map)),
+    route("/v1/moves", READ, CLUSTER, |_| cluster(Cluster::Moves)),
+    // It knows the operator by itself, also while rights are off.
+    route("/v1/auth/enable", "POST", PUBLIC, |_| auth(Auth::Enable)),
+    route("/v1/auth/roles", READ, RIGHTS, |_| auth(Auth::Roles)),
+    route("/v1/auth/roles/{name}", "GET, HEAD, PUT, PATCH, DELETE", RIGHTS, |name| {
+        auth(Auth::Role(name.into()))
+    }),
+    route("/v1/auth/tokens", "GET, HEAD, POST", RIGHTS, |_| auth(Auth::Tokens)),
+    route("/v1/auth/tokens/{id}", "DELETE", RIGHTS, |id| auth(Auth::Token(id.into()))),
+    route("/v1/auth/certs", READ, RIGHTS, |_| auth(Auth::Certificates)),
+    route("/v1/auth/certs/{name}", "PUT, DELETE", RIGHTS, |name| {
+        auth(Auth::Certificate(name.into()))
+    }),
+    route("/v1/auth/audit", READ, RIGHTS, |_| auth(Auth::Audit)),
+];
+
+const fn route(
+    path: &'static str,
+    methods: &'static str,
+    needs: (Need, Need),
+    target: fn(&str) -> Target,
+) -> Route {
+    Route { path, methods, needs, target }
+}
+
+fn auth(resource: Auth) -> Target {
+    Target::Node(Resource::Auth(resource))
+}
+
+fn cluster(resource: Cluster) -> Target {
+    Target::Node(Resource::Cluster(resource))
+}
+
+fn order(order: Order) -> Target {
+    cluster(Cluster::Order(order))
+}
+
+impl Route {
+    /// The route of a path, and who answers there.
+    pub(crate) fn at(path: &str) -> Option<(&'static Self, Target)> {
+        if path.starts_with(GRPC.path) {
+            return Some((&GRPC, (GRPC.target)("")));
+        }
+        ROUTES.iter().find_map(|route| Some((route, (route.target)(route.matches(path)?))))
+    }
+
+    /// The first segment in braces, if the path is this route's.
+    fn matches<'p>(&self, path: &'p str) -> Option<&'p str> {
+        let (mut given, mut first) = (path.split('/'), None);
+        for wanted in self.path.split('/') {
+            match (wanted, given.next()?) {
+                ("{key}", _) => return first,
+                (wanted, segment) if wanted.starts_with('{') => first = first.or(Some(segment)),
+                (wanted, segment) if wanted == segment => {}
+                _ => return None,
+            }
+        }
+        given.next().is_none().then(|| first.unwrap_or_default())
+    }
+
+    /// What the method needs; `None` if the route does not have it.
+    pub(crate) fn need(&self, method: &Method) -> Option<Need> {
+        let has = self.methods.is_empty() || self.methods.split(", ").any(|it| method == it);
+        has.then_some(if method.is_safe() { self.needs.0 } else { self.needs.1 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_openapi_document_has_exactly_the_routes_and_actions_that_are_served() {
+        let document: Value = serde_json::from_str(OPENAPI).unwrap();
+        let described = document["paths"].as_object().unwrap().iter().flat_map(|(path, it)| {
+            let methods = it.as_object().unwrap().keys().filter(|key| *key != "parameters");
+            methods.map(move |method| format!("{} {path}", method.to_uppercase()))
+        });
+        let served = ROUTES.iter().flat_map(|route| {
+            route.methods.split(", ").map(|method| format!("{method} {}", route.path))
+        });
+        assert_eq!(BTreeSet::from_iter(described), BTreeSet::from_iter(served));
+        let actions = &document["components"]["schemas"]["Command"]["properties"]["action"]["enum"];
+        let verbs = crate::command::VERBS.iter().map(|verb| verb.name);
+        assert_eq!(*actions, Value::from_iter(verbs));
+    }
+}

@@ -1,0 +1,211 @@
+//! Rights: what does a principal get of what it is let in to?
+
+use std::time::Duration;
+
+use api::rights::{Change, Enforcement, TokenHash};
+use api::service::Range;
+use api::wire::kv::stream_answer::Result as Answered;
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::fake::Mishap;
+use crate::grpc::{append, client, written};
+use crate::harness::{Answer, Node, read_until, start_with};
+
+/// A closed node. The token `admin` may do everything, and `app` what `role` says.
+async fn closed(role: Value) -> Node {
+    let node = start_with(|options| options.requests_max = 8).await;
+    let (change, name) = (serde_json::from_value(role).unwrap(), "app".to_owned());
+    for change in [
+        Change::Enable { hash: TokenHash::of("admin"), closed: true },
+        Change::PutRole { name: name.clone(), change, replace: true },
+        Change::CreateToken { hash: TokenHash::of("app"), role: name, name: None, ttl_ms: None },
+    ] {
+        node.fake.grant(&change).unwrap();
+    }
+    node
+}
+
+fn rules(allow: &str, prefixes: &[&str]) -> Value {
+    let rule = |prefix| json!({"collection": "c", "prefix": prefix, "allow": [allow]});
+    json!({"rules": Vec::from_iter(prefixes.iter().map(rule))})
+}
+
+async fn by(token: &str, node: &Node, line: &str, body: &str) -> Answer {
+    node.send(line, &[("authorization", &format!("Bearer {token}"))], body.as_ref()).await
+}
+
+fn revoke(node: &Node) {
+    node.fake.grant(&Change::RevokeToken(TokenHash::of("app").id())).unwrap();
+}
+
+#[tokio::test]
+async fn a_range_is_cut_to_the_allowed_prefixes_before_it_is_read() {
+    let node = closed(rules("read", &["d/", "b/", "b/1"])).await;
+    for key in ["a", "b", "b/1", "b/2", "b0", "c/1", "d/1", "e"] {
+        node.fake.plant("c", key.as_ref(), b"v");
+    }
+    node.fake.plant("other", b"k", b"v");
+    for (query, expected) in [("", "b/1 b/2 d/1"), ("start=b/2&end=d/1", "b/2"), ("prefix=c", "")] {
+        for limit in 1..=4 {
+            let (mut keys, mut cursor) = (Vec::new(), Some(String::new()));
+            while let Some(at) = cursor {
+                let line = format!("GET /v1/kv/c?{query}&limit={limit}&cursor={at}");
+                let page = by("app", &node, &line, "").await.json();
+                keys.extend(
+                    page["rows"].as_array().unwrap().iter().map(|it| it["key"].to_string()),
+                );
+                cursor = page["cursor"].as_str().map(str::to_owned);
+            }
+            assert_eq!(keys.join(" ").replace('"', ""), expected, "{query} by {limit}");
+        }
+    }
+    for made_up in ["0", ".0", "632f.0", "62.0"] {
+        let answer = by("app", &node, &format!("GET /v1/kv/c?cursor={made_up}"), "").await;
+        assert_eq!(answer.told(), (400, "bad_cursor"));
+    }
+    let is_cut =
+        |range: &Range| matches!(range, Range::Keys(it) if it.prefix == "b/" || it.prefix == "d/");
+    assert!(node.fake.scans.lock().iter().all(|scan| is_cut(&scan.range)));
+    let list = by("app", &node, "POST /command", r#"{"action":"list collections"}"#).await;
+    assert_eq!(list.json()["collections"], json!(["c"]));
+}
+
+#[tokio::test]
+async fn write_alone_shows_no_value() {
+    let node = closed(rules("write", &[""])).await;
+    let command = |action: &str, more: &str| {
+        format!(r#"{{"action":"{action}","payload":{{"collection":"c","key":"k"{more}}}}}"#)
+    };
+    for (line, body) in [
+        ("POST /command", command("append", r#","value":"0""#)),
+        ("POST /command", command("increment", "")),
+        ("POST /command", command("cas", r#","value":"0","if_version":99"#)),
+        ("POST /command", command("delete", "")),
+        ("POST /v1/kv/c/k?op=append", "0".into()),
+        ("POST /v1/kv/c/k?op=increment", String::new()),
+    ] {
+        node.fake.plant("c", b"k", b"777000");
+        let answer = by("app", &node, line, &body).await;
+        assert_eq!(answer.header("rdb-value"), Some("withheld"), "{answer:?}");
+        assert!(!answer.text.contains("777"), "{answer:?}");
+    }
+    let refused = by("app", &node, "GET /v1/kv/c/k", "").await.json();
+    assert_eq!(["code", "missing", "applied"].map(|it| &refused[it]), ["forbidden", "read", "no"]);
+    let page = by("admin", &node, "GET /metrics", "").await.text;
+    assert!(page.contains(r#"rdb_auth_refused_total{code="forbidden"} 1"#), "{page}");
+}
+
+#[tokio::test]
+async fn each_request_of_a_stream_is_judged_anew_and_one_sent_before_may_have_run() {
+    let node = closed(rules("write", &[""])).await;
+    let (requests, outbox) = tokio::sync::mpsc::channel(8);
+    let mut request = tonic::Request::new(ReceiverStream::new(outbox));
+    request.metadata_mut().insert("authorization", "Bearer app".parse().unwrap());
+    request.metadata_mut().insert("rdb-client", "me".parse().unwrap());
+    let mut answers = client(&node).await.stream(request).await.unwrap().into_inner();
+    let now_ms = answers.message().await.unwrap().unwrap().now_ms;
+    requests.send(append(1, now_ms)).await.unwrap();
+    let done = written(&mut answers).await;
+    assert_eq!((done.value, done.value_left_out), (None, true));
+    revoke(&node);
+    for (sent_at_ms, unknown) in [(now_ms, false), (now_ms - 1, true)] {
+        requests.send(append(2, sent_at_ms)).await.unwrap();
+        let answer = answers.message().await.unwrap().unwrap().answers.remove(0).result;
+        let Some(Answered::Refused(refused)) = answer else { panic!("{answer:?}") };
+        assert_eq!((refused.status, refused.unknown), (401, unknown));
+    }
+    assert_eq!(node.fake.calls(), 1);
+}
+
+#[tokio::test]
+async fn a_head_that_was_let_in_does_not_outlive_its_token() {
+    let node = closed(rules("write", &[""])).await;
+    let mut socket = node.connect().await;
+    let head = "PUT /v1/kv/c/k HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer app\r\n\
+                Expect: 100-continue\r\nContent-Length: 1\r\n\r\n";
+    socket.write_all(head.as_bytes()).await.unwrap();
+    assert!(read_until(&mut socket, "\r\n\r\n").await.contains("100 Continue"));
+    revoke(&node);
+    socket.write_all(b"v").await.unwrap();
+    assert!(read_until(&mut socket, "}").await.starts_with("HTTP/1.1 401"));
+    assert_eq!(node.fake.calls(), 0);
+}
+
+#[tokio::test]
+async fn a_principal_over_its_share_is_refused_and_the_others_are_not() {
+    let node = closed(rules("read", &[""])).await;
+    node.fake.plan(vec![Mishap::Slow(Duration::from_secs(60)); 4]);
+    let slow = join_all((0..4).map(|_| by("app", &node, "GET /v1/kv/c/k", "")));
+    let others = async {
+        while node.fake.calls() < 4 {
+            sleep(Duration::from_millis(5)).await;
+        }
+        assert_eq!(by("app", &node, "GET /v1/kv/c/k", "").await.told(), (429, "over_share"));
+        assert_eq!(by("admin", &node, "GET /v1/kv/c", "").await.status, 200);
+    };
+    tokio::select! {
+        answers = slow => panic!("{answers:?}"),
+        () = others => {}
+    }
+}
+
+#[tokio::test]
+async fn a_principal_ahead_of_a_rate_is_refused() {
+    for limit in ["requests_per_second", "bytes_per_second"] {
+        let mut role = rules("write", &[""]);
+        role["limits"] = json!({limit: 1});
+        let node = closed(role).await;
+        let mut answers = Vec::new();
+        for _ in 0..50 {
+            answers.push(by("app", &node, "PUT /v1/kv/c/k", "value").await);
+        }
+        let (done, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status == 204);
+        assert_eq!((answers[0].status, node.fake.calls()), (204, done.len()));
+        assert!(refused[0].told() == (429, "rate_limited") && refused[0].text.contains(limit));
+        assert_eq!(by("admin", &node, "PUT /v1/kv/c/k", "value").await.status, 204);
+    }
+}
+
+#[tokio::test]
+async fn guesses_end_in_429_and_a_right_token_from_the_same_address_passes() {
+    let node = closed(json!({})).await;
+    let guesses = join_all((0..100).map(|_| by("wrong", &node, "GET /v1/status", ""))).await;
+    let told = std::collections::BTreeSet::from_iter(guesses.iter().map(Answer::told));
+    assert_eq!(told, [(401, "unknown_token"), (429, "too_many_guesses")].into());
+    assert_eq!(by("admin", &node, "GET /v1/status", "").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_node_that_lacks_the_rights_lets_nobody_in() {
+    let node = closed(json!({})).await;
+    *node.fake.enforcement.lock() = Some(Enforcement::Pending);
+    assert_eq!(by("admin", &node, "GET /v1/kv/c/k", "").await.told(), (503, "not_ready"));
+    assert_eq!(node.get("/v1/kv/c/k").await.told(), (503, "not_ready"));
+    assert_eq!((node.get("/livez").await.status, node.fake.calls()), (200, 0));
+}
+
+#[tokio::test]
+async fn the_one_time_code_is_good_for_one_token() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("admin-code");
+    let node = start_with(|options| options.admin_code_file = Some(file.clone())).await;
+    let read = || std::fs::read_to_string(&file).unwrap().trim().to_owned();
+    let enable = async |code: &str, token: &str| {
+        let body = json!({"hash": TokenHash::of(token)}).to_string();
+        node.send("POST /v1/auth/enable", &[("rdb-admin-code", code)], body.as_ref()).await
+    };
+    assert_eq!(node.get("/v1/auth/roles").await.told(), (409, "rights_off"));
+    assert_eq!(node.send("POST /v1/auth/enable", &[], b"").await.told(), (401, "unauthenticated"));
+    let code = read();
+    for (code, token, status) in
+        [("x", "a", 401), (&code, "a", 200), (&code, "a", 200), (&code, "b", 401)]
+    {
+        assert_eq!(enable(code, token).await.status, status, "{token}");
+    }
+    assert_eq!(enable(&read(), "b").await.status, 200);
+    assert_eq!(node.fake.rights.lock().tokens.len(), 2);
+}

@@ -1,0 +1,74 @@
+//! Audit: the last commands that changed something and named who asked.
+//!
+//! `11 | number:8` -> `last group:4 | command`. The group is the highest id after the command,
+//! and so the one that it made, if it made one.
+
+use std::ops::Bound;
+
+use api::limits::RANGE_BYTES_MAX;
+use api::rights::audit::Record;
+use api::topology::Topology;
+use api::{GroupId, MetaCommand};
+use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RwTxn;
+
+use super::rows::KIND_AUDIT;
+use super::state::MetaState;
+use crate::seal;
+use crate::tables::Tables;
+use crate::view::View;
+
+fn key(number: u64) -> Vec<u8> {
+    [&[KIND_AUDIT][..], &number.to_be_bytes()].concat()
+}
+
+fn number(key: &[u8]) -> Option<u64> {
+    key.strip_prefix(&[KIND_AUDIT])?.try_into().ok().map(u64::from_be_bytes)
+}
+
+/// Keeps the command that led to `state`, and forgets the oldest beyond `kept_max`.
+pub(super) fn record(
+    tables: &Tables,
+    txn: &mut RwTxn<'_>,
+    command: &MetaCommand,
+    state: &MetaState,
+    kept_max: u64,
+) -> Result<(), Fault> {
+    let path = tables.path();
+    let last = tables.meta.get_lower_than(txn, &[KIND_AUDIT + 1]).or_fault("read audit", path)?;
+    let next = last.and_then(|(key, _)| number(key)).unwrap_or(0) + 1;
+    let body = [&state.topology.last_group().0.to_be_bytes()[..], &command.encode()].concat();
+    tables
+        .meta
+        .put(txn, &key(next), &seal::seal(&key(next), body))
+        .or_fault("write audit", path)?;
+    let oldest = key(next.saturating_sub(kept_max));
+    tables.meta.delete(txn, &oldest).map(drop).or_fault("forget audit", path)
+}
+
+impl View {
+    /// The meta group's records behind this number, until they take a page.
+    pub fn audit(&self, after: u64, topology: &Topology) -> Result<Vec<Record>, Fault> {
+        let (after, path) = (key(after), self.path());
+        let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_AUDIT + 1][..]));
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for row in self.tables.meta.range(&self.txn, &bounds).or_fault("read audit", path)? {
+            let (key, value) = row.or_fault("read audit", path)?;
+            records.push(read(key, value, topology).ok_or_else(|| seal::broken(key, path))?);
+            bytes += value.len();
+            if bytes >= RANGE_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(records)
+    }
+}
+
+fn read(key: &[u8], value: &[u8], topology: &Topology) -> Option<Record> {
+    let (group, form) = seal::open(key, value)?.split_first_chunk()?;
+    let command = MetaCommand::decode(Bytes::copy_from_slice(form)).ok()?;
+    let what = (&command.operation, GroupId(u32::from_be_bytes(*group)));
+    Some(Record::new((number(key)?, command.header.issued_at_ms), command.actor?, what, topology))
+}

@@ -1,0 +1,120 @@
+//! Once: does a write on each route take effect once when its node dies behind the proxy?
+
+use std::cell::Cell;
+use std::fs;
+use std::time::Duration;
+
+use api::wire::kv;
+use futures::future::join_all;
+use prost::Message;
+use serde_json::json;
+use tests::deadline::until;
+use tests::proxy::Proxy;
+use tests::{Answer, Client, Cluster, Protocol};
+
+use crate::rights::token;
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const CALLERS: usize = 8;
+const KILLS_MAX: usize = 30;
+
+/// Each adds one `x`, or 1.
+const ROUTES: [&str; 8] = [
+    "command append",
+    "command increment",
+    "path append",
+    "path increment",
+    "query append",
+    "grpc append",
+    "grpc increment",
+    "stream append",
+];
+
+/// What the callers of one route were told.
+#[derive(Debug, Default)]
+struct Told {
+    done: Cell<usize>,
+    /// Of those, how many had run at the node that died.
+    replayed: Cell<usize>,
+    unknown: Cell<usize>,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
+    let cluster = Cluster::start().await;
+    let proxy = Proxy::before(&cluster).await;
+    let secret = cluster.operator().enable_auth(true, None).await.unwrap().token;
+    let client = Client::showing(&proxy.base, &proxy.ca, Protocol::Http2, &token(&secret));
+    let builder = client::Client::builder().endpoints([&proxy.base]).token(&secret);
+    let stream = builder.ca_pem(fs::read(&proxy.ca).unwrap()).stream().unwrap();
+    let (told, is_over) = (ROUTES.map(|_| Told::default()), Cell::new(false));
+    let caller = async |n: usize| {
+        let (route, told) = (ROUTES[n % ROUTES.len()], &told[n % ROUTES.len()]);
+        while !is_over.get() {
+            match write(&client, &stream, route).await {
+                Ok(replay) => {
+                    told.done.update(|it| it + 1);
+                    told.replayed.update(|it| it + usize::from(replay));
+                }
+                Err(is_unknown) => told.unknown.update(|it| it + usize::from(is_unknown)),
+            }
+        }
+    };
+    let killer = async {
+        for node in cluster.nodes.iter().cycle().take(KILLS_MAX) {
+            let before = told.each_ref().map(|it| it.done.get() + 5 * CALLERS);
+            let goes_on = || told.iter().zip(before).all(|(it, least)| it.done.get() > least);
+            until("writes", WAIT_MAX, async || goes_on().then_some(()).ok_or(format!("{told:?}")))
+                .await;
+            if told.iter().all(|it| it.replayed.get() > 0) {
+                break;
+            }
+            node.kill();
+            node.start_ready(WAIT_MAX).await;
+        }
+        is_over.set(true);
+    };
+    tokio::join!(join_all((0..CALLERS * ROUTES.len()).map(caller)), killer);
+    for (route, told) in ROUTES.iter().zip(&told) {
+        let path = format!("/v1/kv/c/{}", route.replace(' ', "-"));
+        let value = client.request("GET", &path, "").await.unwrap().text();
+        let (times, done) = (value.parse().unwrap_or(value.len()), told.done.get());
+        assert!((done..=done + told.unknown.get()).contains(&times), "{route}: {times}, {told:?}");
+        assert!(told.replayed.get() > 0, "{route} never had a write at a node that died");
+    }
+}
+
+/// Whether it was a replay; or, of a failure, whether it may have happened.
+async fn write(
+    client: &Client,
+    stream: &client::stream::Stream,
+    route: &str,
+) -> Result<bool, bool> {
+    let ((door, op), key) = (route.split_once(' ').unwrap(), route.replace(' ', "-"));
+    let (collection, value) = ("c".to_owned(), if op == "append" { "x" } else { "" });
+    let reply = match door {
+        "command" => {
+            let payload = json!({"collection": collection, "key": key, "value": value});
+            let body = json!({"action": op, "payload": payload}).to_string();
+            client.request("POST", "/command", body).await
+        }
+        "path" => client.request("POST", &format!("/v1/kv/c/{key}?op={op}"), value).await,
+        "query" => client.request("POST", &format!("/v1/kv/c?key={key}&op={op}"), value).await,
+        "grpc" => {
+            // Without its value, it reads as an increment's request.
+            let message = kv::AppendRequest { collection, key: key.into(), value: value.into() };
+            let method = if op == "append" { "rdb.v1.Kv/Append" } else { "rdb.v1.Kv/Increment" };
+            client.call(method, &message.encode_to_vec()).await
+        }
+        _ => {
+            let written = stream.append("c", key, value).await;
+            return written.map(|it| it.replay).map_err(|it| it.applied() != api::Applied::No);
+        }
+    };
+    let answer: Answer = reply.map_err(|_| true)?;
+    match (answer.status, answer.header("grpc-status"), door) {
+        (200, "", "grpc") => Ok(kv::WriteResponse::decode(answer.body.slice(5..)).unwrap().replay),
+        (200, "", _) => Ok(answer.is_replay()),
+        _ => Err(answer.header("rdb-applied") != "no"),
+    }
+}

@@ -1,0 +1,28 @@
+//! OpenAPI: does a cluster answer as its document says, whatever Schemathesis makes of that?
+
+use std::process::Command;
+
+use tests::compose::root;
+use tests::{Cluster, Options};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schemathesis_finds_nothing() {
+    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    cluster.operator().enable_auth(true, None).await.unwrap();
+    let mut run = Command::new(root().join("target/schemathesis/bin/schemathesis"));
+    run.current_dir(cluster.root()).env("NO_PROXY", "*").env("no_proxy", "*");
+    run.arg("--config-file").arg(root().join("tests/cluster/schemathesis/schemathesis.toml"));
+    run.args(["run", &format!("{}/v1/openapi.json", cluster.node(0).client.base())]);
+    // As the operator, because it would revoke a token.
+    for (flag, file) in [
+        ("--tls-verify", "ca.crt"),
+        ("--request-cert", "admin.crt"),
+        ("--request-cert-key", "admin.key"),
+    ] {
+        run.arg(flag).arg(cluster.ca.with_file_name(file));
+    }
+    let ran =
+        tokio::task::block_in_place(|| run.output()).expect("`cargo xtask setup` installs it");
+    let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.success(), "{said}");
+}

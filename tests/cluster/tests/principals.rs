@@ -1,0 +1,226 @@
+//! Principals: does everybody get what `principals.txt` says, at a node and through the proxy?
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_request::Action;
+use api::wire::kv::{self, put_request::Condition};
+use bytes::Bytes;
+use prost::Message;
+use serde_json::{Value, json};
+use tests::authority::{Authority, Leaf, Valid};
+use tests::proxy::Proxy;
+use tests::{Answer, Client, Cluster, Protocol, Shown};
+
+use crate::rights::{grant, token};
+
+/// What each principal gets, and the request.
+fn rows() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let rows = include_str!("principals.txt").lines().filter_map(|line| line.strip_prefix("  "));
+    rows.map(|row| row.split_once(' ').unwrap())
+}
+
+#[test]
+fn every_route_action_and_method_has_a_row() {
+    let document: Value = serde_json::from_str(include_str!("../../../api/openapi.json")).unwrap();
+    let mut all = BTreeSet::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let methods = item.as_object().unwrap().keys().filter(|it| *it != "parameters");
+        all.extend(
+            methods.map(|it| format!("{} {path}", it.to_uppercase().replace("HEAD", "GET"))),
+        );
+    }
+    let actions = &document["components"]["schemas"]["Command"]["properties"]["action"]["enum"];
+    let actions = actions.as_array().unwrap().iter();
+    all.extend(actions.map(|action| format!("command {}", action.as_str().unwrap())));
+    let proto = include_str!("../../../api/proto/kv.proto").lines();
+    let methods = proto.filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
+    all.extend(methods.map(|method| format!("grpc rdb.v1.Kv/{method}")));
+    assert!(all.len() > 60, "{all:?}");
+    let ends = |rest: &str| rest.is_empty() || rest.starts_with([' ', '?']);
+    all.retain(|it| !rows().any(|(_, row)| row.strip_prefix(it).is_some_and(ends)));
+    assert!(all.is_empty(), "principals.txt lacks {all:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_principal_is_let_in_where_the_table_says() {
+    let cluster = Cluster::start().await;
+    let proxy = Proxy::before(&cluster).await;
+    let (operator, node) = (cluster.operator(), &cluster.node(0).client);
+    let admin = operator.enable_auth(false, None).await.unwrap().token;
+    for (_, request) in rows() {
+        let expected = if request.contains("/v1/auth/") { '1' } else { '+' };
+        assert_eq!(outcome(node, request).await, expected, "before it is closed: {request}");
+    }
+    operator.enable_auth(true, None).await.unwrap();
+    let principals = principals(&cluster, admin).await;
+    let mut wrong = Vec::new();
+    for base in [node.base(), &proxy.base] {
+        let client = |it| Client::showing(base, &cluster.ca, Protocol::Http2, it);
+        let mut clients = Vec::from_iter(principals.iter().map(client));
+        // The proxy keeps metrics from its clients.
+        let served =
+            rows().filter(|(_, request)| base == node.base() || !request.ends_with("/metrics"));
+        for (n, (expected, request)) in (1..).zip(served) {
+            // Guesses are slowed down by address, also behind the proxy.
+            for guesser in [1, 3] {
+                let address = Some([127, 0, 1, n].into());
+                let shown = Shown { address, ..principals[guesser].clone() };
+                clients[guesser] = Client::showing(base, &cluster.ca, Protocol::Http2, &shown);
+            }
+            for request in BTreeSet::from([request, &request.replace("GET", "HEAD")]) {
+                let mut got = String::new();
+                for client in &clients {
+                    got.push(outcome(client, request).await);
+                }
+                wrong.extend((got != expected).then(|| format!("{got} {request} at {base}")));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    certificates_that_do_not_verify_count_as_none(&cluster, &proxy).await;
+}
+
+/// In the order of the table's columns.
+async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
+    let (operator, authority) = (cluster.operator(), Authority::of(cluster));
+    grant(&operator, "reader", "c", "", &["read"]).await;
+    grant(&operator, "writer", "c", "a/", &["write"]).await;
+    grant(&operator, "both", "c", "a/", &["read", "write"]).await;
+    grant(&operator, "monitor", "*", "", &["monitor"]).await;
+    let expired = operator.create_token("admin", None, Some(Duration::from_millis(1))).await;
+    let revoked = operator.create_token("admin", None, None).await.unwrap();
+    operator.revoke_token(revoked.id).await.unwrap();
+    operator.put_certificate("web app", "both").await.unwrap();
+    let of = async |role| token(operator.create_token(role, None, None).await.unwrap().token);
+    let certificate = |name, role| {
+        let leaf = Leaf { name: Some(name), role: Some(role), ..Leaf::node("client") };
+        Shown {
+            certificate: Some(authority.issue(&format!("{name}-{role}"), &leaf)),
+            ..Shown::default()
+        }
+    };
+    [
+        Shown::default(),
+        token("rdb_guess"),
+        token(expired.unwrap().token),
+        token(revoked.token),
+        of("reader").await,
+        of("writer").await,
+        of("monitor").await,
+        token(admin),
+        certificate("web app", "client"),
+        certificate("op", "admin"),
+        certificate("web app", "proxy"),
+        certificate("web app", "node"),
+        certificate("stranger", "client"),
+    ]
+}
+
+async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy: &Proxy) {
+    let admin = Leaf { role: Some("admin"), ..Leaf::node("op") };
+    let (own, stranger) = (Authority::of(cluster), Authority::stranger_to(cluster));
+    for (n, pair) in [
+        own.issue("good", &admin),
+        stranger.issue("foreign", &admin),
+        own.unsigned("unsigned", &admin),
+        own.issue("old", &Leaf { valid: Valid::Once, ..admin.clone() }),
+        own.issue("early", &Leaf { valid: Valid::Later, ..admin.clone() }),
+        own.issue("server", &Leaf { serves_only: true, ..admin.clone() }),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let shown = Shown { certificate: Some(pair), ..Shown::default() };
+        let client = Client::showing(&proxy.base, &cluster.ca, Protocol::Http1, &shown);
+        // Later connections resume the first one's TLS session.
+        for _ in 0..3 {
+            let answer = client.request_once("POST", "/v1/auth/enable").await.unwrap();
+            assert_eq!(answer.status, if n == 0 { 200 } else { 401 }, "{shown:?}");
+        }
+    }
+}
+
+/// The table's sign for the answer. A refusal is certainly not applied.
+async fn outcome(client: &Client, request: &str) -> char {
+    let (kind, rest) = request.split_once(' ').unwrap();
+    let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
+    let answer = match kind {
+        "grpc" => client.call(target, &message(target.rsplit('/').next().unwrap(), body)).await,
+        "command" => {
+            let (action, payload) = rest.split_at(rest.find('{').unwrap());
+            let mut payload: Value = serde_json::from_str(payload).unwrap();
+            payload["collection"] = "c".into();
+            let body = json!({"action": action.trim(), "payload": payload});
+            client.request("POST", "/command", body.to_string()).await
+        }
+        method => {
+            let examples = [("collection", "c"), ("key", "a/1"), ("name", "x"), ("gid", "1")];
+            let examples = examples.into_iter().chain([("id", "0123456789abcdef")]);
+            let fill = |path: String, (name, it)| path.replace(&format!("{{{name}}}"), it);
+            client.request(method, &examples.fold(target.to_owned(), fill), body.to_owned()).await
+        }
+    };
+    let answer = answer.unwrap();
+    let status = if kind == "grpc" { grpc_status(target, &answer) } else { answer.status.into() };
+    assert_ne!(answer.header("rdb-applied"), "unknown", "{request}");
+    match status {
+        401 => '1',
+        403 => '3',
+        200..300 | 404 | 409 => '+',
+        _ => panic!("{request}: {answer:?}"),
+    }
+}
+
+fn message(method: &str, detail: &str) -> Vec<u8> {
+    let (collection, key, value) = ("c".to_owned(), Bytes::from("a/1"), Bytes::from("1"));
+    let action = match if method == "Stream" { detail } else { method } {
+        "Put" => {
+            let condition = (detail == "if_value").then(|| Condition::IfValue(value.clone()));
+            Action::Put(kv::PutRequest { collection, key, value, condition })
+        }
+        "Append" => Action::Append(kv::AppendRequest { collection, key, value }),
+        "Increment" => Action::Increment(kv::IncrementRequest { collection, key, by: None }),
+        "Delete" => Action::Delete(kv::DeleteRequest { collection, key, if_version: None }),
+        "Get" => Action::Get(kv::GetRequest { collection, key, stale: false }),
+        "Range" => return kv::RangeRequest { collection, ..<_>::default() }.encode_to_vec(),
+        // To list the services.
+        "ServerReflectionInfo" => return vec![0x3a, 0],
+        _ => return Vec::new(),
+    };
+    match action {
+        action if method == "Stream" => {
+            let request = kv::StreamRequest { action: Some(action), ..<_>::default() };
+            kv::StreamRequests { requests: vec![request] }.encode_to_vec()
+        }
+        Action::Put(it) => it.encode_to_vec(),
+        Action::Append(it) => it.encode_to_vec(),
+        Action::Increment(it) => it.encode_to_vec(),
+        Action::Delete(it) => it.encode_to_vec(),
+        Action::Get(it) => it.encode_to_vec(),
+    }
+}
+
+/// As HTTP would say it.
+fn grpc_status(method: &str, answer: &Answer) -> u32 {
+    match answer.header("grpc-status") {
+        "16" => return 401,
+        "7" => return 403,
+        "" if answer.body.is_empty() => return 500,
+        "" if method.ends_with("/Stream") => {}
+        "" => return 200,
+        _ => return 500,
+    }
+    let (mut rest, mut answers) = (&answer.body[..], Vec::new());
+    while let Some(([_, length @ ..], tail)) = rest.split_first_chunk::<5>() {
+        let (message, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
+        answers.extend(kv::StreamAnswers::decode(message).unwrap().answers);
+        rest = tail;
+    }
+    match &answers[0].result {
+        Some(Answered::Refused(refused)) if !refused.unknown => refused.status,
+        Some(Answered::Written(_) | Answered::Found(_)) => 200,
+        _ => 500,
+    }
+}

@@ -1,0 +1,128 @@
+//! Rights: do they hold while nodes pause, restart, and lose their data or the meta group?
+
+use std::time::Duration;
+
+use serde_json::json;
+use tests::deadline::until;
+use tests::{Client, Cluster, Command, Node, Options, Protocol, Shown};
+
+const WAIT_MAX: Duration = Duration::from_secs(90);
+const ROW: &str = "/v1/kv/c/hidden-key";
+
+pub(crate) fn token(secret: impl Into<String>) -> Shown {
+    Shown { token: Some(secret.into()), ..Shown::default() }
+}
+
+pub(crate) async fn grant(
+    admin: &client::Client,
+    role: &str,
+    on: &str,
+    prefix: &str,
+    allow: &[&str],
+) {
+    let change = json!({"rules": [{"collection": on, "prefix": prefix, "allow": allow}]});
+    admin.change_role(role, &serde_json::from_value(change).unwrap()).await.unwrap();
+}
+
+fn at(cluster: &Cluster, node: &Node, secret: &str) -> Client {
+    Client::showing(node.client.base(), &cluster.ca, Protocol::Http2, &token(secret))
+}
+
+/// 0 without an answer.
+async fn status(client: &Client, path: &str) -> u16 {
+    client.page(path).await.map_or(0, |answer| answer.status)
+}
+
+/// Waits for 401. Until then the node serves nothing.
+async fn never_lets_in(client: &Client) {
+    until("a refusal", WAIT_MAX, async || {
+        match status(client, &format!("{ROW}?consistency=stale")).await {
+            401 => Ok(()),
+            status @ (0 | 503) => Err(status.to_string()),
+            status => panic!("{status} at {}", client.base()),
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_token_stays_out_and_nothing_secret_is_logged() {
+    let cluster = Cluster::start_with(Options::default().nodes(3).small_snapshots()).await;
+    let (operator, away) = (cluster.operator(), cluster.node(2));
+    let admin = operator.enable_auth(true, None).await.unwrap().token;
+    let new = async || operator.create_token("admin", Some("app"), None).await.unwrap();
+    let (first, second) = (new().await, new().await);
+    // A rotated token repeats its name's request; another name's is its own.
+    let append = Command::append("c", "hidden-key", "hidden-value").id("k");
+    for (secret, is_replay) in [(&first.token, false), (&second.token, true), (&admin, false)] {
+        assert_eq!(at(&cluster, away, secret).ok(&append).await.is_replay(), is_replay);
+    }
+    until("the use to be noted", WAIT_MAX, async || {
+        let tokens = operator.tokens().await.unwrap();
+        tokens.iter().all(|it| it.last_used_ms.is_some()).then_some(()).ok_or(format!("{tokens:?}"))
+    })
+    .await;
+    let unconfirmed = operator.revoke_token(first.id).await.unwrap().unconfirmed;
+    for node in cluster.nodes.iter().filter(|node| !unconfirmed.contains(&node.name)) {
+        assert_eq!(status(&at(&cluster, node, &first.token), ROW).await, 401);
+    }
+    away.kill();
+    assert!(operator.revoke_token(second.id).await.unwrap().unconfirmed.contains(&away.name));
+    away.wipe();
+    away.start();
+    tokio::join!(never_lets_in(&away.client), async {
+        never_lets_in(&at(&cluster, away, &second.token)).await
+    });
+    cluster.nodes.iter().for_each(Node::kill);
+    cluster.nodes.iter().for_each(Node::start);
+    futures::future::join_all(cluster.nodes.iter().map(|node| never_lets_in(&node.client))).await;
+
+    let audit = until("the audit log", WAIT_MAX, async || {
+        operator.audit(0).await.map_err(|it| it.to_string())
+    })
+    .await;
+    let told =
+        Vec::from_iter(audit.iter().map(|it| format!("{} {}", it.actor.principal, it.action)));
+    let expected = "operator:admin enable,operator:admin create_token,operator:admin create_token,\
+                    token:app create_collection,operator:admin revoke_token,\
+                    operator:admin revoke_token";
+    assert!(told.join(",").starts_with(expected), "{told:?}");
+    let written = cluster.nodes.iter().map(Node::log).collect::<String>() + &format!("{audit:?}");
+    for secret in [&admin[4..], &first.token[4..], &second.token[4..], "hidden-"] {
+        assert!(!written.contains(secret), "{secret}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_meta_group_rows_are_served_but_stale_reads_end() {
+    let cluster = Cluster::start_with(Options::default().replicas(1).groups(3)).await;
+    let meta = cluster.voters(0).await;
+    let mut holders = Vec::new();
+    for gid in 1..=3 {
+        holders.push((gid, cluster.voters(gid).await[0]));
+    }
+    let is_voter = |node: &Node| meta.iter().any(|it| it.name == node.name);
+    let (gid, holder) = holders.into_iter().min_by_key(|(_, node)| is_voter(node)).unwrap();
+    let admin = cluster.operator().enable_auth(true, None).await.unwrap().token;
+    let client = at(&cluster, holder, &admin);
+    let mut keys = (0..).map(|n: u32| n.to_string());
+    let key = loop {
+        let key = keys.next().unwrap();
+        if client.ok(&Command::put_key("c", &key, "v")).await.group() == Some(gid) {
+            break key;
+        }
+    };
+    let (row, stale) = (format!("/v1/kv/c/{key}"), format!("/v1/kv/c/{key}?consistency=stale"));
+    let voters = Vec::from_iter(meta.iter().filter(|node| node.name != holder.name));
+    voters.iter().for_each(|node| node.pause());
+    let stale_gets = async |wanted: &str| {
+        let answer = client.page(&stale).await.map_err(|none| none.why)?;
+        (answer.header("rdb-error") == wanted).then_some(()).ok_or(answer.text())
+    };
+    until("stale reads to end", WAIT_MAX, async || stale_gets("rights_old").await).await;
+    assert!(client.status().await.unwrap().auth.unwrap().may_be_old);
+    client.ok(&Command::put_key("c", &key, "w")).await;
+    assert_eq!((status(&client, &row).await, status(&holder.client, &row).await), (200, 401));
+    voters.iter().for_each(|node| node.resume());
+    until("stale reads", WAIT_MAX, async || stale_gets("").await).await;
+}
