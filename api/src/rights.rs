@@ -128,6 +128,8 @@ pub enum Enforcement {
     },
     /// Rights are on, and the node does not have them yet.
     Pending,
+    /// It has not found its cluster, so it cannot tell. It shows its status and serves nothing.
+    Unknown,
 }
 
 /// The answer to a [`Change`].

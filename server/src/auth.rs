@@ -47,6 +47,7 @@ impl<S: Service> Door<S> {
     pub(crate) fn auth_status(&self) -> AuthStatus {
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {
             Enforcement::Off => (false, true, false),
+            Enforcement::Unknown => (false, false, false),
             Enforcement::Pending => (true, false, false),
             Enforcement::On { rights, may_be_old } => {
                 let anonymous = rights.roles.get(ANONYMOUS);
@@ -61,7 +62,6 @@ impl<S: Service> Door<S> {
     pub(crate) async fn warn_of_rights(&self) {
         let mut said = Vec::new();
         loop {
-            // Not at once: a node that starts does not know yet whether rights are on.
             sleep(LOOK_EVERY).await;
             let warnings = Vec::from_iter(self.auth_status().warnings());
             for warning in warnings.iter().filter(|warning| !said.contains(*warning)) {

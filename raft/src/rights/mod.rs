@@ -65,8 +65,7 @@ impl Upkeep {
 impl Node {
     /// See [`Service::enforcement`](api::service::Service::enforcement).
     pub(crate) fn enforcement(&self) -> Enforcement {
-        // Without a cluster it serves nothing.
-        let Some(cluster) = self.member.get() else { return Enforcement::Off };
+        let Some(cluster) = self.member.get() else { return Enforcement::Unknown };
         let rights = cluster.meta().ok().map(|meta| meta.rights.clone());
         let Some(rights) = rights.filter(|rights| rights.switch.is_some()) else {
             let is_on = cluster.topology().has_rights;

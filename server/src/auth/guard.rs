@@ -65,10 +65,12 @@ impl<S: Service> Guard<S> {
         need: Need,
     ) -> Result<Self, Refused> {
         let mut guard = Self { door: Arc::clone(door), credentials, has_own_id, quota: None };
-        if need == Need::Nothing {
-            return Ok(guard);
-        }
-        let Some(principal) = guard.principal(Consistency::Linearizable)? else { return Ok(guard) };
+        let principal = match door.service.enforcement() {
+            Enforcement::Unknown => None,
+            _ if need == Need::Nothing => None,
+            enforcement => guard.identify(enforcement, Consistency::Linearizable)?,
+        };
+        let Some(principal) = principal else { return Ok(guard) };
         principal.use_to_note.into_iter().for_each(|token| door.service.note_use(token));
         principal.meets(need)?;
         let quota = door.quotas.of(door, principal);
@@ -80,8 +82,13 @@ impl<S: Service> Guard<S> {
 
     /// Who asks, by the rights of this moment (Z2). `None`: they are off.
     pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, Refused> {
+        self.identify(self.door.service.enforcement(), read)
+    }
+
+    fn identify(&self, by: Enforcement, read: Consistency) -> Result<Option<Principal>, Refused> {
         let shown = &self.credentials;
-        match self.door.service.enforcement() {
+        let not_ready = |reason| Err(of_read(Refusal::NotReady { reason }.into()));
+        match by {
             Enforcement::Off => Ok(None),
             // Other calls need a majority of their group, and so cannot go on unnoticed for long.
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
@@ -94,9 +101,9 @@ impl<S: Service> Guard<S> {
             Enforcement::Pending if shown.operator().is_some() => {
                 Principal::of(shown, &Rights::default(), now_ms()).map(Some)
             }
-            Enforcement::Pending => {
-                let reason = "it is catching up with the rights".to_owned();
-                Err(Refused::by_service(&Refusal::NotReady { reason }.into(), false))
+            Enforcement::Pending => not_ready("it is catching up with the rights".to_owned()),
+            Enforcement::Unknown => {
+                not_ready(self.door.service.status().reason.unwrap_or_default())
             }
         }
     }

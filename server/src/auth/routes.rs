@@ -167,10 +167,12 @@ async fn operator<S: Service>(
     let why = "only the operator switches rights on: show a certificate with the role admin or, \
                where the node verifies none, the one-time code in its data directory";
     let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
-        let principal = guard.principal(Consistency::Linearizable);
-        return Err(match principal.is_ok_and(|it| it.is_some_and(|it| it.is_known())) {
-            true => principal::forbidden(why.to_owned()),
-            false => Refused::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
+        return Err(match guard.principal(Consistency::Linearizable) {
+            Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),
+            Err(wrong) if wrong.code == principal::UNKNOWN_TOKEN => {
+                guard.door.guesses.slow_down(guard.credentials.address, wrong).await
+            }
+            _ => Refused::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
         });
     };
     let (door, node) = (Arc::clone(&guard.door), &guard.door.options.node);

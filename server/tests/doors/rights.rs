@@ -182,10 +182,13 @@ async fn guesses_end_in_429_and_a_right_token_from_the_same_address_passes() {
 #[tokio::test]
 async fn a_node_that_lacks_the_rights_lets_nobody_in() {
     let node = closed(json!({})).await;
-    *node.fake.enforcement.lock() = Some(Enforcement::Pending);
-    assert_eq!(by("admin", &node, "GET /v1/kv/c/k", "").await.told(), (503, "not_ready"));
-    assert_eq!(node.get("/v1/kv/c/k").await.told(), (503, "not_ready"));
-    assert_eq!((node.get("/livez").await.status, node.fake.calls()), (200, 0));
+    for (enforcement, status) in [(Enforcement::Pending, 503), (Enforcement::Unknown, 200)] {
+        *node.fake.enforcement.lock() = Some(enforcement);
+        assert_eq!(by("admin", &node, "GET /v1/kv/c/k", "").await.told(), (503, "not_ready"));
+        assert_eq!(node.send("POST /v1/groups", &[], b"").await.told(), (503, "not_ready"));
+        assert_eq!(node.get("/v1/status").await.status, status);
+        assert_eq!((node.get("/livez").await.status, node.fake.calls()), (200, 0));
+    }
 }
 
 #[tokio::test]

@@ -80,5 +80,5 @@ pub fn stopped_files_can_be_inspected(compose: Compose) {
     assert!(!refused.status.success(), "data is not removed without being asked");
     assert!(home.join("rdb_replica_0/identity").exists());
     printed(compose.script("stopDev.sh").args(["--volumes", "--yes"]));
-    assert!(!home.join("rdb_replica_0").exists());
+    assert!(!home.join("rdb_replica_0").exists() && !home.join("rdb/admin.token").exists());
 }

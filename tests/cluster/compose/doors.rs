@@ -17,11 +17,19 @@ const ANSWERS_MAX: Duration = Duration::from_secs(15);
 /// Marks the manual's block that runs apart from the others, under load.
 pub const RESIZING: &str = "```resizing";
 
-/// The `curl` line that the start script ends with, as pasted.
+/// The `curl` line that the start script ends with, as pasted, after its token's if it has one.
 pub fn the_printed_line_works(text: &str) {
     let line = text.lines().find(|line| line.trim().starts_with("curl ")).expect("a curl line");
-    let answer = printed(Command::new("sh").args(["-c", &format!("{line} --silent --show-error")]));
+    let token = text.lines().find(|line| line.trim().starts_with("export ")).unwrap_or_default();
+    let script = format!("{token}\n{line} --silent --show-error");
+    let answer = printed(Command::new("sh").args(["-c", &script]));
     assert!(answer.starts_with(r#"{"collection":"test","key":"9bf47d37f697d4ef4723c36977c36"#));
+}
+
+pub async fn rights_are_switched_on(compose: &Compose) {
+    the_printed_line_works(&compose.start_with(&["--auth"]));
+    let refused = compose.client(Protocol::Http1).page("/v1/kv/test").await.unwrap();
+    assert_eq!(refused.status, 401, "{refused:?}");
 }
 
 /// The README's block, line by line. Its last line stops the cluster.

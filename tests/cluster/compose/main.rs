@@ -82,6 +82,8 @@ mod tests {
         faults::full_disks_leave_reads_and_deletes(&compose).await;
         said("full disks");
         containers::the_proxy_stops_for_requests_only(&compose).await;
+        doors::rights_are_switched_on(&compose).await;
+        said("rights");
         containers::stopped_files_can_be_inspected(compose);
         said("stopped");
     }

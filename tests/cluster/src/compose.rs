@@ -68,7 +68,18 @@ impl Compose {
     /// If it fails.
     #[must_use]
     pub fn start_again(&self) -> String {
+        self.start_with(&[])
+    }
+
+    /// The same with flags.
+    ///
+    /// # Panics
+    ///
+    /// If it fails.
+    #[must_use]
+    pub fn start_with(&self, flags: &[&str]) -> String {
         let mut script = self.script("startupDev.sh");
+        script.args(flags);
         if env::var_os(FROM_SOURCE).is_none() {
             let binaries = binary::path();
             let binaries = binaries.parent().expect("a binary lies in a directory");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use tests::authority::Pair;
 use tests::deadline::until;
 use tests::{Client, Cluster, Command, Node, Options, Protocol, Shown};
 
@@ -125,4 +126,24 @@ async fn without_the_meta_group_rows_are_served_but_stale_reads_end() {
     assert_eq!((status(&client, &row).await, status(&holder.client, &row).await), (200, 401));
     voters.iter().for_each(|node| node.resume());
     until("stale reads", WAIT_MAX, async || stale_gets("").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_finds_its_first_attempt_after_its_certificate_has_got_a_role() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let [cert, key] = ["client.crt", "client.key"].map(|file| cluster.ca.with_file_name(file));
+    let shown = Shown { certificate: Some(Pair { cert, key }), ..Shown::default() };
+    let (anybody, operator) = (&cluster.node(0).client, cluster.operator());
+    let client = Client::showing(anybody.base(), &cluster.ca, Protocol::Http2, &shown);
+    let append = |value, id| Command::append("c", "k", value).id(id);
+    client.ok(&append("a", "own")).await;
+    anybody.ok(&append("b", "another's")).await;
+    operator.enable_auth(false, None).await.unwrap();
+    assert!(client.ok(&append("a", "own")).await.is_replay());
+    operator.put_certificate("client", "admin").await.unwrap();
+    assert!(client.ok(&append("a", "own")).await.is_replay());
+    for is_replay in [false, true] {
+        let answer = client.ok(&append("c", "another's")).await;
+        assert_eq!((&*answer.triple().value, answer.is_replay()), ("abc", is_replay));
+    }
 }
