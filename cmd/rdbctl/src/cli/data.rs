@@ -32,7 +32,7 @@ pub enum DataVerb {
   rdbctl append log today 'one more line'
   date | rdbctl append log today -")]
     Append(Append),
-    /// Add to the whole number that a row holds; a row that is not there counts as 0.
+    /// Add to the whole number that a row holds, and print the sum; an absent row counts as 0.
     #[command(after_help = "Examples:
   rdbctl increment visits today
   rdbctl increment stock apples --by -5")]

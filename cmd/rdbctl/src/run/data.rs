@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use api::limits::RANGE_ROWS_MAX;
-use client::{Client, Error, Expected, Page};
+use client::{Client, Error, Expected, Page, Row, Written};
 
 use crate::cli::data::{Append, Cas, Del, Increment};
 use crate::cli::{
@@ -24,7 +24,7 @@ pub(super) async fn perform(contact: &Contact, verb: &DataVerb) -> Result<Done, 
         DataVerb::Get(args) => get(client, args, alone).await,
         DataVerb::Del(args) => Writer::new(client, &args.once).del(args, alone).await,
         DataVerb::Append(args) => Writer::new(client, &args.once).append(args, listed).await,
-        DataVerb::Increment(args) => Writer::new(client, &args.once).increment(args, listed).await,
+        DataVerb::Increment(args) => Writer::new(client, &args.once).increment(args, alone).await,
         DataVerb::Cas(args) => Writer::new(client, &args.once).cas(args, listed).await,
         DataVerb::Scan(args) => scan(client, args, listed).await,
         DataVerb::Find(args) => find(client, args, listed).await,
@@ -67,7 +67,8 @@ impl Writer {
 
     async fn increment(&self, args: &Increment, form: Form) -> Result<Done, Failure> {
         let done = self.client.increment(&args.collection, &args.key, args.by).await;
-        Ok(rows::written(&self.judge(done)?, form).into())
+        let Written { key, value, version, .. } = self.judge(done)?;
+        Ok(rows::one(&Row { key, value, version: Some(version) }, form).into())
     }
 
     async fn cas(&self, args: &Cas, form: Form) -> Result<Done, Failure> {
