@@ -34,7 +34,9 @@ fn failures_of_ours() -> BTreeSet<String> {
     let rows = text.lines().filter_map(|line| {
         let mut cells = line.strip_prefix("| ")?.split(" | ");
         let status: u16 = cells.next()?.parse().ok()?;
-        (status == 429 || status >= 500).then_some(cells.next()?)
+        let codes = cells.next()?;
+        // The other codes of 429 are limits of the client's own.
+        (codes == "`busy`" || status >= 500).then_some(codes)
     });
     rows.flat_map(|codes| codes.split(", ")).map(|code| code.replace('`', "")).collect()
 }

@@ -16,7 +16,8 @@ use crate::rights::token;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const CALLERS: usize = 8;
-const KILLS_MAX: usize = 30;
+/// Far more than it takes until every route has had a write that ran at the dying node.
+const KILLS_MAX: usize = 100;
 
 /// Each adds one `x`, or 1.
 const ROUTES: [&str; 8] = [
@@ -114,7 +115,7 @@ async fn write(
     let answer: Answer = reply.map_err(|_| true)?;
     match (answer.status, answer.header("grpc-status"), door) {
         (200, "", "grpc") => Ok(kv::WriteResponse::decode(answer.body.slice(5..)).unwrap().replay),
-        (200, "", _) => Ok(answer.is_replay()),
+        (200 | 204, "", _) => Ok(answer.is_replay()),
         _ => Err(answer.header("rdb-applied") != "no"),
     }
 }
