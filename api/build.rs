@@ -7,9 +7,10 @@ use std::{env, fs};
 use protox::prost::Message;
 
 /// What clients may be told of.
-const PUBLIC: &str = "proto/kv.proto";
+const PUBLIC: [&str; 2] = ["proto/dkv.proto", "proto/kv.proto"];
 
-const FILES: [&str; 3] = ["proto/gateway.proto", "proto/kv.proto", "proto/peer.proto"];
+const FILES: [&str; 4] =
+    ["proto/dkv.proto", "proto/gateway.proto", "proto/kv.proto", "proto/peer.proto"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     for file in FILES {
@@ -17,7 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     let files = protox::compile(FILES, ["proto"])?;
     tonic_prost_build::configure().bytes(".").compile_fds(files)?;
-    let public = protox::compile([PUBLIC], ["proto"])?;
+    let public = protox::compile(PUBLIC, ["proto"])?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("kv.bin"), public.encode_to_vec())?;
     Ok(())
 }

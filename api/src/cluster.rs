@@ -44,6 +44,8 @@ pub enum Setting {
 pub enum Order {
     /// Moves leaders and replicas away from the node of this name.
     Drain(String),
+    /// The same, even if groups are left with fewer than three voters.
+    Shrink(String),
     /// Lets it hold replicas again.
     Undrain(String),
     /// Ends the id of a node that is drained or does not answer.
@@ -334,7 +336,9 @@ impl Overview {
         };
         self.knows(plan)
             && match order {
-                Order::Drain(_) => node.is_none_or(|node| node.state == NodeState::Drained),
+                Order::Drain(_) | Order::Shrink(_) => {
+                    node.is_none_or(|node| node.state == NodeState::Drained)
+                }
                 Order::Remove(_) => node.is_none(),
                 Order::Undrain(_) | Order::Set(_) => {
                     !plan.steps.iter().any(|step| self.steps.contains(step))

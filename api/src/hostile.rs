@@ -66,6 +66,7 @@ fn meta_commands() -> Vec<Bytes> {
     operations
         .map(|operation| MetaCommand { header: Header::sample(), operation, actor: None }.encode())
         .chain(rights::meta_commands())
+        .chain(rights::restore_commands())
         .collect()
 }
 

@@ -17,6 +17,7 @@
 //! * [`reshard`]: what the meta group decides about groups and moves.
 //! * [`rights`]: roles, tokens and certificates: who may do what.
 //! * [`service`]: what a node does for its doors: requests, answers, failures.
+//! * [`backup`]: what a backup says of its cluster, and the steps of a restore.
 //! * [`shard`]: which shard a key is in.
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
 //! * [`status`]: what a node knows of the cluster, as `/v1/status` shows it.
@@ -29,6 +30,7 @@
 //! * A1: a log form decodes to exactly what was encoded, or not at all. An
 //!   unknown version or tag is an error, never skipped.
 
+pub mod backup;
 pub mod budget;
 pub mod cluster;
 pub mod codec;

@@ -18,8 +18,21 @@ pub const MAP_CHANGES_KEPT: u64 = 100_000;
 /// Rows in one entry of a move, and remembered requests: clients wait while it is applied.
 pub const PART_ITEMS_MAX: usize = 4_096;
 
-/// Nodes a cluster may be founded with.
+/// How long a group holds its writes back for the cut of a backup. With the timer's delay and
+/// the entry that follows, a write waits 100 ms longer at most.
+pub const BACKUP_HOLD_MAX: Duration = Duration::from_millis(75);
+
+/// A backup that is not read for so long ends: its copy takes disk.
+pub const BACKUP_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Backups at a time.
+pub const BACKUPS_MAX: usize = 2;
+
+/// Nodes of a cluster, beside its controllers.
 pub const NODES_MAX: usize = 9;
+
+/// Nodes that hold no data. Each joins as any other node, so there must be room for one of those.
+pub const CONTROLLERS_MAX: usize = 3;
 
 /// The shortest `cluster.replace_after`: nodes greet each other once a second.
 pub const REPLACE_AFTER_MIN_MS: u64 = 1000;

@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
@@ -55,7 +56,7 @@ pub enum MetaOperation {
         cluster: ClusterId,
         /// How many shards; must be [`SHARDS`](crate::limits::SHARDS).
         shards: u16,
-        /// How many data groups, numbered from 1; they share the shards evenly.
+        /// How many data groups, numbered from 1; they share the shards evenly. May be 0.
         groups: u32,
         /// The founding nodes.
         members: Vec<(NodeId, Member)>,
@@ -96,6 +97,8 @@ pub enum MetaOperation {
     Reshard(Reshard),
     /// Changes roles, tokens or certificates. The outcome has the rights' version.
     Rights(rights::Change),
+    /// Takes in a backup's catalogue and rights.
+    Restore(Restore),
 }
 
 const OPERATION_FOUND: u8 = 1;
@@ -107,6 +110,7 @@ const OPERATION_INDEX_VALUES: u8 = 6;
 const OPERATION_CHANGE: u8 = 7;
 const OPERATION_RESHARD: u8 = 8;
 const OPERATION_RIGHTS: u8 = 9;
+const OPERATION_RESTORE: u8 = 10;
 
 impl MetaCommand {
     /// The command's log form.
@@ -192,6 +196,10 @@ impl MetaOperation {
                 form.put_u8(OPERATION_RIGHTS);
                 put_bytes(form, &topology::encode(change));
             }
+            Self::Restore(step) => {
+                form.put_u8(OPERATION_RESTORE);
+                put_bytes(form, &topology::encode(step));
+            }
             Self::IndexValues { collection } => {
                 form.put_u8(OPERATION_INDEX_VALUES);
                 form.put_u32(collection.0);
@@ -223,6 +231,7 @@ impl MetaOperation {
             }
             OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
             OPERATION_RIGHTS => Self::Rights(topology::decode(&reader.bytes("rights")?)?),
+            OPERATION_RESTORE => Self::Restore(topology::decode(&reader.bytes("restore")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
         })

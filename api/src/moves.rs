@@ -93,6 +93,20 @@ pub struct End {
     pub counts: Vec<(CollectionId, Size, u128)>,
 }
 
+impl Row {
+    /// Its shard, its collection, and the user key; `None` if the key is too short.
+    #[must_use]
+    pub fn place(&self) -> Option<(ShardId, CollectionId, &[u8])> {
+        let (shard, rest) = self.key.split_first_chunk()?;
+        let (collection, key) = rest.split_first_chunk()?;
+        Some((
+            ShardId(u16::from_be_bytes(*shard)),
+            CollectionId(u32::from_be_bytes(*collection)),
+            key,
+        ))
+    }
+}
+
 impl Step {
     /// Its name in `rdb inspect`.
     #[must_use]

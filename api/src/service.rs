@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::backup::{BackupId, Cut, Spool};
 use crate::cluster::{Map, Moves, Order, Plan};
 use crate::command::Operation;
 use crate::figures::Figures;
@@ -72,7 +73,8 @@ pub trait Service: Send + Sync + 'static {
         dry_run: bool,
     ) -> impl Future<Output = Result<Plan, Failure>> + Send;
 
-    /// The configuration with this number, or the latest, which is read linearizably.
+    /// The configuration with this number. Without one, or with one that is not reached yet,
+    /// the latest, which is read linearizably.
     fn map(
         &self,
         call: Call,
@@ -98,6 +100,20 @@ pub trait Service: Send + Sync + 'static {
         call: Call,
         after: u64,
     ) -> impl Future<Output = Result<Vec<Record>, Failure>> + Send;
+
+    /// Begins a backup: fixes the state of all groups at one instant, and has it spooled.
+    fn cut(&self, call: Call) -> impl Future<Output = Result<Cut, Failure>> + Send;
+
+    /// Some whole frames of a spool, from this byte on; none if they are not written yet.
+    fn frames(
+        &self,
+        id: BackupId,
+        spool: Spool,
+        offset: u64,
+    ) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+
+    /// Whether the cluster has a data group, as far as this node knows.
+    fn has_groups(&self) -> bool;
 
     /// What this node judges requests by. Cheap: it is asked for each.
     fn enforcement(&self) -> Enforcement;

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use change::{Change, Move};
 
+use crate::backup::BackupId;
 use crate::cluster::Settings;
 use crate::codec::Malformed;
 use crate::limits::GROUPS_MAX;
@@ -32,7 +33,7 @@ pub const LEVEL: u32 = crate::rights::LEVEL;
 /// The level from which nodes and replicas change.
 pub const NODES_LEVEL: u32 = 1;
 
-/// Fewer voters survive no loss: no drain and no removal takes a group below it.
+/// Fewer voters survive no loss: only [`Change::Shrink`] takes a group below it.
 pub const VOTERS_MIN: usize = 3;
 
 /// Nodes and replicas, as of one entry of the meta group.
@@ -55,6 +56,9 @@ pub struct Topology {
     /// Rights are on. A node knows this from its identity, before it has the rights themselves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_rights: bool,
+    /// The backup that is going in. Until it is, the cluster serves nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restoring: Option<BackupId>,
 }
 
 /// A node on record.
@@ -65,6 +69,9 @@ pub struct Node {
     pub member: Member,
     /// What was decided of it.
     pub state: State,
+    /// It holds only the meta group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub controller: bool,
 }
 
 /// What was decided of a node. Whether it answers is not recorded.
@@ -169,6 +176,7 @@ impl Default for Topology {
             groups: BTreeMap::new(),
             last_ended: None,
             has_rights: false,
+            restoring: None,
         }
     }
 }
@@ -178,7 +186,7 @@ impl Topology {
     #[must_use]
     pub fn founded(self, founders: BTreeMap<NodeId, Member>, groups: u32) -> Self {
         let placement = Placement::founded(founders.keys().copied().collect(), 0);
-        let node = |(id, member)| (id, Node { member, state: State::Active });
+        let node = |(id, member)| (id, Node { member, state: State::Active, controller: false });
         Self {
             nodes: founders.into_iter().map(node).collect(),
             groups: (0..=groups.min(GROUPS_MAX))
@@ -220,6 +228,19 @@ impl Topology {
     /// The nodes that may hold replicas, dead or alive.
     pub fn active(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.state == State::Active).map(|(id, _)| *id)
+    }
+
+    /// Those of them that may hold replicas of this group.
+    pub fn hosts(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
+        self.active().filter(move |id| self.may_host(*id, group))
+    }
+
+    /// Whether the node is one of them.
+    #[must_use]
+    pub fn may_host(&self, node: NodeId, group: GroupId) -> bool {
+        let may =
+            |it: &Node| it.state == State::Active && (group == GroupId::META || !it.controller);
+        self.nodes.get(&node).is_some_and(may)
     }
 
     /// The newest node of this name.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
 use crate::refusal::Refusal;
-pub use generated::{gateway, kv, peer};
+pub use generated::{dkv, gateway, kv, peer};
 
 #[allow(
     missing_docs,
@@ -22,6 +22,14 @@ pub use generated::{gateway, kv, peer};
     reason = "generated code; its documentation is the files of api/proto"
 )]
 mod generated {
+    /// Messages and services of `proto/dkv.proto`.
+    pub mod dkv {
+        tonic::include_proto!("dkv.v0");
+
+        /// What the paths of its calls start with.
+        pub const PATH: &str = "/dkv.v0.";
+    }
+
     /// Messages and services of `proto/gateway.proto`.
     pub mod gateway {
         tonic::include_proto!("rdb.gateway.v1");
@@ -34,7 +42,7 @@ mod generated {
         /// Where its calls are: the service's name, before theirs.
         pub const PATH: &str = "/rdb.v1.Kv/";
 
-        /// The service and its messages, for clients that have no `kv.proto`.
+        /// Its service and those of dkv, for clients that have no `.proto` files.
         pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/kv.bin"));
     }
 

@@ -65,8 +65,11 @@ impl Client {
         if let Order::RemoveGroup { last: Some(id), .. } = order {
             query.extend([("last", "true"), ("confirm", id)]);
         }
+        query.extend(matches!(order, Order::Shrink(_)).then_some(("shrink", "true")));
         let (what, method, path): (_, _, &[&str]) = match order {
-            Order::Drain(name) => ("drain", Method::POST, &["nodes", name, "drain"]),
+            Order::Drain(name) | Order::Shrink(name) => {
+                ("drain", Method::POST, &["nodes", name, "drain"])
+            }
             Order::Undrain(name) => ("undrain", Method::POST, &["nodes", name, "undrain"]),
             Order::Remove(name) => ("remove", Method::DELETE, &["nodes", name]),
             Order::Set(_) => ("set", Method::PATCH, &["cluster", "settings"]),
@@ -89,7 +92,7 @@ impl Client {
         .await
     }
 
-    /// The configuration with this number, or the latest.
+    /// The configuration with this number. Without one, or with one not reached yet, the latest.
     pub async fn map(&self, number: Option<u64>) -> Result<Map, Error> {
         let number = number.map(|number| number.to_string());
         let query = number.as_deref().map(|number| ("number", number));

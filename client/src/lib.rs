@@ -19,7 +19,7 @@
 //!
 //! [`stream::Stream`] suits thousands of calls a second: one connection carries them all, with
 //! keys and values of any bytes.
-//! [`cluster`] changes nodes and groups, and [`auth`] the rights.
+//! [`cluster`] changes nodes and groups, and [`auth`] the rights. [`bulk`] reads everything out.
 //!
 //! # Invariants
 //!
@@ -37,6 +37,7 @@ mod answer;
 mod attempt;
 pub mod auth;
 mod builder;
+pub mod bulk;
 mod calls;
 pub mod cluster;
 mod error;

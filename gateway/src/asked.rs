@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::budget::{MemoryBudget, Reservation};
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
-use api::wire::{gateway, kv};
+use api::wire::{dkv, gateway, kv};
 use bytes::Bytes;
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use hyper::body::{Body as _, Frame};
@@ -91,20 +91,25 @@ impl PendingRequest {
 
     /// Whether its route is one that nodes of earlier releases lack.
     pub(crate) fn is_new_route(&self) -> bool {
-        let route = self.uri.path().strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
-        matches!(
-            route.unwrap_or_default(),
-            "cluster"
-                | "nodes"
-                | "groups"
-                | "shards"
-                | "leaders"
-                | "map"
-                | "moves"
-                | "auth"
-                | "kv"
-                | "openapi.json"
-        )
+        let path = self.uri.path();
+        let route = path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
+        let is_dialect = matches!(path, "/" | "/put" | "/get" | "/delete")
+            || ["/v0/", dkv::PATH].iter().any(|start| path.starts_with(start));
+        is_dialect
+            || matches!(
+                route.unwrap_or_default(),
+                "cluster"
+                    | "nodes"
+                    | "groups"
+                    | "shards"
+                    | "leaders"
+                    | "map"
+                    | "moves"
+                    | "auth"
+                    | "kv"
+                    | "backups"
+                    | "openapi.json"
+            )
     }
 
     /// Notes that some node may carry it out, or has.
@@ -196,7 +201,7 @@ impl PendingBody {
 
 /// Whether a request to this address is a call over gRPC, whatever else it says.
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
-    uri.path().starts_with(kv::PATH)
+    [kv::PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
 }
 
 fn name() -> HeaderValue {

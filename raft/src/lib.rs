@@ -9,6 +9,7 @@
 //! * [`snapshot`]: whole states: when they are taken, and how they travel.
 //! * [`request`]: clients' writes and reads.
 //! * `sharding`: which group owns a shard, and how shards get there.
+//! * [`backup`]: the whole cluster as of one instant, out and in.
 //!
 //! Five carry them:
 //!
@@ -22,6 +23,7 @@
 //!
 //! HTTP, files of configuration, signals: crate `server` and the binaries.
 
+pub mod backup;
 pub mod campaign;
 pub mod membership;
 pub mod node;

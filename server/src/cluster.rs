@@ -52,6 +52,7 @@ impl Resource {
         let known: &[_] = match self {
             Self::Map => &["number"],
             Self::Group(_) => &["dry_run", "wait", "last", "confirm"],
+            Self::Order(Order::Drain(_)) => &["dry_run", "wait", "shrink"],
             _ if head.method.is_safe() => &[],
             _ => &["dry_run", "wait"],
         };
@@ -66,6 +67,7 @@ impl Resource {
             Self::Groups => forms::new_group(body),
             Self::Pin => forms::pin(body),
             Self::Unpin => forms::unpin(body),
+            Self::Order(Order::Drain(name)) if query.flag("shrink")? => bare(Order::Shrink(name)),
             Self::Order(order) => bare(order),
             Self::Group(Some(gid)) => bare(Order::RemoveGroup { gid, last: consent(query)? }),
             Self::Keep(Some(gid)) => bare(Order::KeepGroup(gid)),
@@ -110,7 +112,9 @@ async fn look_up<S: Service>(
     resource: Resource,
     head: &Parts,
 ) -> Result<Reply, Refused> {
-    let number = resource.query(head)?.number("number")?;
+    let query = resource.query(head)?;
+    // As in rgkv, -1 is the latest.
+    let number = if query.text("number")? == Some("-1") { None } else { query.number("number")? };
     let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
     let (service, call) = (Arc::clone(&door.service), Call::within(timeout));
     let read = async move {
@@ -156,7 +160,14 @@ async fn change<S: Service>(
     let (service, draining) = (Arc::clone(&door.service), door.draining.clone());
     let performed = async move {
         let taken = service.order(call, order.clone(), dry_run).await;
-        let plan = taken.map_err(|failure| Refused::by_service(&failure, !dry_run))?;
+        let plan =
+            taken.map_err(|failure| match (Refused::by_service(&failure, !dry_run), &order) {
+                // The group is in the body, and the path exists.
+                (refused, Order::Pin { .. }) if refused.status == StatusCode::NOT_FOUND => {
+                    Refused { status: StatusCode::BAD_REQUEST, ..refused }
+                }
+                (refused, _) => refused,
+            })?;
         if dry_run {
             return Ok(Reply::json(&plan));
         }

@@ -8,7 +8,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{ALLOW, CONTENT_LENGTH};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -19,13 +19,14 @@ use crate::auth::Guard;
 use crate::auth::credentials::Credentials;
 use crate::body::RequestBody;
 use crate::door::Door;
+use crate::metrics::requests::Measured;
 use crate::proxy::Caller;
 use crate::refused::Refused;
 use crate::reply::Reply;
 use crate::route::{OPENAPI, Resource, Route, Target};
 use crate::{
-    auth, cluster, command, grpc, header, health, introspect, metrics, origin, relayed, rest,
-    snapshots,
+    auth, backups, cluster, command, dkv, grpc, header, health, introspect, metrics, origin, ravel,
+    relayed, rest, snapshots,
 };
 
 /// Every route of the client door.
@@ -105,7 +106,7 @@ impl<S: Service> Routes<S> {
                 Guard::admit(door, Credentials::of(caller, &head.headers), has_own_id, need).await
             }
         };
-        let is_problem = matches!(target, Target::Rest | Target::Node(Resource::Auth(_)));
+        let shape = shape(&target);
         let (asked, mut measured) = ((caller, &head, body), None);
         // All but the two busiest are boxed, so that they do not enlarge every request's future.
         let answered = match (target, admitted) {
@@ -119,13 +120,13 @@ impl<S: Service> Routes<S> {
                 // Once its body is read, it knows itself whether it writes.
                 async { command::answer(admitted.map_err(ambiguous)?, asked, measured).await }.await
             }
-            (Target::Rest, admitted) => {
-                let measured = measured.insert(door.rest_requests.begin());
-                let answer = Box::pin(async { rest::answer(admitted?, asked, measured).await });
-                answer.await.map_err(ambiguous)
-            }
             (Target::Node(resource), admitted) => {
                 let answer = Box::pin(async { node(resource, admitted?, asked).await });
+                answer.await.map_err(ambiguous)
+            }
+            (target, admitted) => {
+                let measured = measured.insert(door.rest_requests.begin());
+                let answer = Box::pin(async { row(target, admitted?, asked, measured).await });
                 answer.await.map_err(ambiguous)
             }
         };
@@ -134,9 +135,7 @@ impl<S: Service> Routes<S> {
             (None, Err(refused)) => door.count(refused),
             (None, Ok(_)) => {}
         }
-        let refusal =
-            |it: Refused| if is_problem { it.problem() } else { it.answer(&head.headers) };
-        match answered.unwrap_or_else(refusal) {
+        match answered.unwrap_or_else(|refused| shape(&refused, &head.headers)) {
             reply if reply.status == StatusCode::METHOD_NOT_ALLOWED => {
                 reply.with(ALLOW, route.methods)
             }
@@ -155,6 +154,32 @@ impl<S: Service> Routes<S> {
     }
 }
 
+/// How a route writes its refusals.
+fn shape(target: &Target) -> fn(&Refused, &HeaderMap) -> Reply {
+    match target {
+        Target::Rest | Target::Node(Resource::Auth(_) | Resource::Backups(_)) => {
+            |it, _| it.problem()
+        }
+        Target::Ravel(_) => |it, _| ravel::refusal(it),
+        Target::Dkv | Target::Node(Resource::DkvStatus) => |it, _| dkv::refusal(it),
+        Target::Command | Target::Grpc | Target::Node(_) => Refused::answer,
+    }
+}
+
+/// Answers a request in one of the dialects of REST.
+async fn row<S: Service>(
+    target: Target,
+    guard: Guard<S>,
+    asked: (&Caller, &Parts, RequestBody),
+    measured: &mut Measured,
+) -> Result<Reply, Refused> {
+    match target {
+        Target::Ravel(verb) => ravel::answer(guard, asked, verb, measured).await,
+        Target::Dkv => dkv::answer(guard, asked, measured).await,
+        _ => rest::answer(guard, asked, measured).await,
+    }
+}
+
 /// Answers a request that is not about rows.
 async fn node<S: Service>(
     resource: Resource,
@@ -165,6 +190,9 @@ async fn node<S: Service>(
     Ok(match resource {
         Resource::Cluster(resource) => cluster::answer(guard, asked, resource).await?,
         Resource::Auth(resource) => auth::routes::answer(guard, asked, resource).await?,
+        Resource::Backups(id) => backups::answer(guard, asked, id).await?,
+        Resource::DkvStatus => dkv::show_status(&door)?,
+        Resource::Greeting => ravel::greeting(),
         Resource::Live => Reply::text(StatusCode::OK, "ok"),
         Resource::Ready => health::ready(&door, head.uri.query()),
         Resource::Metrics => metrics::scrape(door, &head.headers).await,
@@ -175,6 +203,10 @@ async fn node<S: Service>(
     })
 }
 
-async fn unknown_path() -> (StatusCode, &'static str) {
-    (StatusCode::NOT_FOUND, "no such path; the data is behind POST /command")
+async fn unknown_path(uri: Uri) -> Response {
+    if uri.path().starts_with(dkv::PATH) {
+        let refused = Refused::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
+        return dkv::refusal(&refused).into_response();
+    }
+    (StatusCode::NOT_FOUND, "no such path; the data is behind POST /command").into_response()
 }

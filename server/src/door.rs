@@ -34,7 +34,7 @@ pub(crate) struct Door<S> {
     pub(crate) requests: Arc<Requests>,
     /// Of gRPC, streamed or not.
     pub(crate) grpc_requests: Arc<Requests>,
-    /// Of `/v1/kv`.
+    /// Of `/v1/kv`, and of the routes of Ravel and dkv.
     pub(crate) rest_requests: Arc<Requests>,
     /// In the order of [`REFUSALS`].
     pub(crate) auth_refusals: [Counter; REFUSALS.len()],

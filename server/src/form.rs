@@ -1,4 +1,4 @@
-//! Form: the JSON object in the body of a change of the cluster or the rights. Pure.
+//! Form: the JSON object in the body of a request that is not a `/command`. Pure.
 
 use serde::de::DeserializeOwned;
 
@@ -12,6 +12,16 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<
     if body.len() > BODY_BYTES_MAX {
         return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
     }
+    parse(body, example)
+}
+
+/// The same for a row, which may be long. No body means no fields.
+pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    parse(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
     // Serde would also read the fields from an array.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(wrong("the body is not a JSON object", example));

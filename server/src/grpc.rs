@@ -4,16 +4,18 @@
 //! `api/proto/kv.proto`.
 //!
 //! * [`ask`]: every call, its validation and its answer.
+//! * [`dkv`]: the calls of `dkv.v0`.
 //! * [`intake`]: bounds the memory and time of incoming messages.
 //! * [`conversation`]: many requests on one stream, answered as they finish.
 //! * [`status`]: refusals as gRPC statuses.
 //! * [`standard`]: the health and reflection services.
 
-mod ask;
+pub(crate) mod ask;
 mod conversation;
+mod dkv;
 mod intake;
 pub(crate) mod standard;
-mod status;
+pub(crate) mod status;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,8 @@ use std::time::Duration;
 use api::RequestId;
 use api::limits::{BODY_BYTES_FRAME, IDEMPOTENCY_KEY_BYTES_MAX};
 use api::service::{Call, OutsideId, Service};
+use api::wire::dkv::cluster_service_server::ClusterServiceServer;
+use api::wire::dkv::kv_store_server::KvStoreServer;
 use api::wire::kv;
 use api::wire::kv::kv_server::KvServer;
 use axum::http::{HeaderMap, HeaderName, Request as HttpRequest, Response as HttpResponse};
@@ -37,6 +41,7 @@ use crate::header;
 use crate::options::CONVERSATIONS_MAX;
 use crate::proxy::Caller;
 use crate::refused::Refused;
+use crate::route::DKV_STATUS;
 use ask::{Ask, Checked};
 use conversation::Conversation;
 use intake::Intake;
@@ -53,7 +58,7 @@ const ANSWERS_WAITING: usize = 1;
 #[derive(Debug)]
 pub(crate) struct Calls<S>(pub(crate) Arc<Door<S>>);
 
-/// Answers a request below [`kv::PATH`].
+/// Answers a call.
 pub(crate) async fn answer<S: Service>(
     calls: &Arc<Calls<S>>,
     caller: &Caller,
@@ -72,10 +77,14 @@ pub(crate) async fn answer<S: Service>(
     let message_bytes_max = 2 * door.options.value_bytes_max + BODY_BYTES_FRAME;
     let mut request = intake::counted(request, guard.bodies(), door.options.timeouts.body);
     request.extensions_mut().insert(Admitted { caller: caller.clone(), guard });
-    let answered = KvServer::from_arc(Arc::clone(calls))
-        .max_decoding_message_size(message_bytes_max)
-        .max_encoding_message_size(usize::MAX)
-        .call(request);
+    let (calls, path) = (Arc::clone(calls), request.uri().path());
+    let answered = if path.starts_with(kv::PATH) {
+        KvServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
+    } else if path.starts_with(DKV_STATUS) {
+        ClusterServiceServer::from_arc(calls).call(request)
+    } else {
+        KvStoreServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
+    };
     let mut answer = answered.await.unwrap_or_else(|never| match never {});
     status::complete(answer.headers_mut(), is_repeat);
     answer

@@ -5,10 +5,10 @@
 //! about data.
 //!
 //! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `dispatch`, which
-//! finds its `route` and has `auth` say who asks. `command`, `rest`, `grpc` or `cluster` validates
-//! it, and `call` hands it to the service through its `auth::Guard`. Requests from the gateway
-//! arrive through [`relayed`] and take the same routes. Every failure becomes a `Refused`, which
-//! says whether the request took effect. [`options`] has settings and limits.
+//! finds its `route` and has `auth` say who asks. `command`, `rest`, `grpc`, `cluster`, `backups`,
+//! `ravel` or `dkv` validates it, and `call` hands it to the service through its `auth::Guard`.
+//! Requests from the gateway arrive through [`relayed`] and take the same routes. Every failure
+//! becomes a `Refused`, which says whether the request took effect. [`options`] has the settings.
 //!
 //! # Invariants
 //!
@@ -36,6 +36,7 @@ pub mod tls;
 mod activity;
 mod admission;
 mod auth;
+mod backups;
 mod body;
 mod bounds;
 mod call;
@@ -44,6 +45,7 @@ mod cluster;
 mod command;
 mod connection;
 mod dispatch;
+mod dkv;
 mod door;
 mod form;
 mod grpc;
@@ -55,6 +57,7 @@ mod origin;
 mod plain;
 mod proxy;
 mod query;
+mod ravel;
 mod refused;
 mod reply;
 mod rest;

@@ -3,6 +3,7 @@
 //! The bounds that nobody sets stand beside them as constants. Zero never
 //! means "no limit": [`Options::validate`] refuses it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -88,6 +89,8 @@ pub struct Options {
     pub drain_notice: Duration,
     /// Origins of web pages that may write although they come from another host.
     pub allowed_origins: Vec<String>,
+    /// Where clients reach the nodes, by name. Only dkv's status shows it.
+    pub advertised: BTreeMap<String, String>,
     /// Where the operator's one-time code goes, if no certificate can show who that is.
     pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node then lets requests finish.
@@ -152,6 +155,7 @@ impl Options {
             connections_per_peer_max: CONNECTIONS_PER_PEER_DEFAULT,
             drain_notice: Duration::ZERO,
             allowed_origins: Vec::new(),
+            advertised: BTreeMap::new(),
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),

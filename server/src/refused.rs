@@ -170,7 +170,8 @@ impl Refused {
         self.reply(Reply::of(header::PROBLEM_JSON, self.problem_body()))
     }
 
-    fn reply(&self, mut reply: Reply) -> Reply {
+    /// A reply with any body, and with the status and headers of this refusal.
+    pub(crate) fn reply(&self, mut reply: Reply) -> Reply {
         (reply.status, reply.code) = (self.status, self.code);
         let reply = reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);
         match self.status {
@@ -238,6 +239,7 @@ fn status_of(failure: &Failure) -> (StatusCode, bool) {
             (StatusCode::NOT_FOUND, false)
         }
         Failure::NoSuch { .. } => (StatusCode::NOT_FOUND, false),
+        Failure::BackupFailed { retryable, .. } => (StatusCode::CONFLICT, *retryable),
         Failure::RightsOff => (StatusCode::CONFLICT, false),
         Failure::BadCursor => (StatusCode::BAD_REQUEST, false),
     }

@@ -3,12 +3,13 @@
 //! `api/openapi.json` describes exactly these, and gRPC's own services are the only others.
 
 use api::cluster::Order;
-use api::wire::kv;
+use api::wire::{dkv, kv};
 use axum::http::Method;
 
 use crate::auth::Need::{self, Admin, Any, KnownAdmin, Monitor, Nothing};
 use crate::auth::routes::Resource as Auth;
 use crate::cluster::Resource as Cluster;
+use crate::ravel::Verb;
 
 /// The description of every route.
 pub(crate) const OPENAPI: &str = include_str!("../../api/openapi.json");
@@ -19,6 +20,8 @@ pub(crate) enum Target {
     Command,
     Grpc,
     Rest,
+    Ravel(Verb),
+    Dkv,
     Node(Resource),
 }
 
@@ -32,6 +35,10 @@ pub(crate) enum Resource {
     Limits,
     OpenApi,
     Snapshots,
+    Greeting,
+    DkvStatus,
+    /// All of them, or the one with this id.
+    Backups(Option<String>),
     Cluster(Cluster),
     Auth(Auth),
 }
@@ -57,13 +64,28 @@ const DATA: (Need, Need) = (Any, Any);
 const CLUSTER: (Need, Need) = (Monitor, Admin);
 const RIGHTS: (Need, Need) = (KnownAdmin, KnownAdmin);
 
-/// The calls of `rdb.v1`. Their library refuses other methods.
-const GRPC: Route = route(kv::PATH, "", DATA, |_| Target::Grpc);
+/// The calls of gRPC, by what their paths start with. Their library refuses other methods.
+const GRPC: &[Route] = &[
+    route(kv::PATH, "", DATA, |_| Target::Grpc),
+    route(DKV_STATUS, "", (Monitor, Monitor), |_| Target::Grpc),
+    route(dkv::PATH, "", DATA, |_| Target::Grpc),
+];
+
+/// Where dkv's `ClusterService` is.
+pub(crate) const DKV_STATUS: &str = "/dkv.v0.ClusterService/";
 
 const ROUTES: &[Route] = &[
     route("/command", "POST", DATA, |_| Target::Command),
     route("/v1/kv/{collection}/{key}", ROW, DATA, |_| Target::Rest),
     route("/v1/kv/{collection}", ROW, DATA, |_| Target::Rest),
+    route("/put", "POST, PUT", DATA, |_| Target::Ravel(Verb::Put)),
+    route("/get", "GET, HEAD, POST", DATA, |_| Target::Ravel(Verb::Get)),
+    route("/delete", "POST, DELETE", DATA, |_| Target::Ravel(Verb::Delete)),
+    route("/v0/kv", "POST", DATA, |_| Target::Dkv),
+    route("/v0/kv/key", READ, DATA, |_| Target::Dkv),
+    route("/v0/kv/key/{key}", READ, DATA, |_| Target::Dkv),
+    route("/v0/cluster/status", READ, CLUSTER, |_| Target::Node(Resource::DkvStatus)),
+    route("/", READ, PUBLIC, |_| Target::Node(Resource::Greeting)),
     route("/livez", READ, PUBLIC, |_| Target::Node(Resource::Live)),
     route("/readyz", READ, PUBLIC, |_| Target::Node(Resource::Ready)),
     route("/v1/openapi.json", READ, PUBLIC, |_| Target::Node(Resource::OpenApi)),
@@ -85,6 +107,9 @@ const ROUTES: &[Route] = &[
     route("/v1/leaders/balance", "POST", CLUSTER, |_| order(Order::BalanceLeaders)),
     route("/v1/map", READ, CLUSTER, |_| cluster(Cluster::Map)),
     route("/v1/moves", READ, CLUSTER, |_| cluster(Cluster::Moves)),
+    // A backup has every row, and the hashes of all tokens.
+    route("/v1/backups", "POST", RIGHTS, |_| Target::Node(Resource::Backups(None))),
+    route("/v1/backups/{id}", READ, RIGHTS, |id| Target::Node(Resource::Backups(Some(id.into())))),
     // It knows the operator by itself, also while rights are off.
     route("/v1/auth/enable", "POST", PUBLIC, |_| auth(Auth::Enable)),
     route("/v1/auth/roles", READ, RIGHTS, |_| auth(Auth::Roles)),
@@ -124,8 +149,8 @@ fn order(order: Order) -> Target {
 impl Route {
     /// The route of a path, and who answers there.
     pub(crate) fn at(path: &str) -> Option<(&'static Self, Target)> {
-        if path.starts_with(GRPC.path) {
-            return Some((&GRPC, (GRPC.target)("")));
+        if let Some(route) = GRPC.iter().find(|route| path.starts_with(route.path)) {
+            return Some((route, (route.target)("")));
         }
         ROUTES.iter().find_map(|route| Some((route, (route.target)(route.matches(path)?))))
     }
@@ -135,7 +160,7 @@ impl Route {
         let (mut given, mut first) = (path.split('/'), None);
         for wanted in self.path.split('/') {
             match (wanted, given.next()?) {
-                ("{key}", _) => return first,
+                ("{key}", _) => return Some(first.unwrap_or_default()),
                 (wanted, segment) if wanted.starts_with('{') => first = first.or(Some(segment)),
                 (wanted, segment) if wanted == segment => {}
                 _ => return None,

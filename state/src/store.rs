@@ -187,6 +187,12 @@ impl Store {
         self.shared.gate.view()
     }
 
+    /// Whether it is being closed, or replaced by a snapshot: a long view must end then.
+    #[must_use]
+    pub fn waits_for_views(&self) -> bool {
+        self.shared.health.is_closing() || !self.shared.gate.is_open()
+    }
+
     /// How far the state is applied, now and as it moves.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Applied> {

@@ -11,6 +11,7 @@
 //!   `cargo xtask soak`: all of that, for hours ([`driver`]).
 //! * `cargo xtask bench compare`: rdb beside etcd and the machine's limits ([`mod@bench`]).
 //! * `cargo xtask bugs`: do the tests catch every injected bug ([`bugs`])?
+//! * `cargo xtask course`: runs a test of the course MIT 6.5840 by its name there ([`course`]).
 //!
 //! # Not here
 //!
@@ -22,6 +23,7 @@
 mod bench;
 mod bugs;
 mod built;
+mod course;
 mod driver;
 mod finding;
 mod fuzz;
@@ -46,6 +48,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   package [--binaries DIR] [--out DIR]
          make a Debian package (in target/debian); builds rdb and rdbctl unless given
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
+  course NAME
+         run what stands for a test of the course MIT 6.5840, as `go test -run NAME` would
   chaos [--seconds N] [--seed S] [--replicas N] [--only FAULT,...] [--history FILE]
          break five real nodes for a while, and let nodes join and leave
   crashes [--rounds N] [--seed S] [--only POINT,...]
@@ -86,6 +90,10 @@ fn main() -> ExitCode {
             None => return misused(),
         },
         Some(name @ ("sim" | "chaos" | "crashes" | "soak")) => driver::run(&root, name, arguments),
+        Some("course") => match arguments.next() {
+            Some(name) => course::run(&root, &name),
+            None => return misused(),
+        },
         Some("bench") => bench::run(&root, arguments),
         Some("bugs") => match bugs::Plan::parse(arguments) {
             Some(plan) => plan.run(&root),

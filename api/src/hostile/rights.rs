@@ -24,6 +24,22 @@ const CHANGES: [&str; 8] = [
     r#"{"used":["0707070707070707"]}"#,
 ];
 
+const RESTORE: [&str; 6] = [
+    r#"{"begin":"07070707070707070707070707070707"}"#,
+    r#"{"collections":{"next":3,"collections":[{"name":"c","id":2,"indexed":true}]}}"#,
+    r#"{"roles":[]}"#,
+    r#"{"tokens":[]}"#,
+    r#"{"certificates":[]}"#,
+    r#"{"finish":null}"#,
+];
+
+pub(super) fn restore_commands() -> [Bytes; 6] {
+    RESTORE.map(|json| {
+        let operation = MetaOperation::Restore(topology::decode(json.as_bytes()).unwrap());
+        MetaCommand { header: Header::sample(), operation, actor: None }.encode()
+    })
+}
+
 pub(super) fn operations() -> [Operation; 3] {
     let delete = |condition| Operation::Delete { key: KEY, condition };
     let increment = Operation::Increment { key: KEY, by: -2 };
@@ -55,6 +71,9 @@ fn the_entries_of_level_three_never_change() {
     }
     let counted =
         |json: &str| [&[0, 0, 0, json.len().try_into().unwrap()], json.as_bytes()].concat();
+    for (form, json) in restore_commands().iter().zip(RESTORE) {
+        assert_eq!(form[Header::ENCODED_BYTES..], [vec![10], counted(json)].concat());
+    }
     for (form, json) in meta_commands().iter().zip(changes()) {
         assert_eq!(
             form[Header::ENCODED_BYTES..],

@@ -105,6 +105,9 @@ fn of_nodes(change: &topology::Change, topology: &Topology) -> (&'static str, Va
     match change {
         topology::Change::Set(settings) => ("set_cluster", json!({"settings": settings})),
         topology::Change::Register { member, .. } => ("join_node", named(&member.name)),
+        topology::Change::Shrink(node) => {
+            of_nodes(&topology::Change::Mark { node: *node, state: State::Draining }, topology)
+        }
         topology::Change::Mark { node, state } => {
             let action = match state {
                 State::Active => "undrain_node",

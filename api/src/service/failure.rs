@@ -62,11 +62,8 @@ pub enum Failure {
         /// The ids that there are.
         groups: Vec<u32>,
     },
-    /// The configuration is forgotten, or yet to come.
-    #[error(
-        "configuration {number} {}; there are {oldest} to {latest}",
-        if number < oldest { "is older than those that are kept" } else { "does not exist yet" }
-    )]
+    /// The configuration is forgotten.
+    #[error("configuration {number} is older than those that are kept: {oldest} to {latest}")]
     NoSuchMap {
         /// What was asked for.
         number: u64,
@@ -98,6 +95,14 @@ pub enum Failure {
     /// The cluster cannot change so; the text says what the operator does first.
     #[error("{0}")]
     ChangeRefused(String),
+    /// The cluster goes on, and the backup does not.
+    #[error("no backup: {why}")]
+    BackupFailed {
+        /// The cause.
+        why: String,
+        /// Whether the same call may do better later. If not, the operator begins a new backup.
+        retryable: bool,
+    },
     /// Nodes that may run an older release could not read the change.
     #[error(
         "the cluster cannot do that while {} may run an older release: upgrade and start them; \
@@ -129,6 +134,7 @@ impl Failure {
             | Self::NoGroups
             | Self::ShardMoving { .. }
             | Self::ChangeRefused(_)
+            | Self::BackupFailed { .. }
             | Self::UpgradePending { .. } => Applied::No,
             // An earlier attempt under this id may have run.
             Self::IdExpired => Applied::Unknown,
@@ -154,6 +160,7 @@ impl Failure {
             Self::NoGroups => "no_groups",
             Self::ShardMoving { .. } => "shard_moving",
             Self::ChangeRefused(_) => "change_refused",
+            Self::BackupFailed { .. } => "backup_failed",
             Self::UpgradePending { .. } => "upgrade_pending",
         }
     }

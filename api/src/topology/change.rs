@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Life, NODES_LEVEL, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
 use crate::cluster::{Setting, Settings};
-use crate::limits::NODES_MAX;
+use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
 use crate::{GroupId, Member, NodeId, Verdict};
 
 /// One change of the topology. Each one raises the level to 1.
@@ -37,6 +37,15 @@ pub enum Change {
         node: NodeId,
         /// Its new state.
         state: State,
+    },
+    /// Drains a node even if groups are left with fewer than [`VOTERS_MIN`] voters. Level 3.
+    Shrink(NodeId),
+    /// Makes a node a controller, or takes that back. Level 3.
+    Control {
+        /// The node.
+        node: NodeId,
+        /// See [`Node::controller`].
+        controller: bool,
     },
     /// Changes where a group shall be.
     Place(Move),
@@ -101,7 +110,9 @@ impl Topology {
             }
             Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),
             Change::Register { member, replaces } => next.register(member, *replaces),
-            Change::Mark { node, state } => next.mark(*node, *state),
+            Change::Mark { node, state } => next.mark(*node, *state, self.nodes_min()),
+            Change::Shrink(node) => next.mark(*node, State::Draining, 1),
+            Change::Control { node, controller } => next.control(*node, *controller),
             Change::Place(step) => next.place(step),
             Change::Settled { group, version } => next.settle(*group, *version),
             Change::Advance { group, node, stay, to } => next.advance(*group, *node, *stay, *to),
@@ -144,12 +155,11 @@ impl Topology {
         let id = NodeId(self.nodes.last_key_value().ok_or(Verdict::NotFound)?.0.0 + 1);
         let old = replaces.and_then(|old| self.nodes.get_mut(&old));
         let old = old.filter(|old| old.state < State::Leaving);
+        let controller = old.as_ref().is_some_and(|old| old.controller);
         let inherited = old.map(|old| std::mem::replace(&mut old.state, State::Leaving));
         let state = inherited.unwrap_or(State::Active);
-        self.nodes.insert(id, Node { member: member.clone(), state });
-        if self.nodes.values().filter(|node| node.state < State::Leaving).count() > NODES_MAX {
-            return Err(Verdict::TooLarge);
-        }
+        self.nodes.insert(id, Node { member: member.clone(), state, controller });
+        self.has_room()?;
         let (stay, replaces) =
             (self.version, replaces.filter(|_| inherited == Some(State::Active)));
         for (gid, placement) in &mut self.groups {
@@ -165,19 +175,43 @@ impl Topology {
         Ok(())
     }
 
-    fn mark(&mut self, id: NodeId, state: State) -> Checked {
-        let others = self.active().filter(|other| *other != id).count();
+    /// How many nodes must stay.
+    fn nodes_min(&self) -> usize {
         let has_enough = self.groups.values().any(|group| group.voters.len() >= VOTERS_MIN);
+        if has_enough { VOTERS_MIN } else { 1 }
+    }
+
+    /// Whether one of the groups would be left with fewer than `least` nodes that may hold it.
+    fn needs(&self, id: NodeId, mut groups: impl Iterator<Item = GroupId>, least: usize) -> bool {
+        groups.any(|gid| self.may_host(id, gid) && self.hosts(gid).count() <= least)
+    }
+
+    fn mark(&mut self, id: NodeId, state: State, least: usize) -> Checked {
+        let is_needed = self.needs(id, self.groups.keys().copied(), least);
         let node = self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?;
         if node.state >= State::Leaving {
             return require(state == State::Leaving);
         }
-        let goes = node.state == State::Active && state != State::Active;
-        if goes && others < if has_enough { VOTERS_MIN } else { 1 } {
+        if state != State::Active && is_needed {
             return Err(Verdict::Conflict);
         }
         node.state = state;
         require(state != State::Removed)
+    }
+
+    fn control(&mut self, id: NodeId, controller: bool) -> Checked {
+        if controller && self.needs(id, self.data_groups().map(|it| it.0), self.nodes_min()) {
+            return Err(Verdict::Conflict);
+        }
+        self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.controller = controller;
+        self.has_room()
+    }
+
+    fn has_room(&self) -> Checked {
+        let staying = || self.nodes.values().filter(|node| node.state < State::Leaving);
+        let controllers = staying().filter(|node| node.controller).count();
+        let fits = controllers <= CONTROLLERS_MAX && staying().count() - controllers <= NODES_MAX;
+        fits.then_some(()).ok_or(Verdict::TooLarge)
     }
 
     fn place(&mut self, Move { group, version, voters, add, drop }: &Move) -> Checked {

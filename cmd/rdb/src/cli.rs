@@ -11,7 +11,8 @@ use crate::dev::{self, DevArgs};
 use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
 use crate::inspect::{self, InspectArgs};
-use crate::{node, output, rebuild, telemetry};
+use crate::recover::{self, RecoverArgs};
+use crate::{node, output, rebuild, restore, telemetry};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -19,7 +20,8 @@ Examples:
   rdb dev add-node                            one more, from a second terminal
   rdb node --config /etc/rdb/node.toml        one node of a cluster
   rdb config example > node.toml              a file with every setting
-  rdb inspect /var/lib/rdb                    what a data directory holds";
+  rdb inspect /var/lib/rdb                    what a data directory holds
+  rdb restore night.backup --config node.toml a new cluster from a backup";
 
 /// A fault-tolerant, strongly consistent, sharded key-value store.
 #[derive(Debug, Parser)]
@@ -42,6 +44,7 @@ enum Verb {
   rdb dev --nodes 1
   rdb dev --set cluster.replicas=3 --set cluster.replace_after=30s
   rdb dev --data-dir /tmp/cluster --fresh
+  rdb dev --data-dir /tmp/copy --restore night.backup
   rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB
 
 Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by itself.")]
@@ -71,6 +74,28 @@ Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by its
   rdb config show --config node.toml --origin"
     )]
     Config(ConfigVerb),
+    /// Found a new cluster from a backup, and end when all is in.
+    #[command(
+        after_help = "Example, while `rdb node` runs on the other founders' empty directories:
+  rdb restore night.backup --config /etc/rdb/node.toml && systemctl start rdb
+
+The cluster answers not_ready until all is in. If it is broken off, the same command goes on.
+If the backup has rights on, stdout has a new administrator's token."
+    )]
+    Restore(RestoreArgs),
+    /// Found a new cluster from the nodes that survive, when a majority is gone for good.
+    #[command(after_help = "Examples:
+  rdb recover old/db1 old/db2 --dry-run
+  rdb recover old/db1 old/db2 --config /etc/rdb/node.toml
+  rdb recover old/db1 --only-file --file saved.backup
+
+Writes that only the lost nodes had are missing. The new cluster is founded as by `rdb restore`.")]
+    Recover {
+        #[command(flatten)]
+        args: RecoverArgs,
+        #[command(flatten)]
+        flags: Flags,
+    },
     /// Rebuild the lost state of one group from another node's snapshot.
     #[command(after_help = "Example:
   rdb rebuild-state --config /etc/rdb/node.toml --group 1")]
@@ -108,6 +133,14 @@ enum DevVerb {
 If it is broken off, the node joins all the same, and the next add-node waits for that node instead
 of adding another. `rdbctl node drain` and `rdbctl node remove` take a node away.")]
     AddNode(AddArgs),
+    /// Make an authority and certificates for nodes on this machine; start nothing.
+    #[command(after_help = "Example, which writes /tmp/mine/certs/{ca,db1,db2}.{crt,key}:
+  rdb dev certs db1 db2 --data-dir /tmp/mine")]
+    Certs {
+        /// The nodes' names.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -125,6 +158,17 @@ struct ShowArgs {
     /// Say who set each value.
     #[arg(long)]
     origin: bool,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+#[derive(Debug, Args)]
+struct RestoreArgs {
+    /// What `rdbctl backup` wrote.
+    backup: PathBuf,
+    /// Keep the backup's tokens valid, also those that were revoked after it.
+    #[arg(long)]
+    keep_tokens: bool,
     #[command(flatten)]
     flags: Flags,
 }
@@ -156,13 +200,20 @@ pub fn run() -> Exit {
 
 fn execute(verb: Verb) -> Result<Exit, Failure> {
     match verb {
-        Verb::Node(flags) => Ok(node::run(configure(flags)?)),
+        Verb::Node(flags) => Ok(node::run(configure(flags)?, None)),
         Verb::Dev { args, verb: None } => dev::run(&args),
         Verb::Dev { args, verb: Some(_) } if args.shapes_the_cluster() => {
-            Err(Failure::usage("of the options of `rdb dev`, add-node takes only --data-dir"))
+            Err(Failure::usage("of the options of `rdb dev`, this verb takes only --data-dir"))
         }
         Verb::Dev { args, verb: Some(DevVerb::AddNode(add)) } => {
             dev::add::run(&args.data_dir, &add)
+        }
+        Verb::Dev { args, verb: Some(DevVerb::Certs { names }) } => {
+            dev::certs(&args.data_dir, &names)
+        }
+        Verb::Restore(args) => restore::run(configure(args.flags)?, &args.backup, args.keep_tokens),
+        Verb::Recover { args, flags } => {
+            recover::run(&args, args.founds().then(|| configure(flags)).transpose()?)
         }
         Verb::Gateway(args) => gateway::run(args),
         Verb::Inspect(args) => Ok(inspect::run(&args)),

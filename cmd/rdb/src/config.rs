@@ -55,6 +55,8 @@ pub struct Config {
 pub struct Https {
     /// Where it listens.
     pub listen: SocketAddr,
+    /// Where else.
+    pub also_listen: Option<SocketAddr>,
     /// Certificate, key, and the authority of the proxy's certificate; `None` serves without TLS.
     pub tls: Option<Files>,
 }

@@ -35,13 +35,14 @@ use clap::Args;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
+use crate::config::check::is_name;
 use crate::config::value::duration;
 use crate::dev::marker::Marker;
 use crate::dev::plan::Plan;
 use crate::dev::roster::Roster;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
-use crate::{output, runtime};
+use crate::{output, restore, runtime};
 
 /// The arguments of `rdb dev`. What is not given is as an earlier run on the
 /// same directory had it.
@@ -68,6 +69,12 @@ pub struct DevArgs {
     /// Wipe what an earlier run left in the directory, except its certificates.
     #[arg(long)]
     pub fresh: bool,
+    /// Found the cluster from this backup. The directory must have no other cluster.
+    #[arg(long, value_name = "FILE")]
+    pub restore: Option<PathBuf>,
+    /// Keep the backup's tokens valid.
+    #[arg(long, requires = "restore")]
+    pub keep_tokens: bool,
     /// How long to wait for the cluster to come up.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     pub timeout: Duration,
@@ -83,6 +90,7 @@ impl DevArgs {
             || self.groups.is_some()
             || self.program.is_some()
             || self.fresh
+            || self.restore.is_some()
             || !self.set.is_empty()
     }
 }
@@ -102,6 +110,8 @@ impl From<rcgen::Error> for Failure {
 
 /// Runs the cluster until it is told to stop.
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
+    // Before --fresh wipes anything.
+    args.restore.as_deref().map(restore::verify).transpose()?;
     let root = directory(&args.data_dir)?;
     let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
     let marker_lock = marker::lock(&root)?;
@@ -133,12 +143,26 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         settings::too_late(&plan.marker.set, &earlier.set).for_each(output::warning);
     }
     plan.marker.store(&plan.root)?;
-    let certificates = authority::ensure(&plan)?;
+    let certificates =
+        authority::ensure(&plan.certificates(), plan.nodes.iter().map(|it| &*it.name))?;
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, &roster, changed)?;
     drop(marker_lock);
     let supervisor = Supervisor::new(plan, roster);
-    runtime::current_thread()?.block_on(supervisor.run(earlier.is_none(), args.timeout))
+    runtime::current_thread()?.block_on(supervisor.run(earlier.is_none(), args))
+}
+
+/// Makes the certificates of these nodes, as for a dev cluster in `data_dir`.
+pub fn certs(data_dir: &Path, names: &[String]) -> Result<Exit, Failure> {
+    let is_taken = |name: &str| matches!(name, "ca" | "client" | "admin");
+    if let Some(name) = names.iter().find(|name| !is_name(name) || is_taken(name)) {
+        return Err(Failure::usage(format!("`{name}` cannot be a node's name")));
+    }
+    let root = directory(data_dir)?;
+    let _one_at_a_time = marker::lock(&root)?;
+    let made = authority::ensure(&root.join("certs"), names.iter().map(String::as_str))?;
+    output::progress(format_args!("certificates: {made}"));
+    Ok(Exit::Success)
 }
 
 fn directory(named: &Path) -> Result<PathBuf, Failure> {

@@ -9,6 +9,7 @@
 //! * [`node`] runs one node; [`dev`] runs several on this machine.
 //! * [`gateway`] keeps requests of the proxy until some node has answered them.
 //! * [`inspect`] shows what is in a data directory.
+//! * `restore` founds a cluster from a backup, and `recover` from the nodes that survive.
 //! * [`exit`] is the promise to scripts: which code means what.
 //!
 //! # Not here
@@ -24,6 +25,8 @@ pub mod inspect;
 pub mod node;
 mod output;
 pub mod rebuild;
+mod recover;
+mod restore;
 mod runtime;
 pub mod telemetry;
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use certificates::{CertificateError, Reloading};
 use disk::lock::LockError;
+use futures::future::{join_all, try_join_all};
 use raft::membership::identity::IdentityError;
 use raft::node::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::node::storage::MachineStorage;
@@ -22,14 +23,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
+use crate::restore::Restore;
 use crate::runtime::{self, StopSignals};
 
 /// In the data directory of a node that verifies no client's certificate.
 const ADMIN_CODE_FILE: &str = "admin-code";
 
-/// Runs the node until SIGTERM or SIGINT, or until it must stop by itself.
+/// Runs the node until SIGTERM or SIGINT, until it must stop by itself, or until `restore` is done.
 #[must_use]
-pub fn run(config: Config) -> Exit {
+pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let runtime = match runtime::start(config.workers) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -38,7 +40,7 @@ pub fn run(config: Config) -> Exit {
         }
     };
     let stays = config.stay_down;
-    match runtime.block_on(serve(config)) {
+    match runtime.block_on(serve(config, restore)) {
         Ok(()) => Exit::Success,
         Err(error) => {
             tracing::error!("{error}");
@@ -62,13 +64,14 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
         StartError::Fault(_)
         | StartError::Lock(LockError::Fault(_))
         | StartError::Identity(IdentityError::Fault(_)) => Exit::StorageFault,
-        StartError::Lock(_) | StartError::Identity(_) => Exit::Refused,
+        StartError::Lock(_) | StartError::Identity(_) | StartError::Occupied(_) => Exit::Refused,
     }
 }
 
-async fn serve(config: Config) -> Result<(), Failure> {
+async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> {
     let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
-    let clients = listen(config.https.listen, "clients").await?;
+    let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
+    let clients = try_join_all(addresses.map(|address| listen(address, "clients"))).await?;
     let peers = listen(config.peer.listen, "other nodes").await?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
@@ -91,7 +94,7 @@ async fn serve(config: Config) -> Result<(), Failure> {
     }
     let server = Server::new(Arc::clone(&router), options)
         .map_err(|error| Failure::usage(format!("setting not possible: {error}")))?;
-    node.start(router);
+    node.start(Arc::clone(&router));
     tracing::info!(
         node = config.node.name,
         https = %config.https.listen,
@@ -106,9 +109,13 @@ async fn serve(config: Config) -> Result<(), Failure> {
     let seeded = Arc::clone(&node);
     let take = move |seeds| seeded.set_seeds(seeds);
     tokio::spawn(seeds::follow(config.peer.seeds, config.node.seeds, take));
-    let (drained, removed) =
-        tokio::join!(server.run(clients, tls, stop.clone()), stop_if_removed(&node, &stop, stays));
-    if drained.cut > 0 || drained.abandoned > 0 {
+    let doors = join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
+    let (drained, removed, restored) = tokio::join!(
+        doors,
+        stop_if_removed(&node, &stop, stays),
+        stop_after(restore, &router, &stop)
+    );
+    for drained in drained.iter().filter(|it| it.cut > 0 || it.abandoned > 0) {
         tracing::warn!(?drained, "some clients were cut off");
     }
     if let Some(why) = removed {
@@ -116,7 +123,20 @@ async fn serve(config: Config) -> Result<(), Failure> {
     }
     node.stop().await;
     tracing::info!("stopped");
-    Ok(())
+    restored
+}
+
+/// Carries a restore out, if there is one, and stops the node then.
+async fn stop_after(
+    restore: Option<Restore>,
+    router: &Router,
+    stop: &CancellationToken,
+) -> Result<(), Failure> {
+    let Some(restore) = restore else { return Ok(()) };
+    let done = stop.run_until_cancelled(Box::pin(restore.carry_out(router))).await;
+    stop.cancel();
+    let unfinished = "the restore is not finished; the same command goes on with it";
+    done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, unfinished)))
 }
 
 /// Stops a node that learns of its removal before `stop`, and returns the reason. If it `stays`,

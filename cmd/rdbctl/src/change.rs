@@ -23,7 +23,7 @@ pub fn overtaken(overview: &Overview, order: &Order, plan: &Plan) -> Option<Fail
     let node = overview.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
     let state = node.map(|node| node.state);
     let is_taken_back = match order {
-        Order::Drain(_) => matches!(state, Some(Active | Joining | Spare)),
+        Order::Drain(_) | Order::Shrink(_) => matches!(state, Some(Active | Joining | Spare)),
         Order::Undrain(_) => matches!(state, Some(Draining | Drained | Leaving) | None),
         Order::Set(settings) => settings.iter().any(|setting| match *setting {
             Setting::Replicas(replicas) => overview.settings.replicas != Some(replicas),
@@ -88,9 +88,11 @@ fn repinned(shards: ShardSet) -> Option<Failure> {
 pub fn left(overview: &Overview, order: &Order) -> Option<String> {
     let groups = overview.groups.iter().map(|group| (group.gid, group.state));
     match order {
-        Order::Drain(_) | Order::Undrain(_) | Order::Remove(_) | Order::Set(_) => {
-            steps_left(&overview.steps)
-        }
+        Order::Drain(_)
+        | Order::Shrink(_)
+        | Order::Undrain(_)
+        | Order::Remove(_)
+        | Order::Set(_) => steps_left(&overview.steps),
         Order::BalanceLeaders => {
             let Handover { gid, from, to } = overview.handovers.first()?;
             Some(format!("waiting for {from} to hand group {gid} to {to}"))
@@ -158,7 +160,10 @@ pub fn render(order: &Order, plan: &Plan, done: bool, form: Form) -> String {
     let (mover, sheet) = work(order, plan);
     match form {
         Form::Json | Form::Ndjson => {
-            let is_node = matches!(order, Order::Drain(_) | Order::Undrain(_) | Order::Remove(_));
+            let is_node = matches!(
+                order,
+                Order::Drain(_) | Order::Shrink(_) | Order::Undrain(_) | Order::Remove(_)
+            );
             let node = is_node.then_some(&*subject);
             format!("{}\n", json!(Outcome { action, node, done, plan }))
         }
@@ -185,7 +190,7 @@ pub fn render(order: &Order, plan: &Plan, done: bool, form: Form) -> String {
 fn words(order: &Order, plan: &Plan) -> (&'static str, &'static str, String) {
     let group = format!("group {}", or_dash(plan.group));
     match order {
-        Order::Drain(name) => ("drain", "drained", name.clone()),
+        Order::Drain(name) | Order::Shrink(name) => ("drain", "drained", name.clone()),
         Order::Undrain(name) => ("undrain", "undrained", name.clone()),
         Order::Remove(name) => ("remove", "removed", name.clone()),
         Order::Set(all) => {
@@ -209,7 +214,11 @@ pub fn moves_nothing(order: &Order, plan: &Plan) -> bool {
 /// What kind of thing the order moves, and which.
 fn work(order: &Order, plan: &Plan) -> (&'static str, Sheet) {
     match order {
-        Order::Drain(_) | Order::Undrain(_) | Order::Remove(_) | Order::Set(_) => {
+        Order::Drain(_)
+        | Order::Shrink(_)
+        | Order::Undrain(_)
+        | Order::Remove(_)
+        | Order::Set(_) => {
             let mut sheet = Sheet::new(["GROUP", "ACTION", "NODE", "ID"]);
             for Step { gid, node, node_id, action } in &plan.steps {
                 sheet.add([gid.to_string(), action.to_string(), node.clone(), node_id.to_string()]);

@@ -3,9 +3,11 @@
 //! * [`target`] has the flags of every verb.
 //! * [`data`] reads and writes rows, [`cluster`] looks at nodes and groups,
 //!   [`change`] and [`sharding`] change them, [`auth`] the rights; [`tool`] needs no cluster.
+//! * [`bulk`] backs up, exports and imports.
 //! * [`value`] parses durations, addresses and other values of flags.
 
 pub mod auth;
+pub mod bulk;
 pub mod change;
 pub mod cluster;
 pub mod data;
@@ -17,6 +19,7 @@ pub mod value;
 use clap::{Parser, Subcommand};
 
 pub use auth::AuthVerb;
+pub use bulk::BulkVerb;
 pub use change::{ChangeFlags, NodeVerb, SettingsVerb};
 pub use cluster::{
     Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, Watch, WorkloadKind,
@@ -39,6 +42,7 @@ Examples:
   rdbctl node drain db3                    moves its replicas to other nodes
   rdbctl group add                         one more group, which takes its share of the shards
   rdbctl auth token create --role app      a token, to be given as RDBCTL_TOKEN
+  rdbctl backup night.backup               the whole cluster in one file
   rdbctl status -e db1:8080 --cacert ca.crt
 
 Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
@@ -68,6 +72,9 @@ pub enum Verb {
     /// With the cluster.
     #[command(flatten)]
     Cluster(ClusterVerb),
+    /// With files.
+    #[command(flatten)]
+    Bulk(BulkVerb),
     /// Say who may do what: roles, tokens and certificates.
     #[command(
         subcommand,
@@ -87,7 +94,7 @@ impl Verb {
     pub fn values_mut(&mut self) -> Vec<&mut String> {
         match self {
             Self::Data(verb) => verb.values_mut(),
-            Self::Cluster(_) | Self::Auth(_) | Self::Tool(_) => Vec::new(),
+            Self::Cluster(_) | Self::Bulk(_) | Self::Auth(_) | Self::Tool(_) => Vec::new(),
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::{env, fs};
 
-use client::{Client, Step};
+use client::stream::Stream;
+use client::{BuildError, Builder, Client, Step};
 
 use crate::cli::{Target, Verbosity};
 use crate::exit::Exit;
@@ -16,6 +17,19 @@ pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 
 /// A client for what the flags name.
 pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
+    builder(target)?.build().map_err(unbuilt)
+}
+
+/// A stream to the same. Needs a runtime.
+pub(crate) fn stream(target: &Target) -> Result<Stream, Failure> {
+    builder(target)?.stream().map_err(unbuilt)
+}
+
+fn unbuilt(error: BuildError) -> Failure {
+    usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
+}
+
+fn builder(target: &Target) -> Result<Builder, Failure> {
     let mut builder = Client::builder().endpoints(&target.endpoints).timeout(target.timeout);
     if let Some(path) = &target.cacert {
         let hint = "--cacert or RDBCTL_CACERT names a file with the cluster's authority";
@@ -38,9 +52,7 @@ pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
     if target.verbosity() == Verbosity::Verbose {
         builder = builder.trace(|step| output::note(visible(&trace_line(step))));
     }
-    builder.build().map_err(|error| {
-        usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
-    })
+    Ok(builder)
 }
 
 /// An empty variable is like none.

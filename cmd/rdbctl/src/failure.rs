@@ -126,6 +126,7 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl status` shows the cluster"),
         "no_such_group" => (Exit::NotFound, "`rdbctl group list` shows the groups"),
         "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest"),
+        "backup_failed" => (Exit::Unavailable, "the cluster goes on; take another backup"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
         "upgrade_pending" => (Exit::Conflict, "nothing changed; ask again after the upgrade"),
         "unauthenticated" | "unknown_token" | "token_expired" | "too_many_guesses" => (

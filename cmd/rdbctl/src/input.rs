@@ -1,4 +1,4 @@
-//! Input: reads a value from stdin.
+//! Input: reads a value from stdin, and opens files that may be stdin.
 //!
 //! A value given as `-` is all of stdin, byte for byte: what `get -n` writes,
 //! `put` reads back as it was.
@@ -7,7 +7,9 @@
 //!
 //! One value of the hard maximum; no cluster takes more.
 
-use std::io::Read;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
 
@@ -16,6 +18,19 @@ use crate::failure::Failure;
 
 /// What stands for stdin.
 pub const STDIN: &str = "-";
+
+/// The file, or stdin for `-`.
+pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, Failure> {
+    if path == Path::new(STDIN) {
+        return Ok(Box::new(io::stdin()));
+    }
+    let file = File::open(path).map_err(|error| Failure {
+        exit: Exit::Usage,
+        message: format!("cannot open {}: {error}", path.display()),
+        hint: "name a file, or `-` for stdin".to_owned(),
+    })?;
+    Ok(Box::new(file))
+}
 
 /// Replaces the one value that is `-` by what `stdin` has.
 pub fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), Failure> {

@@ -1,10 +1,10 @@
 //! rdbctl: the command line client of a cluster.
 //!
-//! A thin wrapper around the `client` crate. A run passes four stages, of which
-//! only the second and third do I/O:
+//! A thin wrapper around the `client` crate. A run passes these stages:
 //!
 //! * [`cli`] is the command line: verbs, flags, examples.
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
+//! * [`records`] reads and writes rows in files.
 //! * [`run`] makes the calls; with [`mod@bench`] it makes many.
 //! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
 //!   [`sharding`], [`change`], [`rights`] and [`settings`] turn answers into text, with sheets
@@ -30,6 +30,7 @@ pub mod location;
 pub mod manual;
 mod output;
 pub mod overview;
+pub mod records;
 pub mod rights;
 pub mod rows;
 pub mod run;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
 use crate::cli::Verbosity;
 
@@ -54,6 +55,7 @@ pub(crate) fn prompt(question: impl Display) {
 pub(crate) struct Progress {
     mode: Mode,
     last: String,
+    counted: Instant,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ impl Progress {
             // The steps in between would be written over a line that is to be replaced.
             Verbosity::Normal | Verbosity::Verbose => Mode::Lines,
         };
-        Self { mode, last: String::new() }
+        Self { mode, last: String::new(), counted: Instant::now() }
     }
 
     /// Whether lines are replaced, so that there may be many of them.
@@ -88,6 +90,14 @@ impl Progress {
                 self.last.clear();
             }
             Mode::Lines => note(line),
+        }
+    }
+
+    /// Tells of a count that changes all the time, once a second.
+    pub(crate) fn count(&mut self, line: impl FnOnce() -> String) {
+        if self.counted.elapsed() >= Duration::from_secs(1) {
+            self.counted = Instant::now();
+            self.tell(&line());
         }
     }
 

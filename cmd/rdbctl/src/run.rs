@@ -1,10 +1,13 @@
 //! Run: does what the command line says.
 
 mod auth;
+mod backup;
 mod bench;
 mod change;
 mod cluster;
 mod data;
+mod export;
+mod import;
 mod order;
 
 use std::future::Future;
@@ -16,7 +19,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use client::{Client, Error};
 use serde_json::json;
 
-use crate::cli::{Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Verbosity};
+use crate::cli::bulk::{Backup, BackupVerb};
+use crate::cli::{BulkVerb, Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Verbosity};
 use crate::connect::connect;
 use crate::consent::confirm;
 use crate::exit::Exit;
@@ -96,10 +100,13 @@ fn undelivered(error: io::Error) -> Failure {
 fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
     input::resolve(cli.verb.values_mut(), &mut io::stdin().lock())?;
     let Cli { mut target, verb } = cli;
-    if matches!(
-        verb,
-        Verb::Data(_) | Verb::Cluster(_) | Verb::Auth(_) | Verb::Tool(ToolVerb::Config)
-    ) {
+    if let Verb::Bulk(BulkVerb::Backup(Backup {
+        verb: Some(BackupVerb::Verify { file }), ..
+    })) = &verb
+    {
+        return backup::verify(&target, file);
+    }
+    if !matches!(&verb, Verb::Tool(tool) if !matches!(tool, ToolVerb::Config)) {
         let given = matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
         dev::discover(&mut target, given);
     }
@@ -112,6 +119,11 @@ fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
             block_on(data::perform(&contact, &verb))
         }
         Verb::Cluster(verb) => block_on(cluster::perform(&Contact::new(&target)?, &verb)),
+        Verb::Bulk(BulkVerb::Backup(args)) => {
+            block_on(backup::take(&Contact::new(&target)?, &args.to.unwrap_or_default()))
+        }
+        Verb::Bulk(BulkVerb::Export(args)) => block_on(export::run(&Contact::new(&target)?, &args)),
+        Verb::Bulk(BulkVerb::Import(args)) => block_on(import::run(&target, &args)),
         Verb::Auth(verb) => block_on(auth::perform(&Contact::new(&target)?, &verb)),
         Verb::Tool(verb) => tool(&verb, &target, matches),
     }

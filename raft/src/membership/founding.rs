@@ -22,9 +22,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::Status;
 
+use api::backup::BackupId;
+use api::topology::Topology;
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::hello_response::State;
@@ -46,7 +49,7 @@ pub(crate) fn read_adopt(message: peer::AdoptRequest) -> Result<Adopted, Status>
         let (node_id, member) = member.try_into().map_err(|_| bad("member"))?;
         Ok(Founder { node_id, member })
     });
-    Ok(Adopted {
+    let adopted = Adopted {
         cluster_id,
         node_id: NodeId(message.node),
         groups: message.groups,
@@ -54,7 +57,19 @@ pub(crate) fn read_adopt(message: peer::AdoptRequest) -> Result<Adopted, Status>
         started: false,
         founded: false,
         topology: None,
-    })
+    };
+    Ok(restoring(adopted, BackupId::try_from(&*message.restoring).ok()))
+}
+
+/// A backup's id in a message.
+pub(super) fn named(backup: Option<BackupId>) -> Bytes {
+    backup.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()
+}
+
+/// Every founder knows of a restore from its first moment (Y3).
+fn restoring(adopted: Adopted, restoring: Option<BackupId>) -> Adopted {
+    let topology = restoring.map(|_| Topology { restoring, ..adopted.topology() });
+    Adopted { topology, ..adopted }
 }
 
 /// What a node without a cluster does next.
@@ -163,12 +178,19 @@ pub(crate) async fn search(node: &Node) {
         let delay = node.options.founding_delay;
         let done = match next {
             Next::Found(members) if empty_since.is_some_and(|since| since.elapsed() >= delay) => {
-                found(node, members).await
+                let mut asked =
+                    heard.values().flatten().map(|it| BackupId::try_from(&*it.restoring));
+                found(node, members, node.options.restoring.or(asked.find_map(Result::ok))).await
             }
             Next::Found(_) => Err(format!(
                 "all nodes are empty; this one founds a cluster unless a member of one greets them \
                  within {delay:?}"
             )),
+            Next::Join(_) if node.options.restoring.is_some() => {
+                Err("the seeds belong to a cluster, and a restore founds a new one: start all its \
+                 nodes on empty directories"
+                    .to_owned())
+            }
             Next::Join(members) => {
                 // In turn, because any of them may be cut off from the others.
                 let Some(member) = members.get(round % members.len()) else { continue };
@@ -185,7 +207,11 @@ pub(crate) async fn search(node: &Node) {
     }
 }
 
-async fn found(node: &Node, members: Vec<(NodeId, Member)>) -> Result<(), String> {
+async fn found(
+    node: &Node,
+    members: Vec<(NodeId, Member)>,
+    backup: Option<BackupId>,
+) -> Result<(), String> {
     let (cluster_id, groups) = (ClusterId(node.world.entropy.id()), node.options.groups);
     tracing::info!(%cluster_id, members = members.len(), groups, "founding a cluster");
     let me = members.iter().find(|(_, member)| member.name == node.options.name);
@@ -198,16 +224,17 @@ async fn found(node: &Node, members: Vec<(NodeId, Member)>) -> Result<(), String
         founded: false,
         topology: None,
     };
-    node.registry.write(move |registry| registry.adopt(new)).await
+    node.registry.write(move |registry| registry.adopt(restoring(new, backup))).await
 }
 
 /// Has a founder that is still empty adopt the cluster.
 pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
     let request = peer::AdoptRequest {
-        cluster: bytes::Bytes::copy_from_slice(&adopted.cluster_id.0),
+        cluster: Bytes::copy_from_slice(&adopted.cluster_id.0),
         node: id.0,
         members: adopted.members().map(peer::Member::from).collect(),
         groups: adopted.groups,
+        restoring: named(adopted.topology().restoring),
     };
     let mut client = FoundingClient::new(peer.control.clone());
     let answer = tokio::time::timeout(HELLO_TIMEOUT, client.adopt(request)).await;

@@ -61,6 +61,9 @@ impl Founding for Greeting {
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
         let SpaceFigures { free_bytes, reserve_bytes } = node.space.figures();
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
+        let restoring =
+            node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
+        hello.restoring = founding::named(restoring);
         hello.slow_disk = node.has_slow_disk();
         hello.machine.clone_from(&node.machine);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());

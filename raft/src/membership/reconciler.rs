@@ -24,6 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use failpoints::CrashPoint;
 use futures::future::join_all;
 
+use api::backup::Restore;
 use api::cluster::{Setting, Settings};
 use api::limits::{ROWS_PER_STEP, SHARDS};
 use api::service::Failure;
@@ -88,8 +89,17 @@ impl Reconciler {
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(false);
         }
+        // Restores and clusters without groups need the newest level, so every founder's answer.
+        let restoring = self.cluster.topology().restoring;
+        let nodes = self.cluster.outdated(LEVEL);
+        if (restoring.is_some() || self.adopted.groups == 0) && !nodes.is_empty() {
+            return Err(Failure::UpgradePending { nodes });
+        }
         // First, or a crash in between would leave a cluster that looks like an older release's.
         self.set_first_settings().await?;
+        if let Some(backup) = restoring {
+            self.tell_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
+        }
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
         let operation = MetaOperation::Found {
             cluster: self.adopted.cluster_id,

@@ -27,6 +27,10 @@ impl Claim {
         let identity = Identity::load_or_create(&options.data, &options.name, || {
             api::Incarnation(entropy.id())
         })?;
+        let restoring = identity.adopted.as_ref().map(|adopted| adopted.topology().restoring);
+        if options.restoring.is_some() && restoring.is_some_and(|it| it != options.restoring) {
+            return Err(StartError::Occupied(options.data));
+        }
         let generations = Generations::load(&options.data, entropy.number())?;
         Ok(Self { options, identity, generations, lock })
     }
@@ -41,6 +45,13 @@ pub enum StartError {
     /// The directory is not ours.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// A backup was to go into a directory that has a cluster.
+    #[error(
+        "data directory {} belongs to a cluster that does not wait for this backup; a restore \
+         founds a new one, on empty directories",
+        .0.display()
+    )]
+    Occupied(std::path::PathBuf),
     /// The disk does not work.
     #[error(transparent)]
     Fault(#[from] Fault),

@@ -73,6 +73,7 @@ impl Group {
 
     /// Puts a step into the log, and waits until it is applied.
     pub(crate) async fn propose(&self, content: Content) -> Result<Answers, Refusal> {
+        let _under_way = self.proposals.read().await;
         let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
         drop(content);
         self.handle.propose(self.gid, payload, Arc::clone(&self.commits)).await

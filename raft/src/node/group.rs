@@ -8,7 +8,7 @@ use bytes::Bytes;
 use failpoints::InjectedBug;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 use api::meter::{Counter, Durations};
@@ -91,6 +91,8 @@ pub struct Group {
     pub(crate) heard: Arc<Mutex<Option<Instant>>>,
     /// What its leader knows of the shards that it sends away.
     pub(crate) outbound: Arc<Outbound>,
+    /// Each proposal holds it for reading until it is applied; the cut of a backup, for writing.
+    pub(crate) proposals: Arc<RwLock<()>>,
     /// The way to its leader.
     path: Arc<Path>,
     /// Its log, for figures.
@@ -129,6 +131,7 @@ impl Group {
             space,
             confirmations,
             outbound: Arc::default(),
+            proposals: Arc::default(),
             forwarded: Counter::default(),
             commits: Arc::clone(&commits),
         });
@@ -152,6 +155,7 @@ impl Group {
             commits,
             heard: Arc::default(),
             outbound: Arc::clone(&path.outbound),
+            proposals: Arc::clone(&path.proposals),
             path,
             log,
             snapshot_at_bytes,
@@ -348,6 +352,7 @@ struct Path {
     space: Arc<Space>,
     confirmations: Arc<Confirmations>,
     outbound: Arc<Outbound>,
+    proposals: Arc<RwLock<()>>,
     /// Commands sent on to the leader.
     forwarded: Counter,
     commits: Arc<Durations>,
@@ -414,7 +419,9 @@ impl Propose for Path {
                 let content = Content::Commands(commands);
                 let payload = Payload::encode(self.stamp_ms(0), &content);
                 let (handle, commits) = (self.handle.clone(), Arc::clone(&self.commits));
+                let proposals = Arc::clone(&self.proposals);
                 Box::pin(async move {
+                    let _under_way = proposals.read().await;
                     Ok(refused.among(handle.propose(group, payload, commits).await?.0))
                 })
             }

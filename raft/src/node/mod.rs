@@ -34,6 +34,7 @@ use tokio::sync::{Semaphore, SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use api::backup::BackupId;
 use api::cluster::Settings;
 use api::figures::ScrubFigures;
 use api::limits::SCANS_MAX;
@@ -43,6 +44,7 @@ use api::topology::State;
 use api::{GroupId, Refusal};
 use disk::{DirectoryLock, Fault};
 
+use crate::backup::spool::Spools;
 use crate::campaign::handover;
 use crate::membership::registry::Registry;
 use crate::membership::view::Cluster;
@@ -73,6 +75,10 @@ pub struct Options {
     pub settings: Settings,
     /// How long it listens for members of a cluster before it founds one, or starts alone.
     pub founding_delay: Duration,
+    /// The backup that the cluster is to be founded from. This node has its file.
+    pub restoring: Option<BackupId>,
+    /// It takes no replicas of data groups.
+    pub controller: bool,
     /// Timers of elections and heartbeats.
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.
@@ -141,6 +147,7 @@ pub struct Node {
     /// When its disk was last found much slower than those of the others.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) rights: Upkeep,
+    pub(crate) spools: Spools,
     asked: Arc<Asked>,
     scrubbed: Mutex<ScrubFigures>,
     pub(crate) switchboard: Arc<Switchboard>,
@@ -181,6 +188,7 @@ impl Node {
             sizes: Mutex::default(),
             slow_at: Mutex::default(),
             rights: Upkeep::default(),
+            spools: Spools::default(),
             asked: Arc::default(),
             scrubbed: Mutex::default(),
             switchboard: Arc::default(),
@@ -198,7 +206,7 @@ impl Node {
 
     /// The cluster, or why this node serves none.
     pub fn cluster(&self) -> Result<Arc<Cluster>, Refusal> {
-        if let Some(reason) = self.farewell() {
+        if let Some(reason) = self.hindrance() {
             return Err(Refusal::NotReady { reason });
         }
         if self.stop.is_cancelled() {
@@ -214,14 +222,20 @@ impl Node {
         let cluster = self.member.wait().await;
         let mut views = cluster.subscribe();
         drop(views.wait_for(|view| view.topology.state(cluster.me) == Some(State::Removed)).await);
-        self.farewell().unwrap_or_default()
+        self.hindrance().unwrap_or_default()
     }
 
-    /// Why it serves no more, if its id ends.
-    fn farewell(&self) -> Option<String> {
+    /// Why a member does not serve: a backup is going in (Y3), or its id ends.
+    fn hindrance(&self) -> Option<String> {
         let cluster = self.member.get()?;
-        let verb = match cluster.topology().state(cluster.me)? {
-            State::Active | State::Draining => return None,
+        let topology = cluster.topology();
+        let verb = match topology.state(cluster.me)? {
+            State::Active | State::Draining => {
+                return Some(format!(
+                    "backup {} is being restored; if `rdb restore` has ended, run it again",
+                    topology.restoring?
+                ));
+            }
             State::Leaving => "is being removed",
             State::Removed => "was removed",
         };
@@ -259,9 +273,9 @@ impl Node {
     #[must_use]
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
-        let farewell = self.farewell();
-        let has_cluster = self.switchboard.cluster().is_some() && farewell.is_none();
-        let reason = farewell.unwrap_or_else(|| self.reason.borrow().clone());
+        let hindrance = self.hindrance();
+        let has_cluster = self.switchboard.cluster().is_some() && hindrance.is_none();
+        let reason = hindrance.unwrap_or_else(|| self.reason.borrow().clone());
         let behind = self.behind.lock();
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())

@@ -20,7 +20,7 @@ use crate::node::group::Group;
 use crate::node::{Fatal, Node, opening, scrubber, sizes};
 use crate::placement::driver::Driver;
 use crate::placement::keeper::Keeper;
-use crate::placement::{leaders, overview, planner};
+use crate::placement::{controller, leaders, overview, planner};
 use crate::request::remote;
 use crate::request::router::Router;
 use crate::rights;
@@ -114,8 +114,16 @@ impl Node {
                 let initialize = opening::initialize(group, cluster, adopted);
                 let driver = Box::pin(Driver { router, cluster, group }.run());
                 let mover = Mover { router, cluster, group }.run();
+                let duties = async {
+                    // A restore gives the data groups their shards by itself.
+                    let is_open = |view: &Arc<View>| view.topology.restoring.is_none();
+                    if group.gid != GroupId::META {
+                        drop(cluster.subscribe().wait_for(is_open).await);
+                    }
+                    tokio::join!(biased; reconciler.run(), mover);
+                };
                 let catch_up = node.catch_up(cluster, group, adopted);
-                tokio::join!(biased; initialize, reconciler.run(), driver, mover, catch_up);
+                tokio::join!(biased; initialize, duties, driver, catch_up);
             }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
@@ -158,7 +166,8 @@ impl Node {
         };
         let planner = planner::run(&router, &cluster);
         let rights = Box::pin(rights::run(&router, &cluster));
-        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), rights);
+        let controller = Box::pin(controller::run(&router, &cluster));
+        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), rights, controller);
     }
 
     /// Feeds the view from the meta group.

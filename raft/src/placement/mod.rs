@@ -12,6 +12,7 @@
 //! `leaders` spreads the leaders over the machines.
 //! `orders` are what operators ask for, and `overview` is what they see.
 
+pub(crate) mod controller;
 pub(crate) mod driver;
 pub(crate) mod health;
 pub(crate) mod keeper;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use api::cluster::{Order, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, Failure};
-use api::topology::{Change, NODES_LEVEL, State, Topology, VOTERS_MIN};
+use api::topology::{Change, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
 use super::health::Health;
@@ -33,6 +33,10 @@ impl Router {
         let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
         let (change, node) = match order {
             Order::Drain(name) => mark(&topology, name, State::Draining)?,
+            Order::Shrink(name) => {
+                let node = named(&topology, name)?;
+                (Change::Shrink(node), Some(node))
+            }
             Order::Undrain(name) => mark(&topology, name, State::Active)?,
             Order::Remove(name) => mark(&topology, name, State::Leaving)?,
             Order::Set(settings) => {
@@ -43,7 +47,8 @@ impl Router {
             _ => return Box::pin(self.reshard(&cluster, call, order, dry_run)).await,
         };
         let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-        let mut nodes = cluster.outdated(NODES_LEVEL);
+        let level = if matches!(order, Order::Shrink(_)) { LEVEL } else { NODES_LEVEL };
+        let mut nodes = cluster.outdated(level);
         if matches!(order, Order::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
             nodes.retain(|other| *other != name);
         }
@@ -54,6 +59,9 @@ impl Router {
         let steps = overview::steps(&topology, &future);
         let mut version = topology.version;
         if !dry_run {
+            if level == LEVEL {
+                self.raise_level(&cluster, call.timeout).await?;
+            }
             let (outcome, _) =
                 self.meta_write(&cluster, call, MetaOperation::Change(change)).await?;
             judge(outcome.verdict, &name)?;
@@ -89,11 +97,15 @@ fn mark(
     name: &str,
     state: State,
 ) -> Result<(Change, Option<NodeId>), Failure> {
-    let (node, _) = topology.named(name).ok_or_else(|| {
+    let node = named(topology, name)?;
+    Ok((Change::Mark { node, state }, Some(node)))
+}
+
+fn named(topology: &Topology, name: &str) -> Result<NodeId, Failure> {
+    topology.named(name).map(|(id, _)| id).ok_or_else(|| {
         let nodes = topology.members().map(|(_, member)| member.name.clone()).collect();
         Failure::NoSuchNode { name: name.to_owned(), nodes }
-    })?;
-    Ok((Change::Mark { node, state }, Some(node)))
+    })
 }
 
 fn check(setting: Setting) -> Result<(), Failure> {
@@ -118,7 +130,11 @@ pub(super) fn try_out(
     let before = topology.clone();
     judge(topology.apply(change), name)?;
     let future = policy::forecast(topology, health);
-    let Change::Mark { node, state } = *change else { return Ok(future) };
+    let (node, state) = match *change {
+        Change::Mark { node, state } => (node, state),
+        Change::Shrink(node) => (node, State::Draining),
+        _ => return Ok(future),
+    };
     if state == State::Active || before.state(node) >= Some(state) {
         return Ok(future);
     }

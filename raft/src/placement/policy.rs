@@ -4,7 +4,7 @@
 //! The largest odd number of them vote. A replica moves if its node goes or is dead, or to spread
 //! replicas: first each group's over the machines, then all over the nodes until those differ by
 //! at most one. It votes until its replacement has caught up. The meta group is on every node,
-//! and has `cluster.replicas` voters too.
+//! and has `cluster.replicas` voters too. A controller holds no other group.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,9 @@ const ROOM_FACTOR: u64 = 2;
 /// Far more rounds than a forecast takes.
 const ROUNDS_MAX: usize = 64;
 
+/// Stands for any data group: all may be on the same nodes.
+const DATA: GroupId = GroupId(1);
+
 /// How many replicas of data groups each node has or is about to have.
 type Loads = BTreeMap<NodeId, usize>;
 
@@ -34,15 +37,16 @@ fn loads(topology: &Topology) -> Loads {
 /// The nodes that a group counts for. Of too many replicas, learners are about to go.
 fn loaded(topology: &Topology, placement: &Placement) -> impl Iterator<Item = NodeId> {
     let holders = || placement.nodes(|phase| phase <= Phase::Ready);
-    let too_many = size(topology, placement.size).is_some_and(|size| holders().count() > size);
+    let too_many =
+        size(topology, DATA, placement.size).is_some_and(|size| holders().count() > size);
     holders().filter(move |id| {
         !too_many || placement.voters.contains(id) || placement.phase(*id) < Some(Phase::Ready)
     })
 }
 
 /// How many replicas a group shall have; `None`: as many as it has.
-fn size(topology: &Topology, own: Option<usize>) -> Option<usize> {
-    Some(own.or(topology.settings.replicas)?.min(topology.active().count()))
+fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize> {
+    Some(own.or(topology.settings.replicas)?.min(topology.hosts(group).count()))
 }
 
 /// The next step of some group. The meta group comes last: its voters follow the data.
@@ -69,7 +73,7 @@ fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
         return None;
     }
     let &Choice { topology, health, loads, .. } = choices.first()?;
-    let nodes = Vec::from_iter(topology.active().filter(|id| health.answers(*id)).map(|id| {
+    let nodes = Vec::from_iter(topology.hosts(DATA).filter(|id| health.answers(*id)).map(|id| {
         let machine = topology.active().find(|first| health.beside(id, [*first]) > 0);
         (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
     }));
@@ -97,8 +101,8 @@ pub(crate) fn founders(
     health: &Health,
     own_size: Option<usize>,
 ) -> Option<BTreeSet<NodeId>> {
-    let (loads, nodes) = (loads(topology), Vec::from_iter(topology.active()));
-    let count = odd(size(topology, own_size).unwrap_or(nodes.len()));
+    let (loads, nodes) = (loads(topology), Vec::from_iter(topology.hosts(DATA)));
+    let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
     let is_fit = |id| health.room.get(&id).is_some_and(|room| *room > 0);
     let rank = |id, beside| (health.dead.contains(&id), !is_fit(id), beside, loads.get(&id));
     let voters = BTreeSet::from_iter(health.choose(nodes, count, rank));
@@ -210,7 +214,7 @@ impl<'a> Choice<'a> {
             loads,
             group,
             placement,
-            size: size(topology, placement.size)?,
+            size: size(topology, group, placement.size)?,
         })
     }
 
@@ -240,7 +244,7 @@ impl<'a> Choice<'a> {
         let Self { topology, health, placement, .. } = *self;
         let is_sound = |id| {
             placement.phase(id) == Some(Phase::Ready)
-                && topology.state(id) == Some(State::Active)
+                && topology.may_host(id, self.group)
                 && health.answers(id)
         };
         self.group != GroupId::META
@@ -274,7 +278,7 @@ impl<'a> Choice<'a> {
     fn best_for_data(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
         let fit =
-            Vec::from_iter(topology.active().filter(|id| self.holds(*id) || self.can_take(*id)));
+            Vec::from_iter(topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)));
         health.choose(fit, self.size, |id, beside| {
             let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
             let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));

@@ -16,22 +16,12 @@
 //! * U4: no attempt begins after the request's time, however long this node stood
 //!   still; one that began earlier carries an issue time that shows its age.
 
+mod calls;
+
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use api::cluster::{Map, Moves, Order, Plan};
-use api::figures::Figures;
-use api::rights::audit::Record;
-use api::rights::{self, Changed, Enforcement, Rights, TokenId};
-use api::service::{
-    Call, Consistency, Failure, Found, Get, Page, Ran, Route, Scan, Service, Write, Written,
-};
-use api::snapshot::Noted;
-use api::status::Status;
-use api::{
-    CollectionId, Command, GroupId, MetaCommand, MetaOperation, Outcome, Refusal, ShardId, Verdict,
-};
+use api::service::{Call, Consistency, Failure, Found, Get, Route, Write, Written};
+use api::{CollectionId, Command, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
 use state::MetaView;
 use state::read::ReadRejection;
 
@@ -345,137 +335,6 @@ impl Router {
                 _ => attempts.pause(&place.group).await?,
             }
         }
-    }
-}
-
-impl Service for Router {
-    async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
-        let cluster = self.node.cluster()?;
-        let mut attempts = self.attempts(call);
-        if write.operation.level() > 0 {
-            Box::pin(self.raise_level(&cluster, attempts.left())).await?;
-        }
-        self.run(&cluster, &write, &mut attempts).await
-    }
-
-    async fn get(&self, call: Call, get: Get) -> Result<Found, Failure> {
-        let cluster = self.node.cluster()?;
-        self.read_row(&cluster, &get, &mut self.attempts(call)).await
-    }
-
-    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Failure> {
-        let cluster = self.node.cluster()?;
-        let mut attempts = self.attempts(call);
-        loop {
-            let stale = scan.consistency == Consistency::Stale;
-            let collection = if stale {
-                cluster.meta()?.active(&scan.collection)
-            } else {
-                self.collection(&cluster, &scan.collection, false, &mut attempts).await?
-            };
-            let Some(collection) = collection else { return Ok(Page::default()) };
-            if scan.range.is_by_value() {
-                self.index_values(&cluster, &scan.collection, collection, &mut attempts).await?;
-            }
-            if let Some(page) = self.page(&cluster, collection, &scan, &mut attempts).await? {
-                return Ok(page);
-            }
-            attempts.pause(&cluster.access(GroupId::META)?).await?;
-        }
-    }
-
-    async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
-        let cluster = self.node.cluster()?;
-        let operation = MetaOperation::CreateCollection { name };
-        let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
-        match outcome.verdict {
-            Verdict::TooLarge => Err(too_many_collections()),
-            _ => Ok(Ran { replay }),
-        }
-    }
-
-    async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
-        let cluster = self.node.cluster()?;
-        let (started, timeout) = (Instant::now(), call.timeout);
-        let operation = MetaOperation::BeginDrop { name };
-        let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
-        if outcome.verdict == Verdict::NotFound {
-            return Ok(Ran { replay });
-        }
-        // From here on the drop goes on whatever happens to this request.
-        let dropping = collection_of(&outcome);
-        let unknown = || Refusal::Unknown { group: GroupId::META, waited: started.elapsed() };
-        let left = timeout.saturating_sub(started.elapsed());
-        let mut attempts = self.attempts(Call::within(left));
-        // This node may not have seen the drop begin yet.
-        let meta = &cluster.access(GroupId::META)?;
-        self.linearize(meta, &mut attempts).await.map_err(|_| unknown())?;
-        let meta = cluster.group(GroupId::META).map_err(|_| unknown())?;
-        let mut views = meta.store.meta().ok_or_else(unknown)?;
-        let gone = views.wait_for(|view| !view.is_collection_dropping(dropping));
-        let gone = tokio::time::timeout(attempts.left(), gone);
-        tokio::select! {
-            biased;
-            gone = gone => match gone {
-                Ok(Ok(_)) => Ok(Ran { replay }),
-                Ok(Err(_)) | Err(_) => Err(unknown().into()),
-            },
-            () = meta.stopped() => Err(unknown().into()),
-        }
-    }
-
-    async fn list_collections(&self, call: Call) -> Result<Vec<String>, Failure> {
-        let cluster = self.node.cluster()?;
-        let view = self.fresh_meta_view(&cluster, &mut self.attempts(call)).await?;
-        Ok(view.collection_names())
-    }
-
-    async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
-        self.take_order(call, &order, dry_run).await
-    }
-
-    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
-        self.read_map(call, number).await
-    }
-
-    async fn moves(&self, call: Call) -> Result<Moves, Failure> {
-        self.read_moves(call).await
-    }
-
-    async fn change_rights(&self, call: Call, change: rights::Change) -> Result<Changed, Failure> {
-        self.order_rights(call, change).await
-    }
-
-    async fn rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
-        self.read_rights(call).await
-    }
-
-    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
-        self.read_audit(call, after).await
-    }
-
-    fn enforcement(&self) -> Enforcement {
-        self.node.enforcement()
-    }
-
-    fn note_use(&self, token: TokenId) {
-        self.node.rights.note_use(token);
-    }
-
-    fn ask_snapshots(&self) -> Result<Noted, Failure> {
-        Ok(self.node.ask_snapshots()?)
-    }
-
-    fn status(&self) -> Status {
-        self.node.status()
-    }
-
-    fn readiness(&self) -> Vec<api::service::Check> {
-        self.node.readiness()
-    }
-
-    fn figures(&self) -> Figures {
-        self.node.figures()
     }
 }
 

@@ -43,16 +43,21 @@ pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Refus
     if !is_added || !group.look(state::View::known_shards)?.is_empty() {
         return Ok(());
     }
-    let live = meta.collections.values().filter(|collection| !collection.dropping);
-    let live = BTreeMap::from_iter(live.map(|collection| (collection.id.0, collection.indexed)));
-    let (config, watermark, end) = (meta.config, meta.sharding.watermark, meta.next_collection.0);
-    // At least one entry, for the watermark.
-    for first in (1..=end).step_by(ROWS_PER_STEP as usize) {
-        let ids = (first..end).take(ROWS_PER_STEP as usize);
-        let collections = ids.map(|id| live.get(&id).copied()).collect();
-        let prepare = Prepare { config, watermark, first: CollectionId(first), collections };
-        group.propose(Content::Prepare(prepare)).await?;
+    for prepare in preparations(meta) {
+        group.propose(prepare).await?;
     }
     CrashPoint::GroupPrepared.reached();
     Ok(())
+}
+
+/// The entries that tell a group of all collections so far. At least one, for the watermark.
+pub(crate) fn preparations(meta: &MetaState) -> impl Iterator<Item = Content> {
+    let live = meta.collections.values().filter(|collection| !collection.dropping);
+    let live = BTreeMap::from_iter(live.map(|collection| (collection.id.0, collection.indexed)));
+    let (config, watermark, end) = (meta.config, meta.sharding.watermark, meta.next_collection.0);
+    (1..=end).step_by(ROWS_PER_STEP as usize).map(move |first| {
+        let ids = (first..end).take(ROWS_PER_STEP as usize);
+        let collections = ids.map(|id| live.get(&id).copied()).collect();
+        Content::Prepare(Prepare { config, watermark, first: CollectionId(first), collections })
+    })
 }

@@ -45,7 +45,9 @@ impl Router {
         if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
             can_close(&meta.topology, &health)?;
         }
-        if !dry_run {
+        // A group that this view does not have is not worth an entry.
+        let is_void = matches!(order, Order::Pin { .. }) && outcome.verdict == Verdict::NotFound;
+        if !dry_run && !is_void {
             if raise == Verdict::Done {
                 let call = Call::within(left());
                 self.meta_write(cluster, call, MetaOperation::Change(Change::RaiseToReshard))

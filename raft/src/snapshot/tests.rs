@@ -104,6 +104,8 @@ impl Stand {
             groups: 1,
             settings: api::cluster::Settings::default(),
             founding_delay: Duration::ZERO,
+            restoring: None,
+            controller: false,
             timers: TIMERS,
             storage: STORAGE,
         };

@@ -347,6 +347,7 @@ fn adopted() -> Adopted {
 #[test]
 fn fuzz_invitations() {
     let write = |adopted: &Adopted| peer::AdoptRequest {
+        restoring: Bytes::new(),
         cluster: Bytes::copy_from_slice(&adopted.cluster_id.0),
         node: adopted.node_id.0,
         members: adopted.members().map(peer::Member::from).collect(),

@@ -17,6 +17,7 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 use api::throttle::Throttle;
+use api::wire::peer::backup_server::BackupServer;
 use api::wire::peer::campaign_server::CampaignServer;
 use api::wire::peer::founding_server::FoundingServer;
 use api::wire::peer::replication_server::ReplicationServer;
@@ -24,6 +25,7 @@ use api::wire::peer::request_server::RequestServer;
 use api::wire::peer::sharding_server::ShardingServer;
 use api::wire::peer::snapshot_server::SnapshotServer;
 
+use crate::backup::Backing;
 use crate::campaign::Campaigning;
 use crate::membership::hello::Greeting;
 use crate::replication::Replicating;
@@ -62,6 +64,8 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let exporting = ShardingServer::new(Exporting(Arc::clone(&node)));
+    let backing =
+        BackupServer::new(Backing(Arc::clone(&node))).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let requesting = RequestServer::new(Requesting(node))
         .max_decoding_message_size(READ_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -79,6 +83,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
         .add_service(replicating)
         .add_service(requesting)
         .add_service(exporting)
+        .add_service(backing)
         .add_service(transferring)
         .add_service(FoundingServer::new(Greeting { router, log: Throttle::default() }))
         .serve_with_incoming_shutdown(

@@ -198,7 +198,7 @@ fn answer(operation: &Operation, written: Written) -> Routed<kv::WriteResponse> 
     Ok((kv::WriteResponse { result, version, value, value_left_out, replay }, route))
 }
 
-fn key(key: Bytes) -> Result<Bytes, Refused> {
+pub(crate) fn key(key: Bytes) -> Result<Bytes, Refused> {
     if key.is_empty() {
         return Err(Refused::bad_request("key is missing or empty: give the row's key"));
     }
@@ -207,10 +207,6 @@ fn key(key: Bytes) -> Result<Bytes, Refused> {
 }
 
 fn value(value: Bytes, most: usize) -> Result<Bytes, Refused> {
-    if value.is_empty() {
-        let text = "value is missing or empty: give a value of at least one byte";
-        return Err(Refused::bad_request(text));
-    }
     bounds::value(value.len(), most, "value")?;
     Ok(value)
 }

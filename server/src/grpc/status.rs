@@ -55,8 +55,10 @@ pub(super) fn message(refused: Refused) -> kv::Refused {
 
 /// Clients that retry by themselves do so after `UNAVAILABLE`; never say it of what may
 /// have taken effect, or of what waits for an operator.
-fn code(refused: &Refused) -> Code {
+pub(crate) fn code(refused: &Refused) -> Code {
     match refused.status {
+        StatusCode::NOT_FOUND => Code::NotFound,
+        StatusCode::METHOD_NOT_ALLOWED => Code::Unimplemented,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
         StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => Code::FailedPrecondition,
         StatusCode::UNAUTHORIZED => Code::Unauthenticated,

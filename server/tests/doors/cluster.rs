@@ -84,7 +84,7 @@ async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
         (MOVE, r#"{"shards":"1"}"#, 400),
         ("POST /v1/shards/unpin", r#"{"shards":"1","to":2}"#, 400),
         ("GET /v1/leaders/balance", "", 405),
-        ("GET /v1/map?number=-1", "", 400),
+        ("GET /v1/map?number=-2", "", 400),
         ("GET /v1/moves?number=1", "", 400),
     ] {
         let answer = ask(&node, line, body, &[]).await;

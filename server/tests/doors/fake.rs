@@ -266,7 +266,10 @@ impl Service for Fake {
         let after = self.mishap(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &order {
-            Order::Drain(name) | Order::Undrain(name) | Order::Remove(name) => {
+            Order::Drain(name)
+            | Order::Shrink(name)
+            | Order::Undrain(name)
+            | Order::Remove(name) => {
                 let absent = Failure::NoSuchNode { name: name.clone(), nodes: vec![] };
                 Some(overview.node(name).ok_or(absent)?.node_id)
             }
@@ -320,6 +323,23 @@ impl Service for Fake {
     async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
         self.mishap(call).await?;
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
+    }
+
+    async fn cut(&self, _: Call) -> Result<api::backup::Cut, Failure> {
+        Err(Failure::NoGroups)
+    }
+
+    async fn frames(
+        &self,
+        _: api::backup::BackupId,
+        _: api::backup::Spool,
+        _: u64,
+    ) -> Result<Bytes, Failure> {
+        Err(Failure::NoGroups)
+    }
+
+    fn has_groups(&self) -> bool {
+        true
     }
 
     fn enforcement(&self) -> Enforcement {

@@ -30,7 +30,7 @@ async fn status_and_limits_are_json() {
 #[tokio::test]
 async fn unknown_paths_and_methods_are_said_to_be() {
     let node = start().await;
-    for path in ["/", "/commands", "/command/", "/v1", "/..%2f", "/%00"] {
+    for path in ["/commands", "/command/", "/v1", "/..%2f", "/%00"] {
         assert_eq!(node.get(path).await.status, 404, "{path}");
     }
     let answer = node.http.post(node.url("/livez")).send().await.unwrap();

@@ -45,6 +45,10 @@ pub(crate) struct Filling {
 }
 
 impl Filling {
+    pub(super) fn new(part: Part, shards: ShardSet, bytes_max: usize) -> Self {
+        Self { part, shards, bytes_left: bytes_max.max(1) }
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.bytes_left == 0 || self.part.rows.len() == PART_ITEMS_MAX
     }
@@ -74,7 +78,7 @@ impl View {
         let Some(side) = side else { return Ok(None) };
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
         let part = Part { next, time_ms: self.group_time_ms()?, ..Part::default() };
-        let mut filling = Filling { part, shards: side.shards, bytes_left: bytes_max.max(1) };
+        let mut filling = Filling::new(part, side.shards, bytes_max);
         let behind = if !self.export_rows(&mut filling)? {
             None
         } else if self.export_requests(&mut filling)? {
@@ -88,7 +92,7 @@ impl View {
     }
 
     /// Returns whether none is left.
-    fn export_rows(&self, filling: &mut Filling) -> Result<bool, Fault> {
+    pub(super) fn export_rows(&self, filling: &mut Filling) -> Result<bool, Fault> {
         let last = filling.part.next.row.clone();
         for shard in filling.shards.iter() {
             let (first, past) = (shard.0.to_be_bytes(), (shard.0 + 1).to_be_bytes());
@@ -152,7 +156,7 @@ impl View {
         Ok(0)
     }
 
-    fn end(&self, shards: ShardSet) -> Result<End, Fault> {
+    pub(super) fn end(&self, shards: ShardSet) -> Result<End, Fault> {
         let Self { tables, txn, .. } = self;
         let sequence =
             |shard| Ok((shard, Shard::read(tables, txn, shard)?.unwrap_or_default().sequence));

@@ -15,6 +15,7 @@
 //! * `sweep`: how the rows of dropped collections go away.
 //! * `indexing`: how rows get into the value index.
 //! * [`moves`], [`export`], `import`: how shards go to another group.
+//! * [`backup`]: all of some shards, in the same parts.
 //! * `lifecycle`: the first entry of an added group, and the last of a closed one.
 //! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their bytes.
 //! * [`verify`]: whether the tables agree with each other.
@@ -25,6 +26,7 @@
 //! K4 (value index) in `index`, D1-D3 (exactly once) in `dedup`, X1 (group time)
 //! in `time`.
 
+pub mod backup;
 pub(crate) mod batch;
 pub mod counts;
 pub(crate) mod decision;

@@ -11,8 +11,8 @@ use api::{
     ShardId, ShardSet, Verdict, reshard, rights, topology,
 };
 
-use super::history;
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
+use super::{history, restore};
 
 /// What a command came to, and what it changed.
 pub(super) struct Step {
@@ -59,7 +59,8 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::IndexValues { .. }
         | MetaOperation::Change(_)
         | MetaOperation::Reshard(_)
-        | MetaOperation::Rights(_) => false,
+        | MetaOperation::Rights(_)
+        | MetaOperation::Restore(_) => false,
     }
 }
 
@@ -78,6 +79,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
         MetaOperation::Rights(change) => change_rights(state, change, now_ms),
+        MetaOperation::Restore(step) => restore::run(state, step),
         MetaOperation::Reshard(change) => {
             let before = state.clone();
             Step { outcome: state.reshard(change, now_ms), changes: changes(&before, state) }
@@ -148,13 +150,20 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
         None => {}
     }
     let Founding { shards, groups, .. } = founding;
-    if shards != SHARDS || !(1..=GROUPS_MAX).contains(&groups) || founding.cluster == NO_CLUSTER {
+    // Without groups, only a cluster that can add one is of use.
+    let groups_min = u32::from(state.topology.level < reshard::LEVEL);
+    if shards != SHARDS
+        || !(groups_min..=GROUPS_MAX).contains(&groups)
+        || founding.cluster == NO_CLUSTER
+    {
         return unchanged(Verdict::Mismatch, 0);
     }
     advance(state);
     let epoch = Epoch(state.config.0);
-    let owner =
-        |id| ShardOwner { group: Some(api::shard::founding_owner(ShardId(id), groups)), epoch };
+    let owner = |id| ShardOwner {
+        group: (groups > 0).then(|| api::shard::founding_owner(ShardId(id), groups)),
+        epoch,
+    };
     state.founding = Some(founding);
     // Settings may have come before.
     let topology = Arc::unwrap_or_clone(std::mem::take(&mut state.topology));

@@ -88,12 +88,12 @@ pub(super) fn record(
 }
 
 impl View {
-    /// The meta group's configuration with this number, or the latest. Reads every later change.
+    /// The configuration with this number, or else the latest. Reads every later change.
     pub fn map(&self, number: Option<u64>) -> Result<Result<Map, Failure>, Fault> {
         let (state, path) = (rows::load(&self.tables, &self.txn)?, self.path());
         let (oldest, latest) = (state.sharding.forgotten.max(1), state.config.0);
-        let number = number.unwrap_or(latest);
-        if !(oldest..=latest).contains(&number) {
+        let number = number.unwrap_or(latest).min(latest);
+        if number < oldest {
             return Ok(Err(Failure::NoSuchMap { number, oldest, latest }));
         }
         let (mut groups, after) = (groups(&state), key(number));

@@ -21,6 +21,7 @@ mod apply;
 mod audit;
 mod history;
 mod reshard;
+mod restore;
 mod rows;
 pub mod sharding;
 mod state;

@@ -80,6 +80,10 @@ impl Gate {
         found.map(|(_, rows)| rows.clone())
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(*self.state.lock(), State::Open(_))
+    }
+
     /// The environment. It cannot close while the caller keeps it.
     pub(crate) fn environment(&self) -> Result<Environment, Fault> {
         let mut state = self.state.lock();

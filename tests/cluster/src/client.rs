@@ -90,6 +90,22 @@ impl Client {
         Self { http, base: base.trim_end_matches('/').into() }
     }
 
+    /// Asks the node at `base` without TLS.
+    ///
+    /// # Panics
+    ///
+    /// Never.
+    #[must_use]
+    pub fn plain(base: &str, protocol: Protocol) -> Self {
+        install_crypto();
+        let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(TIMEOUT);
+        let builder = match protocol {
+            Protocol::Http1 => builder.http1_only(),
+            Protocol::Http2 => builder.http2_prior_knowledge(),
+        };
+        Self { http: builder.build().expect("the settings are constants"), base: base.into() }
+    }
+
     /// Sends a command.
     pub async fn send(&self, command: &Command) -> Reply {
         self.send_within(command, TIMEOUT).await
@@ -183,6 +199,7 @@ impl Client {
         };
         let post = |path: &str| self.http.post(self.url(path));
         match order {
+            Order::Shrink(name) => post(&format!("/v1/nodes/{name}/drain?shrink=true")),
             Order::Drain(name) => post(&format!("/v1/nodes/{name}/drain")),
             Order::Undrain(name) => post(&format!("/v1/nodes/{name}/undrain")),
             Order::Remove(name) => self.http.delete(self.url(&format!("/v1/nodes/{name}"))),

@@ -20,6 +20,7 @@ use crate::client::{Client, Protocol};
 use crate::deadline::{until, until_blocking};
 use crate::node::{Described, Node};
 use crate::process;
+use crate::shell::{self, Ran};
 use crate::slot::Slot;
 
 use members::{holds, leader_of};
@@ -95,7 +96,8 @@ impl Cluster {
         let is_elastic = binary::has_setting(&cluster.binary(), "replace_after");
         let replicas = cluster.options.replicas.filter(|_| is_elastic);
         cluster.options.settings.extend(replicas.map(|n| format!("cluster.replicas={n}")));
-        cluster.resume(&[]).await;
+        let founding = cluster.options.founding.clone();
+        cluster.resume(&Vec::from_iter(founding.iter().map(String::as_str))).await;
         if is_elastic {
             cluster.wait_at_rest().await;
         }
@@ -250,6 +252,29 @@ impl Cluster {
     pub fn operator(&self) -> client::Client {
         let read = |file| fs::read(self.ca.with_file_name(file)).expect("read the certificate");
         self.builder().identity_pem(read("admin.crt"), read("admin.key")).build().expect("a client")
+    }
+
+    /// Runs a line of the shell in [`Self::root`], whose `rdbctl` asks the running nodes.
+    #[must_use]
+    pub fn shell(&self, line: &str) -> Ran {
+        Ran::of(&mut self.shell_for(line))
+    }
+
+    /// The same, while the caller's other futures go on.
+    ///
+    /// # Panics
+    ///
+    /// If the shell cannot be started.
+    pub async fn shell_beside(&self, line: &str) -> Ran {
+        let mut shell = self.shell_for(line);
+        tokio::task::spawn_blocking(move || Ran::of(&mut shell)).await.expect("start a shell")
+    }
+
+    fn shell_for(&self, line: &str) -> Command {
+        let bases = Vec::from_iter(self.running().map(|node| node.client.base())).join(",");
+        let mut shell = shell::command(self.root(), line);
+        shell.env("RDBCTL_ENDPOINTS", bases).env("RDBCTL_CACERT", &self.ca);
+        shell
     }
 
     fn builder(&self) -> client::Builder {

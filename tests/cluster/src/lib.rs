@@ -24,7 +24,8 @@
 //! * [`disk`] and [`halt`] notice when the machine itself stands still; [`connections`]
 //!   reads what its kernel knows of one.
 //! * [`program`] is how a program among these ends: with all that it started.
-//! * [`readme`] runs what the README tells its readers to paste.
+//! * [`legacy`] runs the command lines of the manuals of dkv and Ravel.
+//! * [`readme`] runs what the README tells its readers to paste, [`shell`] any other line.
 //! * [`stock`] are callers with somebody else's gRPC library.
 //! * [`workload`] keeps a cluster busy and fills a ledger; [`bulk`] loads rows.
 //!
@@ -59,6 +60,7 @@ pub mod frames;
 pub mod halt;
 pub mod hello;
 pub mod ledger;
+pub mod legacy;
 pub mod marker;
 pub mod node;
 pub mod process;
@@ -70,6 +72,7 @@ pub mod readme;
 pub mod released;
 pub mod replicas;
 pub mod scrape;
+pub mod shell;
 pub mod slot;
 pub mod stand_in;
 pub mod stock;

@@ -146,7 +146,6 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     for map in maps {
         assert_eq!(ctl::<Map>(&cluster, &format!("map --number {}", map.number)), map);
     }
-    is_refused(&cluster, "map --number 999999", NOT_FOUND);
     is_refused(&cluster, "group keep 1", NOT_FOUND);
     assert_eq!(append(&cluster.node(4).client, "first", true).await, versions);
     scans_see(&cluster.node(4).client, ROWS).await;

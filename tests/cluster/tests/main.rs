@@ -3,6 +3,8 @@
 //! One file per kind of fault; a test's name says the fault and what is expected.
 
 #[cfg(test)]
+mod backup;
+#[cfg(test)]
 mod crash;
 #[cfg(test)]
 mod desync;
@@ -12,6 +14,8 @@ mod dev;
 mod dialect;
 #[cfg(test)]
 mod disconnect;
+#[cfg(test)]
+mod dkv;
 #[cfg(test)]
 mod early;
 #[cfg(test)]
@@ -24,6 +28,8 @@ mod hostile;
 mod idempotency;
 #[cfg(test)]
 mod identity;
+#[cfg(test)]
+mod import;
 #[cfg(test)]
 mod inspect;
 #[cfg(test)]
@@ -49,13 +55,21 @@ mod principals;
 #[cfg(test)]
 mod proxy;
 #[cfg(test)]
+mod ravel;
+#[cfg(test)]
+mod ravel_commands;
+#[cfg(test)]
 mod readme;
 #[cfg(test)]
 mod reconciler;
 #[cfg(test)]
+mod recover;
+#[cfg(test)]
 mod releases;
 #[cfg(test)]
 mod repeats;
+#[cfg(test)]
+mod rgkv;
 #[cfg(test)]
 mod rights;
 #[cfg(test)]
@@ -76,5 +90,7 @@ mod stock;
 mod streams;
 #[cfg(test)]
 mod trust;
+#[cfg(test)]
+mod versions;
 #[cfg(test)]
 mod wipes;

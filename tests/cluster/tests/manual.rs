@@ -2,12 +2,11 @@
 //!
 //! Those for containers run in `tests/cluster/compose`.
 
+use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
-use std::{env, fs};
 
 use tests::compose::root;
-use tests::{Cluster, Options, binary, readme};
+use tests::{Cluster, Options, binary, readme, shell};
 
 #[test]
 fn every_procedure_is_there_for_machines_and_for_containers() {
@@ -33,10 +32,7 @@ async fn every_block_for_machines_works() {
     }
     let lines = readme::manual("```sh", &places);
     assert!(lines.len() > 40, "{lines:?}");
-    let binaries = binary::path().with_file_name("");
-    let mut shell = Command::new("bash");
-    shell.current_dir(&place);
-    shell.env("PATH", format!("{}:{}", binaries.display(), env::var("PATH").unwrap()));
+    let mut shell = shell::program(&place, "bash");
     tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), ""));
 
     // What the start refuses, the check refuses in the same words.
@@ -48,4 +44,16 @@ async fn every_block_for_machines_works() {
         assert!(said.contains("ca.crt is not the certificate of db1"), "{verb:?}: {said}");
         assert_eq!(refused.status.code(), Some(2));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_blocks_that_found_a_new_cluster_work() {
+    let cluster = Cluster::start_with(Options::default().replicas(5)).await;
+    symlink(cluster.directory(), cluster.root().join("rdb-dev")).unwrap();
+    let page = readme::page("docs/operations.md");
+    let functions = Vec::from_iter(page.lines().filter(|line| line.contains("() { "))).join("\n");
+    let lines = readme::manual("```sh new-cluster", &[]);
+    assert!(lines.len() > 10, "{lines:?}");
+    let mut shell = shell::program(cluster.root(), "bash");
+    tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), &functions));
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs;
 use std::time::Duration;
 
-use api::wire::kv;
+use api::wire::{dkv, kv};
 use futures::future::join_all;
 use prost::Message;
 use serde_json::json;
@@ -19,8 +19,11 @@ const CALLERS: usize = 8;
 /// Far more than it takes until every route has had a write that ran at the dying node.
 const KILLS_MAX: usize = 100;
 
-/// Each adds one `x`, or 1.
-const ROUTES: [&str; 8] = [
+/// Each adds one `x`, or 1. A put adds 1 to the version of a row that is alone in its shard.
+const ROUTES: [&str; 11] = [
+    "ravel put",
+    "dkv put",
+    "dkv-grpc put",
     "command append",
     "command increment",
     "path append",
@@ -77,12 +80,22 @@ async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
     };
     tokio::join!(join_all((0..CALLERS * ROUTES.len()).map(caller)), killer);
     for (route, told) in ROUTES.iter().zip(&told) {
-        let path = format!("/v1/kv/c/{}", route.replace(' ', "-"));
-        let value = client.request("GET", &path, "").await.unwrap().text();
-        let (times, done) = (value.parse().unwrap_or(value.len()), told.done.get());
+        let (times, done) = (times(&client, route).await, told.done.get());
         assert!((done..=done + told.unknown.get()).contains(&times), "{route}: {times}, {told:?}");
         assert!(told.replayed.get() > 0, "{route} never had a write at a node that died");
     }
+}
+
+async fn times(client: &Client, route: &str) -> usize {
+    let path = match route {
+        "ravel put" => "ravel/ravel-put".to_owned(),
+        "dkv put" | "dkv-grpc put" => format!("dkv/{}", route.replace(' ', "-")),
+        _ => format!("c/{}", route.replace(' ', "-")),
+    };
+    let row = client.request("GET", &format!("/v1/kv/{path}"), "").await.unwrap();
+    let count =
+        if route.ends_with("put") { row.version().unwrap().to_string() } else { row.text() };
+    count.parse().unwrap_or(count.len())
 }
 
 /// Whether it was a replay; or, of a failure, whether it may have happened.
@@ -101,6 +114,12 @@ async fn write(
         }
         "path" => client.request("POST", &format!("/v1/kv/c/{key}?op={op}"), value).await,
         "query" => client.request("POST", &format!("/v1/kv/c?key={key}&op={op}"), value).await,
+        "ravel" => client.request("POST", "/put", json!({"key": key, "val": 1}).to_string()).await,
+        "dkv" => client.request("POST", "/v0/kv", r#"{"key":"ZGt2LXB1dA=="}"#).await,
+        "dkv-grpc" => {
+            let message = dkv::PutRequest { key: key.into(), value: value.into() };
+            client.call("dkv.v0.KVStore/Put", &message.encode_to_vec()).await
+        }
         "grpc" => {
             // Without its value, it reads as an increment's request.
             let message = kv::AppendRequest { collection, key: key.into(), value: value.into() };

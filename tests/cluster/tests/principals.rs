@@ -34,9 +34,19 @@ fn every_route_action_and_method_has_a_row() {
     let actions = &document["components"]["schemas"]["Command"]["properties"]["action"]["enum"];
     let actions = actions.as_array().unwrap().iter();
     all.extend(actions.map(|action| format!("command {}", action.as_str().unwrap())));
-    let proto = include_str!("../../../api/proto/kv.proto").lines();
-    let methods = proto.filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
-    all.extend(methods.map(|method| format!("grpc rdb.v1.Kv/{method}")));
+    for proto in
+        [include_str!("../../../api/proto/kv.proto"), include_str!("../../../api/proto/dkv.proto")]
+    {
+        let (mut package, mut service) = ("", "");
+        for line in proto.lines().map(str::trim) {
+            match Vec::from_iter(line.split([' ', '(', ';']))[..] {
+                ["package", name, ..] => package = name,
+                ["service", name, ..] => service = name,
+                ["rpc", name, ..] => _ = all.insert(format!("grpc {package}.{service}/{name}")),
+                _ => {}
+            }
+        }
+    }
     assert!(all.len() > 60, "{all:?}");
     let ends = |rest: &str| rest.is_empty() || rest.starts_with([' ', '?']);
     all.retain(|it| !rows().any(|(_, row)| row.strip_prefix(it).is_some_and(ends)));
@@ -50,7 +60,8 @@ async fn each_principal_is_let_in_where_the_table_says() {
     let (operator, node) = (cluster.operator(), &cluster.node(0).client);
     let admin = operator.enable_auth(false, None).await.unwrap().token;
     for (_, request) in rows() {
-        let expected = if request.contains("/v1/auth/") { '1' } else { '+' };
+        let is_secret = request.contains("/v1/auth/") || request.contains("/v1/backups");
+        let expected = if is_secret { '1' } else { '+' };
         assert_eq!(outcome(node, request).await, expected, "before it is closed: {request}");
     }
     operator.enable_auth(true, None).await.unwrap();
@@ -85,9 +96,11 @@ async fn each_principal_is_let_in_where_the_table_says() {
 /// In the order of the table's columns.
 async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
     let (operator, authority) = (cluster.operator(), Authority::of(cluster));
-    grant(&operator, "reader", "c", "", &["read"]).await;
-    grant(&operator, "writer", "c", "a/", &["write"]).await;
-    grant(&operator, "both", "c", "a/", &["read", "write"]).await;
+    for collection in ["c", "ravel", "dkv"] {
+        grant(&operator, "reader", collection, "", &["read"]).await;
+        grant(&operator, "writer", collection, "a/", &["write"]).await;
+        grant(&operator, "both", collection, "a/", &["read", "write"]).await;
+    }
     grant(&operator, "monitor", "*", "", &["monitor"]).await;
     let expired = operator.create_token("admin", None, Some(Duration::from_millis(1))).await;
     let revoked = operator.create_token("admin", None, None).await.unwrap();
@@ -147,6 +160,8 @@ async fn outcome(client: &Client, request: &str) -> char {
     let (kind, rest) = request.split_once(' ').unwrap();
     let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
     let answer = match kind {
+        // Without its value, it reads as a get's request.
+        "grpc" if target.starts_with("dkv.v0.KVStore") => client.call(target, b"\x0a\x03a/1").await,
         "grpc" => client.call(target, &message(target.rsplit('/').next().unwrap(), body)).await,
         "command" => {
             let (action, payload) = rest.split_at(rest.find('{').unwrap());
@@ -156,8 +171,10 @@ async fn outcome(client: &Client, request: &str) -> char {
             client.request("POST", "/command", body.to_string()).await
         }
         method => {
-            let examples = [("collection", "c"), ("key", "a/1"), ("name", "x"), ("gid", "1")];
-            let examples = examples.into_iter().chain([("id", "0123456789abcdef")]);
+            let key = if target.starts_with("/v0/") { "YS8x" } else { "a/1" };
+            let id = "0123456789abcdef".repeat(if target.contains("backups") { 2 } else { 1 });
+            let examples = [("collection", "c"), ("key", key), ("name", "x"), ("gid", "1")];
+            let examples = examples.into_iter().chain([("id", &*id)]);
             let fill = |path: String, (name, it)| path.replace(&format!("{{{name}}}"), it);
             client.request(method, &examples.fold(target.to_owned(), fill), body.to_owned()).await
         }
@@ -207,6 +224,7 @@ fn grpc_status(method: &str, answer: &Answer) -> u32 {
     match answer.header("grpc-status") {
         "16" => return 401,
         "7" => return 403,
+        "5" => return 404,
         "" if answer.body.is_empty() => return 500,
         "" if method.ends_with("/Stream") => {}
         "" => return 200,

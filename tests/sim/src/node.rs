@@ -279,6 +279,8 @@ impl SimNode {
             seeds: names.map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
             settings: settings.cluster,
             founding_delay: if life == 0 { Duration::ZERO } else { FOUNDING_DELAY },
+            restoring: None,
+            controller: false,
             groups: settings.groups,
             timers: settings.timers,
             storage: StorageOptions {

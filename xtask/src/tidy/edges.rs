@@ -18,10 +18,11 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 21] = [
+const CRATES: [Crate; 23] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "backup", uses: &["api"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
@@ -43,6 +44,7 @@ const CRATES: [Crate; 21] = [
         name: "rdb",
         uses: &[
             "api",
+            "backup",
             "certificates",
             "client",
             "disk",
@@ -55,7 +57,12 @@ const CRATES: [Crate; 21] = [
         tests_use: &["fuzz"],
     },
     Crate { name: "load", uses: &[], tests_use: &[] },
-    Crate { name: "rdbctl", uses: &["api", "load", "client"], tests_use: &["server"] },
+    Crate {
+        name: "rdbctl",
+        uses: &["api", "backup", "load", "client"],
+        tests_use: &["fuzz", "server"],
+    },
+    Crate { name: "legacy", uses: &["api", "disk"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
     Crate {

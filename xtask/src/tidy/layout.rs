@@ -12,8 +12,9 @@ use crate::metadata::{list, text};
 use crate::relative;
 
 /// The folders at the root that hold the product's crates.
-const PRODUCT: [&str; 13] = [
+const PRODUCT: [&str; 14] = [
     "api",
+    "backup",
     "certificates",
     "client",
     "cmd",
@@ -32,8 +33,9 @@ const PRODUCT: [&str; 13] = [
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
 /// Everything in `raft/src`.
-const RAFT: [&str; 11] = [
+const RAFT: [&str; 12] = [
     "lib.rs",
+    "backup/",
     "campaign/",
     "membership/",
     "node/",

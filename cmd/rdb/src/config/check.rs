@@ -3,6 +3,7 @@
 //! The only way to a [`Config`]. It reports everything that is wrong, not the
 //! first thing. [`files`] looks at the disk, everything else is pure.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -48,20 +49,37 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let data = check.required(&setting::NODE_DATA_DIR, path).unwrap_or_default();
     let peer = peer(check, &name);
     let seeds = seeds(check, &peer.seeds);
-    let groups = check.within(&setting::CLUSTER_GROUPS, 1..=u64::from(limits::GROUPS_MAX));
+    let groups = check.within(&setting::CLUSTER_GROUPS, 0..=u64::from(limits::GROUPS_MAX));
     let groups = u32::try_from(groups).unwrap_or(1);
     let (drain_notice, allowed_origins) = (drain_notice(check), origins(check));
     let https = https(check);
     let (timers, storage) = (timers(check), storage(check, groups));
-    let server = server::Options { drain_notice, allowed_origins, ..request_limits(check, &name) };
+    let advertised = advertised(check);
+    let server = server::Options {
+        drain_notice,
+        allowed_origins,
+        advertised,
+        ..request_limits(check, &name)
+    };
     let (workers, log) = (workers(check), log(check));
     let settings = cluster_settings(check);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
-    let node =
-        raft::Options { name, data, seeds, groups, settings, founding_delay, timers, storage };
+    let (restoring, controller) = (None, check.is_on(&setting::NODE_CONTROLLER));
+    let node = raft::Options {
+        name,
+        data,
+        seeds,
+        groups,
+        settings,
+        founding_delay,
+        restoring,
+        controller,
+        timers,
+        storage,
+    };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
     let config = Config { node, server, stay_down, https, peer, workers, log };
     let warnings = warnings(&config, merged);
@@ -132,7 +150,18 @@ fn https(check: &mut Checker<'_>) -> Https {
         key: check.required(&setting::HTTPS_KEY, path).unwrap_or_default(),
         authorities: check.optional(&setting::HTTPS_CLIENT_CA, path),
     });
-    Https { listen: check.address(&setting::HTTPS_LISTEN), tls }
+    let also = &setting::HTTPS_ALSO_LISTEN;
+    let also_listen = check.merged.value(also).map(|_| check.address(also));
+    Https { listen: check.address(&setting::HTTPS_LISTEN), also_listen, tls }
+}
+
+fn advertised(check: &mut Checker<'_>) -> BTreeMap<String, String> {
+    let entries = check.optional(&setting::HTTPS_ADVERTISED, list).unwrap_or_default();
+    for entry in entries.iter().filter(|entry| named_address(entry).is_none()) {
+        check.refuse(&setting::HTTPS_ADVERTISED, &format!("`{entry}` is not name=host:port"));
+    }
+    let named = entries.iter().filter_map(|entry| named_address(entry));
+    named.map(|(name, address)| (name.to_owned(), address.to_owned())).collect()
 }
 
 fn is_origin(text: &str) -> bool {
@@ -317,8 +346,8 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
             ));
         }
     }
-    if config.https.tls.is_none() && !config.https.listen.ip().is_loopback() {
-        let listen = config.https.listen;
+    let listens = [config.https.listen].into_iter().chain(config.https.also_listen);
+    for listen in listens.filter(|it| config.https.tls.is_none() && !it.ip().is_loopback()) {
         warnings.push(format!("https.plain: {listen} serves clients without TLS"));
     }
     if config.https.tls.is_none() && merged.value(&setting::HTTPS_CERT).is_some() {
@@ -327,7 +356,7 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     warnings
 }
 
-fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
     (1..=63).contains(&name.len()) && name.bytes().all(allowed) && certificates::is_dns_name(name)
 }

@@ -52,9 +52,17 @@ settings! {
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
         "In place of an end with exit code 20 to 23, stay without serving until told to stop. \
          For containers, which are started again whatever the code.";
+    NODE_CONTROLLER: "node" "controller", Kind::Switch, Some("false"), "",
+        "Hold no data group: only answer clients, and take part in the meta group.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
         "Where clients connect. Until `rdbctl auth enable`, whoever reaches it may do everything.";
+    HTTPS_ALSO_LISTEN: "https" "also_listen", Kind::Address, None, "127.0.0.1:8081",
+        "A second address with the same routes, for clients that expect gRPC and HTTP apart.";
+    HTTPS_ADVERTISED: "https" "advertised", Kind::List, None,
+        "rdb_replica_0=node0.example:8080,rdb_replica_1=node1.example:8080",
+        "Where clients reach the nodes, as name=host:port, for dkv's cluster status to show in \
+         place of their peer addresses.";
     HTTPS_CERT: "https" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
         "Certificate chain for clients, PEM.";
     HTTPS_KEY: "https" "key", Kind::Path, None, "certs/rdb_replica_0.key",
@@ -94,7 +102,7 @@ settings! {
          for comments. Read again when it changes.";
 
     CLUSTER_GROUPS: "cluster" "groups", Kind::Count, Some("2"), "",
-        "Data groups at founding, the same on all founders. Later: `rdbctl group`.";
+        "Data groups at founding, the same on all founders; 0 to 64. Later: `rdbctl group`.";
     CLUSTER_REPLICAS: "cluster" "replicas", Kind::Count, Some("5"), "",
         "Replicas of each group, if there are so many nodes; 1 to 9. Read at founding only; \
          `rdbctl cluster set` changes it.";

@@ -170,7 +170,7 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
     }
     let added = next(&plan, &roster)?;
     let node = plan.add(added).clone();
-    let authority = authority::open(&plan)?;
+    let authority = authority::open(&plan.certificates())?;
     if dry_run {
         return Ok(Choice { node, resumed: false, _lock: None });
     }
@@ -289,7 +289,7 @@ mod tests {
         // The next client port is the first peer port.
         let marker = Marker { nodes, https_port: 32_300, peer_port: 32_300 + nodes, ..DEFAULT };
         marker.store(dir.path()).unwrap();
-        authority::ensure(&load(dir.path()).unwrap()).unwrap();
+        authority::ensure(&load(dir.path()).unwrap().certificates(), [].into_iter()).unwrap();
         dir
     }
 

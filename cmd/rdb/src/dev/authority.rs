@@ -22,7 +22,6 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::dev::plan::Plan;
 use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -63,22 +62,24 @@ pub struct Ensured {
     kept: usize,
 }
 
-/// Makes whatever certificates the plan needs and does not have, or that end soon.
-pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
-    let directory = plan.certificates();
-    fs::create_dir_all(&directory).or_fault("make directory", &directory)?;
+/// Makes whatever certificates these nodes need and do not have, or that end soon.
+pub fn ensure<'a>(
+    directory: &Path,
+    nodes: impl Iterator<Item = &'a str>,
+) -> Result<Ensured, Failure> {
+    fs::create_dir_all(directory).or_fault("make directory", directory)?;
     // Under a new authority, the old certificates are void.
-    let fresh = !is_good(&directory, AUTHORITY, LEAF_DAYS);
+    let fresh = !is_good(directory, AUTHORITY, LEAF_DAYS);
     if fresh {
         let key = KeyPair::generate()?;
         let certificate = root()?.self_signed(&key)?;
-        store(&directory, AUTHORITY, &key.serialize_pem(), &certificate.pem())?;
+        store(directory, AUTHORITY, &key.serialize_pem(), &certificate.pem())?;
     }
-    let authority = open(plan)?;
-    let nodes = plan.nodes.iter().map(|node| (node.name.as_str(), NODE_ROLE));
+    let authority = open(directory)?;
+    let nodes = nodes.map(|name| (name, NODE_ROLE));
     let mut ensured = Ensured { made: 0, kept: 0 };
     for (name, role) in nodes.chain([("client", ROLE_CLIENT), ("admin", ROLE_ADMIN)]) {
-        if !fresh && is_good(&directory, name, RENEW_DAYS) {
+        if !fresh && is_good(directory, name, RENEW_DAYS) {
             ensured.kept += 1;
             continue;
         }
@@ -89,8 +90,7 @@ pub fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
 }
 
 /// The authority that is there. It makes no new one, which running nodes would not trust.
-pub fn open(plan: &Plan) -> Result<Authority, Failure> {
-    let directory = plan.certificates();
+pub fn open(directory: &Path) -> Result<Authority, Failure> {
     let path = directory.join(format!("{AUTHORITY}.key"));
     let pem = fs::read_to_string(&path).map_err(|error| error.to_string());
     let key = pem.and_then(|pem| KeyPair::from_pem(&pem).map_err(|error| error.to_string()));
@@ -100,7 +100,7 @@ pub fn open(plan: &Plan) -> Result<Authority, Failure> {
     let key =
         key.map_err(Failure::cannot(format!("read the authority's key {}", path.display())))?;
     // Name and key are all that a leaf takes from its issuer.
-    Ok(Authority { directory, issuer: Issuer::new(root()?, key) })
+    Ok(Authority { directory: directory.to_owned(), issuer: Issuer::new(root()?, key) })
 }
 
 fn root() -> Result<CertificateParams, rcgen::Error> {

@@ -233,6 +233,8 @@ mod tests {
             groups: None,
             set: Vec::new(),
             fresh: false,
+            restore: None,
+            keep_tokens: false,
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),
         }

@@ -176,6 +176,8 @@ mod tests {
             groups: Some(3),
             set: set.iter().map(|&text| text.to_owned()).collect(),
             fresh: false,
+            restore: None,
+            keep_tokens: false,
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),
         };

@@ -24,7 +24,7 @@ use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::dev::report::{self, NodeReport, Report};
 use crate::dev::roster::Roster;
 use crate::dev::status::{self, Readiness, StatusClient};
-use crate::dev::{port, process, settings};
+use crate::dev::{DevArgs, port, process, settings};
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Waiting};
 use crate::runtime::StopSignals;
@@ -36,6 +36,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TAIL_BYTES: u64 = 8 << 10;
 const LOG_TAIL_LINES: usize = 8;
+
+/// A backup, and whether its tokens stay valid.
+type Restore<'a> = (&'a Path, bool);
 
 /// The nodes of a plan and their processes.
 #[derive(Debug)]
@@ -76,11 +79,18 @@ impl Supervisor {
 
     /// Starts whatever does not run, and supervises until a signal asks to stop.
     /// `is_new` says that no node of this cluster has ever run.
-    pub async fn run(mut self, is_new: bool, timeout: Duration) -> Result<Exit, Failure> {
+    pub async fn run(mut self, is_new: bool, args: &DevArgs) -> Result<Exit, Failure> {
         let mut signals = StopSignals::listen(&[SignalKind::hangup()])?;
-        self.start(is_new).await?;
+        let restore = args.restore.as_deref().map(|file| (file, args.keep_tokens));
+        self.start(is_new, restore).await?;
+        let up = async {
+            if restore.is_some() {
+                self.finish_restore().await?;
+            }
+            self.wait_until_up(args.timeout).await
+        };
         let up = tokio::select! {
-            up = self.wait_until_up(timeout) => up,
+            up = up => up,
             () = signals.recv() => {
                 self.stop(&mut signals).await;
                 return Ok(Exit::Success);
@@ -96,7 +106,12 @@ impl Supervisor {
         Ok(Exit::Success)
     }
 
-    async fn start(&mut self, is_new: bool) -> Result<(), Failure> {
+    /// The first node restores the file, if there is one.
+    async fn start(
+        &mut self,
+        is_new: bool,
+        mut restore: Option<Restore<'_>>,
+    ) -> Result<(), Failure> {
         let mut ports = Vec::new();
         for node in &mut self.nodes {
             match node.adopt() {
@@ -112,10 +127,34 @@ impl Supervisor {
         let founds = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
         for node in &mut self.nodes {
             if !node.runs() && !self.roster.is_removed(&node.plan.name) {
-                node.start(founds)?;
+                node.start(founds, restore.take())?;
             }
         }
         Ok(())
+    }
+
+    /// Waits until the first node has restored its file, and starts it as any other.
+    async fn finish_restore(&mut self) -> Result<(), Failure> {
+        let Some((first, others)) = self.nodes.split_first_mut() else { return Ok(()) };
+        let status = loop {
+            if let Some(status) = first.reap() {
+                break status;
+            }
+            if !matches!(first.process, Process::Child(_))
+                || others.iter_mut().any(|it| it.reap().is_some())
+            {
+                break None;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
+        if status.is_some_and(|status| status.success()) {
+            return first.start(false, None);
+        }
+        let exit = status.and_then(|it| exit::find(it.code()?)).map_or(Exit::Failure, |it| it.0);
+        let root = self.plan.root.display();
+        let hint =
+            format!("--fresh wipes an earlier cluster; the nodes' logs are {root}/node-*.log");
+        Err(Failure::new(exit, format!("the backup is not restored\nhint: {hint}")))
     }
 
     async fn wait_until_up(&mut self, timeout: Duration) -> Result<(), Failure> {
@@ -205,7 +244,7 @@ impl Supervisor {
             let mut node = Node::idle(self.plan.add(added).clone());
             settings::create(&self.plan, &self.roster, &node.plan)
                 .and_then(|()| settings::update_seeds(&self.plan, &self.roster))
-                .and_then(|()| node.start(false))
+                .and_then(|()| node.start(false, None))
                 .unwrap_or_else(|failure| node.say(&failure.to_string()));
             self.nodes.push(node);
         }
@@ -300,8 +339,8 @@ impl Node {
         Self { plan, process: Process::None, pid: 0, id: 0 }
     }
 
-    fn start(&mut self, founds: bool) -> Result<(), Failure> {
-        let child = spawn(&self.plan, founds)?;
+    fn start(&mut self, founds: bool, restore: Option<Restore<'_>>) -> Result<(), Failure> {
+        let child = spawn(&self.plan, founds, restore)?;
         self.pid = child.id();
         self.process = Process::Child(child);
         self.say(&format!("started, pid {}", self.pid));
@@ -346,7 +385,7 @@ impl Node {
 
 /// Starts a node in its own process group, so that Ctrl-C reaches only us. Its
 /// file decides, not our environment.
-fn spawn(plan: &NodePlan, founds: bool) -> Result<Child, Failure> {
+fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)
         .create(true)
@@ -355,7 +394,15 @@ fn spawn(plan: &NodePlan, founds: bool) -> Result<Child, Failure> {
     let errors = log.try_clone().or_fault("open log file", &plan.log)?;
     let (program, args) = plan.command.split_first().expect("a command has a program");
     let mut command = Command::new(program);
-    command.args(args).stdin(Stdio::null()).stdout(log).stderr(errors).process_group(0);
+    match restore {
+        // Its progress and its token are for the user.
+        Some((file, keep_tokens)) => command
+            .args(["restore", "--log-level", "error", "--config"])
+            .args([&plan.config, file])
+            .args(keep_tokens.then_some("--keep-tokens")),
+        None => command.args(args).stdout(log).stderr(errors),
+    };
+    command.stdin(Stdio::null()).process_group(0);
     command.env_remove(FILE_VARIABLE);
     for setting in setting::ALL {
         command.env_remove(setting.variable());

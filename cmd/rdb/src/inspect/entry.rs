@@ -3,6 +3,7 @@
 //! A record's body is the peer message of the entry; its payload says in
 //! `api`'s forms what is to be applied.
 
+use api::backup::Restore;
 use api::codec::Malformed;
 use api::wire::peer;
 use api::{Command, Content, GroupId, MetaCommand, MetaOperation, NodeId, Payload};
@@ -107,6 +108,9 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
                 let (action, detail) = api::rights::audit::of_rights(&change);
                 format!("rights: {action} {detail}")
             }
+            MetaOperation::Restore(Restore::Begin(id)) => format!("begin to restore backup {id}"),
+            MetaOperation::Restore(Restore::Finish(_)) => "finish the restore".to_owned(),
+            MetaOperation::Restore(_) => "restore collections or rights".to_owned(),
             MetaOperation::Found { cluster, groups, members, .. } => {
                 format!("found {cluster}, {groups} groups, {} members", members.len())
             }

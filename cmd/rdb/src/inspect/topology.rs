@@ -64,6 +64,10 @@ pub fn describe(change: &Change) -> String {
             format!("register {} at {}{old}", member.name, member.peer)
         }
         Change::Mark { node, state } => format!("mark node {node} as {}", word(state)),
+        Change::Shrink(node) => {
+            format!("mark node {node} as draining, below three voters if need be")
+        }
+        Change::Control { node, controller } => format!("set node {node} controller={controller}"),
         Change::Place(Move { group, version, voters, add, drop }) => {
             let parts = [ids("voters", voters), ids("add", add), ids("drop", drop)].concat();
             format!("place group {group} after version {version}{parts}")

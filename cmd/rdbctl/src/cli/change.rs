@@ -28,7 +28,14 @@ Nodes with the same MACHINE share a kernel, and fail together. Group 0 is the me
   rdbctl node drain db3 && rdbctl node remove db3
 
 Refused with exit code 6 if a group would fall below three voters: add a node first.")]
-    Drain(NodeChange),
+    Drain {
+        /// The node.
+        #[command(flatten)]
+        change: NodeChange,
+        /// Let groups fall below three voters, although they survive no loss then.
+        #[arg(long)]
+        shrink: bool,
+    },
     /// Let a drained node hold replicas again.
     #[command(after_help = "Examples:
   rdbctl node undrain db3

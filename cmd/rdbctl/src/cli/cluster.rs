@@ -62,11 +62,13 @@ A change waits until it is done, and goes on after Ctrl-C. All but `add` may be 
   rdbctl map
   rdbctl map --number 12 -o json
 
-The last 100,000 changes are kept. Exit code 3 for a number that is older, or not reached yet.")]
+The last 100,000 changes are kept: exit code 3 for an older one.
+A number that is not reached yet gives the latest.")]
     Map {
-        /// The configuration with this number [default: the latest].
-        #[arg(long)]
-        number: Option<u64>,
+        /// The configuration with this number; -1 is the latest.
+        #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
+        #[arg(value_parser = clap::value_parser!(i64).range(-1..))]
+        number: i64,
     },
     /// Spread the leaders over the machines.
     #[command(

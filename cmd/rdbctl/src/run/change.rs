@@ -13,7 +13,8 @@ use crate::run::{Contact, Done, read_failure};
 pub(super) async fn node(contact: &Contact, verb: &NodeVerb, form: Form) -> Result<Done, Failure> {
     let (order, args) = match verb {
         NodeVerb::List => return list(contact, |it| overview::nodes(it, form)).await,
-        NodeVerb::Drain(args) => (Order::Drain(args.name.clone()), args),
+        NodeVerb::Drain { change, shrink: false } => (Order::Drain(change.name.clone()), change),
+        NodeVerb::Drain { change, shrink: true } => (Order::Shrink(change.name.clone()), change),
         NodeVerb::Undrain(args) => (Order::Undrain(args.name.clone()), args),
         NodeVerb::Remove(args) => (Order::Remove(args.name.clone()), args),
     };

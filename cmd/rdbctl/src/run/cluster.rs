@@ -41,7 +41,8 @@ pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Don
         ClusterVerb::Shard(verb) => change::shard(contact, verb, form).await,
         ClusterVerb::Moves(args) => moves(contact, args, form).await,
         ClusterVerb::Map { number } => {
-            let map = contact.client.map(*number).await.map_err(read_failure)?;
+            let map =
+                contact.client.map(u64::try_from(*number).ok()).await.map_err(read_failure)?;
             Ok(sharding::map(&map, form).into())
         }
         ClusterVerb::Leaders(LeadersVerb::Balance(flags)) => {

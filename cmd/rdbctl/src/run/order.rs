@@ -79,7 +79,7 @@ pub(super) async fn carry_out(
 }
 
 /// Returns on Ctrl-C or SIGTERM.
-async fn interrupt() {
+pub(super) async fn interrupt() {
     tokio::select! {
         Ok(()) = tokio::signal::ctrl_c() => {}
         Some(()) = async { signal(SignalKind::terminate()).ok()?.recv().await } => {}

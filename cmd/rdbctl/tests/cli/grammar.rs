@@ -9,7 +9,7 @@ use rdbctl::cli::{Collections, DataVerb, Form, Order, Verb};
 use crate::process::ran;
 
 /// What is promised, in the order of --help.
-const VERBS: [&str; 29] = [
+const VERBS: [&str; 32] = [
     "put",
     "get",
     "del",
@@ -34,6 +34,9 @@ const VERBS: [&str; 29] = [
     "snapshot",
     "inspect-key",
     "bench",
+    "backup",
+    "export",
+    "import",
     "auth",
     "completion",
     "man",

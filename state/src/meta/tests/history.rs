@@ -72,7 +72,7 @@ fn the_history_is_bounded_and_says_what_it_has_forgotten() {
     let rows = meta.dump().into_iter().filter(|(table, key, _)| *table == "meta" && key[0] == 10);
     assert_eq!(rows.count(), 4);
     for number in 0..=15 {
-        let kept = maps[8..].iter().find(|map| map.number == number).cloned();
+        let kept = maps[8..].iter().find(|map| map.number == number.min(14)).cloned();
         let expected = kept.ok_or(Failure::NoSuchMap { number, oldest: 9, latest: 14 });
         assert_eq!(meta.view().map(Some(number)).unwrap(), expected);
     }

@@ -14,6 +14,7 @@ pub struct Options {
     pub(super) replicas: Option<usize>,
     pub(super) groups: u32,
     pub(super) settings: Vec<String>,
+    pub(super) founding: Vec<String>,
     pub(super) alone: bool,
     pub(super) binary: Option<PathBuf>,
 }
@@ -23,7 +24,8 @@ impl Default for Options {
         let replicas = std::env::var(REPLICAS_VARIABLE).ok().map(|text| {
             text.parse().unwrap_or_else(|error| panic!("{REPLICAS_VARIABLE}={text}: {error}"))
         });
-        Self { nodes: NODES, replicas, groups: 2, settings: Vec::new(), alone: false, binary: None }
+        let (settings, founding) = Default::default();
+        Self { nodes: NODES, replicas, groups: 2, settings, founding, alone: false, binary: None }
     }
 }
 
@@ -61,6 +63,14 @@ impl Options {
     #[must_use]
     pub fn small_snapshots(self) -> Self {
         self.set("storage.snapshot_log_bytes", "128KiB").set("storage.log_keep_entries", "20")
+    }
+
+    /// Founded from a backup, with these further flags.
+    #[must_use]
+    pub fn restored(mut self, file: &Path, flags: &[&str]) -> Self {
+        self.founding = vec![format!("--restore={}", file.display())];
+        self.founding.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        self
     }
 
     /// Nothing else of ours runs meanwhile: for tests that measure.

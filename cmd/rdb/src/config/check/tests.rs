@@ -76,7 +76,7 @@ fn limits_stay_in_their_bounds() {
         refusal("[limits]\nvalue_bytes_max = \"9MiB\"").contains("9MiB is not in 1KiB to 8MiB")
     );
     assert!(refusal("[limits]\nrequest_timeout = \"11s\"").contains("at most 10s"));
-    assert!(refusal("[cluster]\ngroups = 0").contains("0 is not in 1 to 64"));
+    assert!(refusal("[cluster]\ngroups = 65").contains("65 is not in 0 to 64"));
     assert!(refusal("[storage]\ndisk_reserve = \"64MiB\"").contains("storage.disk_reserve"));
     assert!(refusal("[storage]\nmap_size = \"512MiB\"").contains("storage.snapshot_log_bytes"));
     with("[storage]\nmap_size = \"16MiB\"\nsnapshot_log_bytes = \"1MiB\"").unwrap();

@@ -7,6 +7,11 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
 use super::*;
+use crate::dev::plan::Plan;
+
+fn ensure(plan: &Plan) -> Result<Ensured, Failure> {
+    super::ensure(&plan.certificates(), plan.nodes.iter().map(|node| &*node.name))
+}
 use crate::dev::marker::Marker;
 
 fn plan(root: &Path, nodes: u16) -> Plan {

@@ -1,0 +1,107 @@
+//! Reader: takes a file apart. Only its end tells that all before was right.
+
+use std::io::{self, BufRead, ErrorKind, Read};
+
+use api::backup::Manifest;
+use api::moves::Part;
+use bytes::Bytes;
+use flate2::bufread::GzDecoder;
+use sha2::{Digest, Sha256};
+
+use crate::tally::Tally;
+use crate::{Error, FORMAT, MAGIC, Summary, damaged};
+
+/// More than a manifest with all collections and roles that a cluster may have.
+const FRAME_BYTES_MAX: u64 = 256 << 20;
+
+const GZIP: [u8; 2] = [0x1f, 0x8b];
+
+/// A backup that is being read.
+pub struct Reader<R> {
+    /// What it holds beside its shards.
+    pub manifest: Manifest,
+    stream: Stream<R>,
+    tally: Tally,
+}
+
+struct Stream<R> {
+    packed: GzDecoder<R>,
+    hash: Sha256,
+}
+
+/// Reads a whole backup. `progress` is told the rows so far.
+pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summary, Error> {
+    let mut reader = Reader::open(from)?;
+    while reader.part()?.is_some() {
+        progress(reader.tally.summary.rows);
+    }
+    reader.tally.finish()
+}
+
+impl<R: BufRead> Reader<R> {
+    /// Reads all that comes before the parts.
+    pub fn open(mut from: R) -> Result<Self, Error> {
+        if !from.fill_buf().map_err(Error::Io)?.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
+            return Err(Error::Foreign);
+        }
+        let mut stream = Stream { packed: GzDecoder::new(from), hash: Sha256::new() };
+        for expected in MAGIC {
+            if stream.array()? != [*expected] {
+                return Err(Error::Foreign);
+            }
+        }
+        match stream.array()? {
+            [FORMAT] => {}
+            [other] => return Err(Error::Format(other)),
+        }
+        let manifest = serde_json::from_slice(&stream.frame()?).map_err(damaged)?;
+        Ok(Self { tally: Tally::new(&manifest), manifest, stream })
+    }
+
+    /// The next part. `None`: the file has ended, and it is whole.
+    pub fn part(&mut self) -> Result<Option<Part>, Error> {
+        let form = self.stream.frame()?;
+        if !form.is_empty() {
+            return self.tally.take(form).map(Some);
+        }
+        let hash: [u8; 32] = self.stream.hash.clone().finalize().into();
+        if self.stream.array()? != hash {
+            return Err(damaged("its SHA-256 is not that of its content"));
+        }
+        let packed = &mut self.stream.packed;
+        if packed.read(&mut [0]).map_err(unreadable)? > 0
+            || !packed.get_mut().fill_buf().map_err(Error::Io)?.is_empty()
+        {
+            return Err(damaged("bytes follow its end"));
+        }
+        self.tally.finish().map(|_| None)
+    }
+}
+
+impl<R: BufRead> Stream<R> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        let mut bytes = [0; N];
+        self.packed.read_exact(&mut bytes).map_err(unreadable)?;
+        self.hash.update(bytes);
+        Ok(bytes)
+    }
+
+    /// Memory is taken as bytes arrive, not as they are declared.
+    fn frame(&mut self) -> Result<Bytes, Error> {
+        let (length, mut form) = (u32::from_be_bytes(self.array()?).into(), Vec::new());
+        if length > FRAME_BYTES_MAX {
+            return Err(damaged("a frame is too long"));
+        }
+        (&mut self.packed).take(length).read_to_end(&mut form).map_err(unreadable)?;
+        self.hash.update(&form);
+        if form.len() as u64 == length { Ok(form.into()) } else { Err(Error::Cut) }
+    }
+}
+
+fn unreadable(error: io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => Error::Cut,
+        ErrorKind::InvalidData | ErrorKind::InvalidInput => damaged(error),
+        _ => Error::Io(error),
+    }
+}

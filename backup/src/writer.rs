@@ -1,0 +1,71 @@
+//! Writer: makes a file of a manifest and frames, which it checks as a reader will.
+
+use std::io::Write;
+
+use api::backup::{LAST_FRAME, Manifest};
+use api::codec::Reader;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use sha2::{Digest, Sha256};
+
+use crate::tally::Tally;
+use crate::{Error, FORMAT, MAGIC, Summary, damaged};
+
+/// A backup in the making. Without [`Writer::finish`], readers find it cut short.
+pub struct Writer<W: Write> {
+    packed: GzEncoder<W>,
+    hash: Sha256,
+    tally: Tally,
+}
+
+impl<W: Write> Writer<W> {
+    /// Writes all that comes before the parts.
+    pub fn begin(to: W, manifest: &Manifest) -> Result<Self, Error> {
+        let packed = GzEncoder::new(to, Compression::fast());
+        let mut writer = Self { packed, hash: Sha256::new(), tally: Tally::new(manifest) };
+        writer.write(MAGIC)?;
+        writer.write(&[FORMAT])?;
+        writer.frame(&serde_json::to_vec(manifest).map_err(damaged)?)?;
+        Ok(writer)
+    }
+
+    /// Adds whole frames. Returns whether they end with the last one of their sequence.
+    pub fn add(&mut self, frames: Bytes) -> Result<bool, Error> {
+        let mut frames = Reader::new(frames);
+        while !frames.is_empty() {
+            let form = frames.bytes("frame").map_err(damaged)?;
+            if form.is_empty() {
+                return Ok(true);
+            }
+            self.tally.take(form.clone())?;
+            self.frame(&form)?;
+        }
+        Ok(false)
+    }
+
+    /// Rows so far.
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.tally.summary.rows
+    }
+
+    /// Ends the file, if no shard is missing.
+    pub fn finish(mut self) -> Result<Summary, Error> {
+        let summary = self.tally.finish()?;
+        self.write(&LAST_FRAME)?;
+        self.packed.write_all(&self.hash.finalize()).map_err(Error::Io)?;
+        self.packed.finish().and_then(|mut to| to.flush()).map_err(Error::Io)?;
+        Ok(summary)
+    }
+
+    fn frame(&mut self, form: &[u8]) -> Result<(), Error> {
+        self.write(&u32::try_from(form.len()).map_err(damaged)?.to_be_bytes())?;
+        self.write(form)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.hash.update(bytes);
+        self.packed.write_all(bytes).map_err(Error::Io)
+    }
+}

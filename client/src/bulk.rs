@@ -1,0 +1,76 @@
+//! Bulk: reads everything out, as rows of any bytes or as the frames of a backup.
+
+pub use api::backup::{BackupId, Cut, Spool};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use reqwest::Method;
+use serde::Deserialize;
+
+use crate::calls::Client;
+use crate::error::Error;
+use crate::manage::Request;
+
+/// Rows in the order of their keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pairs {
+    /// Keys and values.
+    pub rows: Vec<(Bytes, Bytes)>,
+    /// Pass it back to read on; `None` after the last row.
+    pub cursor: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    rows: Vec<Shown>,
+    cursor: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Shown {
+    key: String,
+    value: String,
+    encoding: String,
+}
+
+impl Client {
+    /// A page of the rows from the key `start` on, whatever bytes they hold.
+    pub async fn pairs(
+        &self,
+        collection: &str,
+        start: &str,
+        cursor: Option<&str>,
+    ) -> Result<Pairs, Error> {
+        if matches!(collection, "." | "..") {
+            let message =
+                format!("no URL can name the collection `{collection}`; use gRPC's Range");
+            return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
+        }
+        let limit = api::limits::RANGE_ROWS_MAX.to_string();
+        let query = &[("start", start), ("limit", &limit), ("cursor", cursor.unwrap_or_default())];
+        let path = ["kv", collection];
+        let Listed { rows, cursor } =
+            self.manage(Request { query, ..Request::new("range", Method::GET, &path) }).await?;
+        let pair = |Shown { key, value, encoding }| match encoding.as_str() {
+            "base64" => Ok((STANDARD.decode(key)?.into(), STANDARD.decode(value)?.into())),
+            _ => Ok((key.into(), value.into())),
+        };
+        let rows: Result<_, base64::DecodeError> = rows.into_iter().map(pair).collect();
+        Ok(Pairs { rows: rows.map_err(|it| Error::Garbled { message: it.to_string() })?, cursor })
+    }
+
+    /// Begins a backup: the cluster at one instant of this call.
+    pub async fn cut(&self) -> Result<Cut, Error> {
+        self.manage(Request::new("backup", Method::POST, &["backups"])).await
+    }
+
+    /// Some frames of one of its spools, from this byte on; none if they are not written yet.
+    pub async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, Error> {
+        let [group, node, offset] =
+            [spool.group.into(), spool.node, offset].map(|it| it.to_string());
+        let query = &[("group", &*group), ("node", &node), ("offset", &offset)];
+        let path = ["backups", &id.to_string()];
+        let frames = self.send(Request { query, ..Request::new("frames", Method::GET, &path) });
+        frames.await.map(Bytes::from)
+    }
+}

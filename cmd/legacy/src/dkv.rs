@@ -1,0 +1,80 @@
+//! Dkv: `dkv` is one node of a cluster with one data group.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::Parser;
+
+use crate::machine::{self, Machine, Node};
+use crate::{Failure, address, programs};
+
+const EXAMPLE: &str = r#"Example, and the same for b and c with their ports:
+  DKV_NODE_ID=a DKV_RPC_PORT=7070 DKV_REST_PORT=7071 DKV_DB_PATH=a.db \
+  DKV_CLUSTER=a@127.0.0.1:7070,b@127.0.0.1:8080,c@127.0.0.1:9090 dkv
+  curl localhost:7071/v0/kv -d '{"key":"aGVsbG8=","value":"d29ybGQ="}'
+
+The cluster is founded once all its nodes run. Any node takes any request."#;
+
+/// Runs a node of rdb with the variables of dkv.
+#[derive(Parser)]
+#[command(name = "dkv", version, after_help = EXAMPLE, max_term_width = 100)]
+struct Args {
+    /// This node's id. One that is a number gets `node-` in front.
+    #[arg(long, env = "DKV_NODE_ID")]
+    node_id: String,
+    /// The port for gRPC.
+    #[arg(long, env = "DKV_RPC_PORT")]
+    rpc_port: u16,
+    /// The port for HTTP.
+    #[arg(long, env = "DKV_REST_PORT")]
+    rest_port: u16,
+    /// The data directory.
+    #[arg(long, env = "DKV_DB_PATH")]
+    db_path: PathBuf,
+    /// All nodes, as id@host:port with their ports for gRPC.
+    #[arg(long, env = "DKV_CLUSTER", value_delimiter = ',', value_parser = member, required = true)]
+    cluster: Vec<(String, SocketAddr)>,
+    /// error, warn, info, debug or trace.
+    #[arg(long, env = "DKV_LOG_LEVEL", default_value = "info")]
+    log_level: String,
+}
+
+fn member(text: &str) -> Result<(String, SocketAddr), String> {
+    let (id, address) = text.split_once('@').ok_or("it is not id@host:port")?;
+    Ok((name(id), address::loopback(address)?))
+}
+
+/// No certificate can have a number for its name.
+fn name(id: &str) -> String {
+    let id = id.trim();
+    if id.parse::<u64>().is_ok() { format!("node-{id}") } else { id.to_owned() }
+}
+
+/// Becomes the node.
+pub fn run() -> Result<(), Failure> {
+    let Args { node_id, rpc_port, rest_port, db_path, cluster, log_level } = Args::parse();
+    let name = &name(&node_id);
+    let own = cluster.iter().find(|(id, rpc)| id == name && rpc.port() == rpc_port);
+    let &(_, rpc) = own.ok_or_else(|| {
+        Failure::usage(format!("DKV_CLUSTER has no entry for {node_id} with port {rpc_port}"))
+    })?;
+    let (machine, mut seeds) = (Machine::open()?, Vec::new());
+    for (id, rpc) in cluster.iter().filter(|(id, _)| id != name) {
+        seeds.push((id.clone(), machine.peers_of(rpc.port())?));
+    }
+    let (data, peers) = (&machine::expanded(&db_path)?, machine.peers_of(rpc_port)?);
+    let clients = SocketAddr::new(rpc.ip(), rest_port);
+    let mut node = machine.node(Node { name, data, clients, peers, seeds })?;
+    let level = match log_level.to_lowercase().as_str() {
+        "warning" => "warn".to_owned(),
+        "fatal" | "panic" => "error".to_owned(),
+        level => level.to_owned(),
+    };
+    let advertised = Vec::from_iter(cluster.iter().map(|(id, rpc)| format!("{id}={rpc}")));
+    node.args(["--https-also-listen", &rpc.to_string()]);
+    node.args(["--https-advertised", &advertised.join(",")]);
+    node.args(["--log-level", &format!("{level},openraft=error")]);
+    // Every node lists all, so none can found a second cluster beside one that it does not know.
+    node.args(["--cluster-groups", "1", "--cluster-founding-delay", "0s"]);
+    programs::replace_by(&mut node)
+}

@@ -1,0 +1,107 @@
+//! Machine: the private directory that the nodes of one user share, and a node's settings.
+//!
+//! It has the authority, a certificate for each name, and a file for each client port that
+//! names the peer port which goes with it.
+
+use std::fs::{self, DirBuilder, File};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use disk::fault::OrFault;
+
+use crate::{Failure, programs};
+
+/// Below those that the system gives to outgoing connections.
+const PEER_PORTS: Range<u16> = 17_400..18_400;
+
+pub(crate) struct Machine(PathBuf);
+
+/// What every node has.
+pub(crate) struct Node<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) data: &'a Path,
+    pub(crate) clients: SocketAddr,
+    pub(crate) peers: SocketAddr,
+    /// The names and peer addresses of other nodes.
+    pub(crate) seeds: Vec<(String, SocketAddr)>,
+}
+
+impl Machine {
+    pub(crate) fn open() -> Result<Self, Failure> {
+        let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+        let state = state.filter(|path| path.is_absolute());
+        let path = state.map_or_else(|| home().map(|it| it.join(".local/state")), Ok)?.join("rdb");
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path)
+            .or_fault("make directory", &path)?;
+        let made = path.metadata().or_fault("look at directory", &path)?;
+        if made.uid() != nix::unistd::geteuid().as_raw() || made.mode() & 0o077 != 0 {
+            let path = path.display();
+            return Err(Failure::usage(format!(
+                "{path} holds keys, so it must be yours alone: chmod 700 {path}"
+            )));
+        }
+        Ok(Self(path))
+    }
+
+    /// Where the node with this client port meets other nodes. Whoever asks first chooses.
+    pub(crate) fn peers_of(&self, port: u16) -> Result<SocketAddr, Failure> {
+        let folder = self.0.join("peer-ports");
+        fs::create_dir_all(&folder).or_fault("make directory", &folder)?;
+        let lock = File::open(&folder).or_fault("open directory", &folder)?;
+        lock.lock().or_fault("lock directory", &folder)?;
+        let read = |file: &Path| fs::read_to_string(file).ok()?.trim().parse::<u16>().ok();
+        let (file, address) = (folder.join(port.to_string()), |it| (Ipv4Addr::LOCALHOST, it));
+        if let Some(chosen) = read(&file) {
+            return Ok(address(chosen).into());
+        }
+        let files = folder.read_dir().or_fault("list directory", &folder)?;
+        let taken = Vec::from_iter(files.flatten().filter_map(|file| read(&file.path())));
+        let is_free = |it: &u16| !taken.contains(it) && TcpListener::bind(address(*it)).is_ok();
+        let chosen = PEER_PORTS.clone().find(is_free).ok_or("all are taken");
+        let chosen = chosen.map_err(Failure::cannot(format!("find a port in {PEER_PORTS:?}")))?;
+        disk::file::write_durably(&file, format!("{chosen}\n").as_bytes())?;
+        Ok(address(chosen).into())
+    }
+
+    /// The command that runs the node, whose certificate is there afterwards.
+    pub(crate) fn node(&self, node: Node<'_>) -> Result<Command, Failure> {
+        let Node { name, data, clients, peers, mut seeds } = node;
+        if data.is_file() {
+            return Err(Failure::usage(format!(
+                "{} is a file, and rdb keeps a directory there; name another path, and bring \
+                 old rows over with `rdbctl import`",
+                data.display()
+            )));
+        }
+        programs::run(
+            programs::command("rdb").args(["dev", "certs", name, "--data-dir"]).arg(&self.0),
+        )?;
+        seeds.push((name.to_owned(), peers));
+        let seeds = Vec::from_iter(seeds.iter().map(|(name, peers)| format!("{name}={peers}")));
+        let certificate = |file: &str| self.0.join("certs").join(file);
+        let mut command = programs::command("rdb");
+        command.args(["node", "--node-name", name, "--https-plain"]);
+        command.arg("--node-data-dir").arg(data);
+        command.args(["--https-listen", &clients.to_string(), "--peer-listen", &peers.to_string()]);
+        command.args(["--peer-seeds", &seeds.join(",")]);
+        command.arg("--peer-ca").arg(certificate("ca.crt"));
+        command.arg("--peer-cert").arg(certificate(&format!("{name}.crt")));
+        command.arg("--peer-key").arg(certificate(&format!("{name}.key")));
+        Ok(command)
+    }
+}
+
+/// A shell leaves a `~` in quotes as it is.
+pub(crate) fn expanded(path: &Path) -> Result<PathBuf, Failure> {
+    path.strip_prefix("~").map_or_else(|_| Ok(path.to_owned()), |rest| Ok(home()?.join(rest)))
+}
+
+fn home() -> Result<PathBuf, Failure> {
+    std::env::home_dir().ok_or_else(|| Failure::usage("HOME is not set"))
+}

@@ -1,0 +1,45 @@
+//! Programs: `rdb` and `rdbctl`, from beside this one, or else from the `PATH`.
+
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use api::exit::Exit;
+
+use crate::Failure;
+
+pub(crate) fn command(name: &str) -> Command {
+    let beside = std::env::current_exe().map(|this| this.with_file_name(name));
+    Command::new(beside.ok().filter(|path| path.is_file()).unwrap_or_else(|| name.into()))
+}
+
+/// A run of `rdbctl` that asks these nodes.
+pub(crate) fn rdbctl(nodes: &[SocketAddr], args: &[&str]) -> Command {
+    let urls = Vec::from_iter(nodes.iter().map(|node| format!("http://{node}")));
+    let mut command = command("rdbctl");
+    command.args(args).args(["--endpoints", &urls.join(",")]);
+    command
+}
+
+/// Runs a program to its end, and returns its stdout. What it says on stderr is for the user.
+pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>, Failure> {
+    let ran = command.stdout(Stdio::piped()).spawn().and_then(|child| child.wait_with_output());
+    let ran = ran.map_err(missing(command))?;
+    if ran.status.success() {
+        return Ok(ran.stdout);
+    }
+    let code = ran.status.code().and_then(|code| u8::try_from(code).ok());
+    let verb = Vec::from_iter(command.get_args().take(2).map(|word| word.to_string_lossy()));
+    Err(Failure(code.unwrap_or(Exit::Failure.code()), format!("`{}` failed", verb.join(" "))))
+}
+
+/// This process becomes the program, so that signals and the exit code are that one's.
+pub(crate) fn replace_by(command: &mut Command) -> Result<(), Failure> {
+    let error = command.exec();
+    Err(missing(command)(error))
+}
+
+pub(crate) fn missing(command: &Command) -> impl FnOnce(std::io::Error) -> Failure + use<> {
+    let program = command.get_program().display();
+    Failure::cannot(format!("run {program}, which must be beside this program or on the PATH"))
+}

@@ -1,0 +1,119 @@
+//! Kill: drains a node, removes it, and only then deletes its directory.
+//!
+//! A stopped node is started for that, since it may have the only copy of some rows.
+
+use std::process::{Child, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use api::cluster::{Group, Node};
+use api::exit::Exit;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::storage::{Config, Storage};
+use crate::{Failure, programs, say};
+
+/// How long a node may take to start, or to end.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The node, while it runs only to be drained.
+struct Started(Child);
+
+#[derive(Deserialize)]
+struct Status {
+    cluster_id: String,
+}
+
+pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
+    let directory = storage.0.display();
+    let no_node = || Failure(Exit::NotFound.code(), format!("{directory} has no node"));
+    let config = storage.config()?.ok_or_else(no_node)?;
+    let mut started = None;
+    if storage.data().exists() && !storage.is_in_use() {
+        say(format_args!("starting {} to drain it", config.name));
+        let mut node = storage.node(&config)?;
+        let child = node.args(["--log-level", "off"]).spawn().map_err(programs::missing(&node))?;
+        started = Some(Started(child));
+    }
+    if storage.data().exists() && started.as_mut().map_or(Ok(true), |it| it.is_member(&config))? {
+        remove(&config, force)?;
+        wait("the removed node to end", || Ok(!storage.is_in_use()))?;
+    }
+    storage.delete()?;
+    say(format_args!("removed {}, and deleted its files in {directory}", config.name));
+    Ok(())
+}
+
+fn remove(config: &Config, force: bool) -> Result<(), Failure> {
+    let ask = |args: &[&str]| {
+        programs::run(&mut programs::rdbctl(&[config.adminrpcaddr, config.grpcaddr], args))
+    };
+    let nodes: Vec<Node> = json(&ask(&["node", "list", "-o", "json"])?)?;
+    let holders = nodes.iter().filter(|node| node.replicas.iter().any(|replica| replica.gid > 0));
+    let is_last = holders.map(|node| &node.name).eq([&config.name]);
+    if is_last && force {
+        let Status { cluster_id } = json(&ask(&["status", "-o", "json"])?)?;
+        let groups: Vec<Group> = json(&ask(&["group", "list", "-o", "json"])?)?;
+        // A group is done only once all are leaving.
+        for flags in [&["--no-wait"][..], &[]] {
+            for gid in groups.iter().filter(|it| it.gid > 0).map(|it| it.gid.to_string()) {
+                ask(&[&["group", "remove", &gid, "--last", "--confirm", &cluster_id], flags]
+                    .concat())?;
+            }
+        }
+    }
+    let drained = ask(&["node", "drain", &config.name, "--shrink"]);
+    if is_last && drained.as_ref().is_err_and(|it| it.0 == Exit::Conflict.code()) {
+        let message = "no other node holds data; start one first, or delete every row with --force";
+        return Err(Failure(Exit::Conflict.code(), message.to_owned()));
+    }
+    drained.and_then(|_| ask(&["node", "remove", &config.name])).map(drop)
+}
+
+fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(text).map_err(Failure::cannot("read the answer of rdbctl"))
+}
+
+fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
+    let until = Instant::now() + PATIENCE;
+    while !is_done()? {
+        if Instant::now() > until {
+            let message = format!("waited in vain for {what}; does ravel_cluster_admin run?");
+            return Err(Failure(Exit::Unavailable.code(), message));
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
+impl Started {
+    /// Waits until it serves. `false`: it has ended, because it was removed before.
+    fn is_member(&mut self, config: &Config) -> Result<bool, Failure> {
+        let mut ended = None;
+        wait("the node to serve", || {
+            ended = self.0.try_wait().map_err(Failure::cannot("wait for the node"))?;
+            let mut health = programs::rdbctl(&[config.grpcaddr], &["health", "--timeout", "1s"]);
+            Ok(ended.is_some() || programs::run(health.stderr(Stdio::null())).is_ok())
+        })?;
+        match ended {
+            None => Ok(true),
+            Some(status) if status.code() == Some(Exit::Removed.code().into()) => Ok(false),
+            Some(status) => Err(Failure::cannot("start the node")(format!(
+                "{status}; `ravel_node start` says why, and `rdbctl node remove {}` gives it up",
+                config.name
+            ))),
+        }
+    }
+}
+
+impl Drop for Started {
+    fn drop(&mut self) {
+        if let Ok(None) = self.0.try_wait() {
+            let _gone = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
+            let _ended = self.0.wait();
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Node: `ravel_node start` joins the controller's cluster, and with `--leader` adds a group.
+
+use std::net::SocketAddr;
+use std::os::unix::process::parent_id;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, thread};
+
+use api::exit::Exit;
+use clap::{Args, Parser};
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::storage::{Config, Storage};
+use super::{REPLICAS, kill};
+use crate::address::loopback;
+use crate::{Failure, programs, say};
+
+const STORAGE_DEFAULT: &str = "~/ravel_replica";
+
+const EXAMPLES: &str = "Examples:
+  ravel_node start -s=/tmp/leader1 -l=true -r=localhost:60000 -g=localhost:50000
+  ravel_node start -s=/tmp/replica1 -r=localhost:60002 -g=localhost:50002
+  ravel_node start -y node.yaml
+  ravel_node kill -s=/tmp/replica1";
+
+/// Runs or removes a node of rdb with the flags of Ravel's replica server.
+#[derive(Parser)]
+#[command(name = "ravel_node", version, after_help = EXAMPLES, max_term_width = 100)]
+enum Verb {
+    /// Run a node until SIGTERM or Ctrl-C. Its data stays.
+    #[command(after_help = "Flags come before the YAML file, and both before the last start's.")]
+    Start {
+        #[command(flatten)]
+        flags: Start,
+        /// A file with the keys storagedir, grpcaddr, raftaddr, adminrpcaddr and leader.
+        #[arg(short, long, value_name = "FILE")]
+        yaml: Option<PathBuf>,
+    },
+    /// Move this node's replicas to others, remove it, and delete its directory.
+    Kill {
+        /// Its directory, whether it runs or not.
+        #[arg(short, long, value_name = "DIR")]
+        storagedir: PathBuf,
+        /// If no other node holds data, delete every row of the cluster.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Beside the node with this pid: add its group once it has joined.
+    #[command(hide = true)]
+    AddGroup { storagedir: PathBuf, pid: u32 },
+}
+
+#[derive(Args)]
+#[group(skip)]
+struct Start {
+    /// Its directory [default: ~/ravel_replica].
+    #[arg(short, long, value_name = "DIR")]
+    storagedir: Option<PathBuf>,
+    /// Where clients reach it [default: localhost:50000].
+    #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
+    grpcaddr: Option<SocketAddr>,
+    /// Where other nodes reach it [default: localhost:60000].
+    #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
+    raftaddr: Option<SocketAddr>,
+    /// The --grpc of ravel_cluster_admin [default: localhost:42000].
+    #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
+    adminrpcaddr: Option<SocketAddr>,
+    /// Add a group of three replicas, once.
+    #[arg(short, long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    leader: Option<bool>,
+}
+
+/// Does what the command line says.
+pub fn run() -> Result<(), Failure> {
+    match Verb::parse() {
+        Verb::Start { mut flags, yaml } => {
+            if let Some(file) = yaml {
+                let wrong = |why| Failure::usage(format!("{}: {why}", file.display()));
+                flags.fill_from(&file).map_err(wrong)?;
+            }
+            start(&flags)
+        }
+        Verb::Kill { storagedir, force } => kill::run(&Storage::at(&storagedir)?, force),
+        Verb::AddGroup { storagedir, pid } => add_group(&Storage(storagedir), pid),
+    }
+}
+
+impl Start {
+    fn fill_from(&mut self, file: &Path) -> Result<(), String> {
+        let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
+        let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
+        let documents = documents.map_err(|error| error.to_string())?;
+        let keys =
+            documents.first().and_then(Yaml::as_hash).ok_or("it has no `key: value` lines")?;
+        for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
+            let key = key.as_str().unwrap_or_default().to_lowercase();
+            let text = || value.as_str().ok_or_else(|| format!("{key} is no text"));
+            let address = || loopback(text()?).map_err(|why| format!("{key}: {why}"));
+            match key.as_str() {
+                "storagedir" => _ = self.storagedir.get_or_insert(text()?.into()),
+                "grpcaddr" => _ = self.grpcaddr.get_or_insert(address()?),
+                "raftaddr" => _ = self.raftaddr.get_or_insert(address()?),
+                "adminrpcaddr" => _ = self.adminrpcaddr.get_or_insert(address()?),
+                "leader" => {
+                    let leader = value.as_bool().or_else(|| value.as_str()?.parse().ok());
+                    self.leader.get_or_insert(leader.ok_or("leader is neither true nor false")?);
+                }
+                _ => {
+                    return Err(format!("`{key}` is no key; `ravel_node start --help` lists them"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn start(flags: &Start) -> Result<(), Failure> {
+    let storage = Storage::at(flags.storagedir.as_deref().unwrap_or(Path::new(STORAGE_DEFAULT)))?;
+    let last = storage.config()?.unwrap_or_else(|| Config::new(flags.grpcaddr));
+    if storage.is_in_use() {
+        let message = format!("a node runs in {} already", storage.0.display());
+        return Err(Failure(Exit::Refused.code(), message));
+    }
+    let config = Config {
+        grpcaddr: flags.grpcaddr.unwrap_or(last.grpcaddr),
+        raftaddr: flags.raftaddr.unwrap_or(last.raftaddr),
+        adminrpcaddr: flags.adminrpcaddr.unwrap_or(last.adminrpcaddr),
+        leader: flags.leader.unwrap_or(last.leader),
+        name: last.name,
+    };
+    let mut node = storage.node(&config)?;
+    storage.keep(&config)?;
+    if config.leader && !storage.group_added().exists() {
+        let this = std::env::current_exe().map_err(Failure::cannot("find this program"))?;
+        let mut helper = Command::new(this);
+        helper.arg("add-group").arg(&storage.0).arg(std::process::id().to_string());
+        helper.spawn().map_err(Failure::cannot("start the process that adds the group"))?;
+    }
+    programs::replace_by(&mut node)
+}
+
+/// Asks the node itself, which takes no order before it has joined.
+fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
+    let Some(config) = storage.config()? else { return Ok(()) };
+    let order = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];
+    let mut refused = Vec::new();
+    while parent_id() == pid {
+        thread::sleep(Duration::from_millis(200));
+        let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &order);
+        let ran = rdbctl.stdout(Stdio::null()).output().map_err(programs::missing(&rdbctl))?;
+        let is = |exit: Exit| ran.status.code() == Some(exit.code().into());
+        // The node's log says why it does not answer yet.
+        if !is(Exit::Unreachable) && !is(Exit::Unavailable) && ran.stderr != refused {
+            say(String::from_utf8_lossy(&ran.stderr).trim_end());
+        }
+        // After an unknown outcome, another order might add a second group.
+        if is(Exit::Success) || is(Exit::Unknown) {
+            return Ok(disk::file::write_durably(&storage.group_added(), b"")?);
+        }
+        refused = ran.stderr;
+    }
+    Ok(())
+}

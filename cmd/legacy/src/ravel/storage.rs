@@ -1,0 +1,101 @@
+//! Storage: a node's directory has its addresses in `config`, and rdb's own files in `data`.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use disk::fault::OrFault;
+use serde::{Deserialize, Serialize};
+
+use super::founder;
+use crate::Failure;
+use crate::machine::{self, Machine, Node};
+
+const CONFIG: &str = "config";
+const DATA: &str = "data";
+const GROUP_ADDED: &str = "group-added";
+
+pub(super) struct Storage(pub(super) PathBuf);
+
+/// What a start without flags goes by.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Config {
+    /// Unique, so that a directory never speaks for another one that has taken its ports.
+    pub(super) name: String,
+    pub(super) grpcaddr: SocketAddr,
+    pub(super) raftaddr: SocketAddr,
+    pub(super) adminrpcaddr: SocketAddr,
+    pub(super) leader: bool,
+}
+
+impl Config {
+    pub(super) fn new(grpcaddr: Option<SocketAddr>) -> Self {
+        let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let (grpcaddr, chance) = (grpcaddr.unwrap_or(at(50_000)), RandomState::new().hash_one(()));
+        let name = format!("node-{}-{:06x}", grpcaddr.port(), chance >> 40);
+        Self { name, grpcaddr, raftaddr: at(60_000), adminrpcaddr: at(42_000), leader: false }
+    }
+}
+
+impl Storage {
+    pub(super) fn at(path: &Path) -> Result<Self, Failure> {
+        machine::expanded(path).map(Self)
+    }
+
+    pub(super) fn data(&self) -> PathBuf {
+        self.0.join(DATA)
+    }
+
+    /// The file that says that this node's `--leader` has had its effect.
+    pub(super) fn group_added(&self) -> PathBuf {
+        self.0.join(GROUP_ADDED)
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        matches!(disk::DirectoryLock::take(&self.data()), Err(disk::lock::LockError::Held { .. }))
+    }
+
+    /// `None`: no node was started here.
+    pub(super) fn config(&self) -> Result<Option<Config>, Failure> {
+        let foreign = || {
+            Failure::usage(format!(
+                "{} has files that `ravel_node` of rdb did not write; name another directory",
+                self.0.display()
+            ))
+        };
+        match fs::read(self.0.join(CONFIG)) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|_| foreign()),
+            Err(error) if error.kind() == ErrorKind::NotFound && !self.data().exists() => Ok(None),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                Err(Failure::cannot(format!("read {}", self.0.display()))(error))
+            }
+            Err(_) => Err(foreign()),
+        }
+    }
+
+    pub(super) fn keep(&self, config: &Config) -> Result<(), Failure> {
+        fs::create_dir_all(&self.0).or_fault("make directory", &self.0)?;
+        let text = serde_json::to_vec_pretty(config).expect("addresses make JSON");
+        Ok(disk::file::write_durably(&self.0.join(CONFIG), &text)?)
+    }
+
+    /// The command that runs its node.
+    pub(super) fn node(&self, config: &Config) -> Result<Command, Failure> {
+        let (machine, data) = (Machine::open()?, &self.data());
+        let seeds = vec![founder(&machine, config.adminrpcaddr)?];
+        let Config { name, grpcaddr: clients, raftaddr: peers, .. } = config;
+        machine.node(Node { name, data, clients: *clients, peers: *peers, seeds })
+    }
+
+    /// Deletes its own files, `config` last, and the directory unless it has others.
+    pub(super) fn delete(&self) -> Result<(), Failure> {
+        disk::file::remove_folder(&self.data())?;
+        disk::file::remove_if_present(&self.group_added())?;
+        disk::file::remove_if_present(&self.0.join(CONFIG))?;
+        let _has_others: io::Result<()> = fs::remove_dir(&self.0);
+        Ok(())
+    }
+}

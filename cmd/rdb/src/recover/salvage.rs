@@ -1,0 +1,149 @@
+//! Salvage: what do states add up to that ended at different times?
+//!
+//! The map may be older or newer than the groups, so it is not asked. A shard's last version
+//! only rises, wherever it moves: of the groups that have all its rows, the highest counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::io::Write;
+
+use api::backup::{BackupId, Manifest, frame};
+use api::moves::{End, Part};
+use api::rights::audit::time_text;
+use api::{CollectionId, GroupId, ShardSet};
+use comfy_table::{Table, presets};
+use serde::Serialize;
+use serde_json::json;
+use state::MetaView;
+use state::data::backup::Selection;
+
+use super::survivor::Remains;
+use crate::exit::Failure;
+use crate::inspect::Form;
+use crate::restore::every_second;
+
+pub(super) struct Salvage {
+    remains: Remains,
+    meta: MetaView,
+    manifest: Manifest,
+    groups: Vec<Found>,
+    /// Collections that some group has fenced, whatever the catalogue says.
+    dropped: BTreeSet<CollectionId>,
+    /// Shards that nobody has.
+    lost: ShardSet,
+    /// Rows of collections that are newer than the catalogue, which alone has their names.
+    nameless_rows: u64,
+}
+
+/// How new one group is.
+#[derive(Serialize)]
+struct Found {
+    group: GroupId,
+    node: String,
+    term: u64,
+    index: u64,
+    time: String,
+    shards: ShardSet,
+}
+
+impl Salvage {
+    pub(super) fn of(remains: Remains) -> Result<Self, Failure> {
+        let meta = remains.groups.get(&GroupId::META).and_then(|it| it.store.meta());
+        let meta = meta.map(|meta| meta.borrow().clone()).filter(|meta| meta.cluster().is_some());
+        let no_meta = "no directory has the meta group, which names the collections; take a backup";
+        let meta = meta.ok_or_else(|| Failure::refused(no_meta))?;
+        if meta.topology.restoring.is_some() {
+            return Err(Failure::refused(
+                "this cluster was being restored; restore its backup again",
+            ));
+        }
+        let mut manifest = meta.manifest(BackupId(rand::random()), 0);
+        let (mut dropped, mut newest) =
+            (BTreeSet::from_iter(meta.drops.keys().copied()), BTreeMap::new());
+        for (&gid, replica) in &remains.groups {
+            let view = replica.store.view()?;
+            manifest.taken_ms = manifest.taken_ms.max(view.group_time_ms()?);
+            if gid != GroupId::META {
+                dropped.extend(view.fences()?.into_iter().map(|(collection, _)| collection));
+                for (shard, sequence) in view.whole_shards()? {
+                    let best = newest.entry(shard).or_insert((sequence, gid));
+                    *best = (sequence, gid).max(*best);
+                }
+            }
+        }
+        manifest.collections.retain(|it| !dropped.contains(&CollectionId(it.id)));
+        // A lost shard's versions are unknown; those of the others are the best guess.
+        let lost = ShardSet::ALL - newest.keys().copied().collect();
+        let highest = newest.values().map(|it| it.0).max().filter(|_| !lost.is_empty());
+        manifest.watermark.sequence = manifest.watermark.sequence.max(highest.unwrap_or(0));
+        let (mut groups, mut nameless_rows) = (Vec::new(), 0);
+        for (&group, replica) in &remains.groups {
+            let (view, last) = (replica.store.view()?, replica.last());
+            let shards = newest.iter().filter(|(_, it)| it.1 == group).map(|it| *it.0).collect();
+            let is_nameless = |id| id >= meta.next_collection && !dropped.contains(&id);
+            let sizes = view.sizes(shards)?.into_iter().filter(|it| is_nameless(it.0));
+            nameless_rows += sizes.map(|it| it.1.rows).sum::<u64>();
+            let (term, index) = last.map_or((0, 0), |last| (last.leader_id.term, last.index));
+            let (node, time) = (replica.node.clone(), time_text(view.group_time_ms()?));
+            groups.push(Found { group, node, term, index, time, shards });
+        }
+        Ok(Self { remains, meta, manifest, groups, dropped, lost, nameless_rows })
+    }
+
+    /// The names of the members whose directories were not given.
+    pub(super) fn others(&self) -> Vec<String> {
+        let members = self.meta.topology.members().map(|(_, member)| member.name.clone());
+        members.filter(|name| !self.remains.names.contains(name)).collect()
+    }
+
+    pub(super) fn report(&self, form: Form) -> String {
+        let Self { groups, lost, nameless_rows, .. } = self;
+        let cluster = self.manifest.cluster;
+        if form == Form::Json {
+            let report = json!({
+                "cluster": cluster, "groups": groups, "lost_shards": lost,
+                "nameless_rows": nameless_rows, "other_nodes": self.others(),
+            });
+            return report.to_string();
+        }
+        let mut table = Table::new();
+        table.load_style(presets::NOTHING);
+        table.set_header(["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"]);
+        for Found { group, node, term, index, time, shards } in groups {
+            let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
+            table.add_row(cells.map(|cell| cell.to_string()));
+        }
+        let mut lines = vec![format!("cluster {cluster}"), table.trim_fmt()];
+        lines.push(match lost.len() {
+            0 => "Every shard survives.".to_owned(),
+            count => format!("Nobody has {count} shards, which will be empty: {lost}"),
+        });
+        if *nameless_rows > 0 {
+            lines.push(format!(
+                "{nameless_rows} rows are left out: their collections' names are lost."
+            ));
+        }
+        lines.push("Writes after a group's last entry may be missing.".to_owned());
+        lines.join("\n")
+    }
+
+    pub(super) fn write(&self, to: impl Write) -> Result<(), Box<dyn Error>> {
+        let mut file = backup::Writer::begin(to, &self.manifest)?;
+        let mut progress = every_second(|rows| format!("saved {rows} rows"));
+        let mut add = |part: &Part| -> Result<(), Box<dyn Error>> {
+            file.add(frame(part))?;
+            progress(file.rows());
+            Ok(())
+        };
+        for (found, replica) in self.groups.iter().zip(self.remains.groups.values()) {
+            let (next_collection, dropped) = (self.meta.next_collection, self.dropped.clone());
+            let selection = Selection { shards: found.shards, next_collection, dropped };
+            replica.store.view()?.back_up(&selection, &mut add)?;
+        }
+        for shard in self.lost.iter() {
+            let end = Some(End { sequences: vec![(shard, 0)], ..End::default() });
+            add(&Part { end, ..Part::default() })?;
+        }
+        Ok(file.finish().map(drop)?)
+    }
+}

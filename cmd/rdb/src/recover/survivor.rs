@@ -1,0 +1,197 @@
+//! Survivor: the newest state of each group that the surviving directories can give.
+//!
+//! Opening a state or a log changes it, so all work is on copies. A copy is brought to the end
+//! of its log, committed or not: the lost nodes may have acknowledged any entry of it.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fs;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{ClusterId, GroupId, Incarnation};
+use bytes::Bytes;
+use disk::fault::OrFault;
+use raft::membership::identity::Identity;
+use raft::node::codec::Codec;
+use raft::node::storage::{LOG_FOLDER, STATE_FOLDER};
+use state::membership::LogId;
+use state::{LogWatermark, OpenOptions, Store};
+use wal::Codec as _;
+use wal::inspect::Inspector;
+
+use crate::dev::process;
+use crate::exit::Failure;
+use crate::inspect::directory::Directory;
+use crate::{output, runtime};
+
+/// Bytes of entries that are applied at once.
+const REPLAY_BYTES: usize = 4 << 20;
+
+/// One group's state, as far as one survivor has it.
+pub(super) struct Replica {
+    /// The survivor's name.
+    pub(super) node: String,
+    pub(super) store: Store,
+}
+
+/// What is left of a cluster.
+pub(super) struct Remains {
+    pub(super) names: Vec<String>,
+    pub(super) groups: BTreeMap<GroupId, Replica>,
+}
+
+struct Survivor<'a> {
+    directory: &'a Path,
+    name: String,
+    cluster: ClusterId,
+    incarnation: Incarnation,
+}
+
+pub(super) fn newest(directories: &[PathBuf], scratch: &Path) -> Result<Remains, Failure> {
+    let survivors = directories.iter().map(|it| Survivor::at(it)).collect::<Result<Vec<_>, _>>()?;
+    if let Some([one, other]) = survivors.array_windows().find(|[a, b]| a.cluster != b.cluster) {
+        let [one, other] = [one, other].map(|it| it.directory.display());
+        return Err(Failure::refused(format!("{one} and {other} are of different clusters")));
+    }
+    let mut groups = BTreeMap::<_, Replica>::new();
+    for (number, survivor) in survivors.iter().enumerate() {
+        let (name, work) = (&survivor.name, scratch.join(number.to_string()));
+        output::progress(format_args!("reading {name} in {}", survivor.directory.display()));
+        let log = survivor.log(&work)?;
+        let found = Directory::find(survivor.directory, None);
+        for (gid, folder) in found.iter().flat_map(Directory::groups) {
+            let copy = work.join(STATE_FOLDER).join(gid.to_string());
+            // Without room for a copy, nothing can be said of the group.
+            copy_files(&folder, &copy)?;
+            match survivor.replay(gid, &copy, log.as_ref()) {
+                Ok(new) if Some(new.last()) > groups.get(&gid).map(Replica::last) => {
+                    groups.insert(gid, new);
+                }
+                Ok(_) => {}
+                Err(why) => {
+                    output::warning(format_args!("group {gid} of {name} is of no use: {why}"))
+                }
+            }
+        }
+    }
+    Ok(Remains { names: survivors.into_iter().map(|it| it.name).collect(), groups })
+}
+
+impl Replica {
+    pub(super) fn last(&self) -> Option<LogId> {
+        self.store.position().0
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        let _only_a_copy = self.store.close();
+    }
+}
+
+impl<'a> Survivor<'a> {
+    fn at(directory: &'a Path) -> Result<Self, Failure> {
+        let refuse = |why: &str| Failure::refused(format!("{} {why}", directory.display()));
+        if let Some(pid) = process::holder(directory) {
+            return Err(refuse(&format!("is in use by pid {pid}; stop its node first")));
+        }
+        let text = disk::sealed::read(&directory.join("identity")).map_err(Failure::refused)?;
+        let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
+        let Identity { name, incarnation, adopted, .. } =
+            identity.ok_or_else(|| refuse("is no data directory of rdb"))?;
+        let cluster = adopted.ok_or_else(|| refuse("never belonged to a cluster"))?.cluster_id;
+        Ok(Self { directory, name, cluster, incarnation })
+    }
+
+    /// `None`: it is lost or damaged, which leaves the states as they are.
+    fn log(&self, work: &Path) -> Result<Option<Inspector>, Failure> {
+        let (log, copy) = (self.directory.join(LOG_FOLDER), work.join(LOG_FOLDER));
+        if log.exists() {
+            copy_files(&log, &copy)?;
+        }
+        let warn =
+            |why: &_| output::warning(format_args!("the log of {} is lost: {why}", self.name));
+        Ok(Inspector::open(&copy).inspect_err(warn).ok())
+    }
+
+    fn replay(
+        &self,
+        gid: GroupId,
+        folder: &Path,
+        log: Option<&Inspector>,
+    ) -> Result<Replica, Box<dyn Error>> {
+        let boot_id = disk::machine::boot_id()?;
+        let mut options =
+            OpenOptions::new(self.cluster, gid, self.incarnation, boot_id, Arc::new(Whole));
+        options.on_fault = Arc::new(|_| {});
+        let stored = fs::read_dir(folder)?.flatten().filter_map(|it| it.metadata().ok());
+        let stored = usize::try_from(stored.map(|it| it.len()).sum::<u64>())?;
+        // A snapshot may unpack to many times its size.
+        options.map_bytes = options.map_bytes.max(stored.next_power_of_two().saturating_mul(8));
+        let replica = Replica { node: self.name.clone(), store: Store::open(folder, options)? };
+        let runtime = runtime::current_thread()?;
+        while let Some(log) = log {
+            let (entries, is_last) = entries(log, gid, replica.last());
+            runtime.block_on(async {
+                replica.store.apply_soon(entries).await?;
+                replica.store.settle().await
+            })?;
+            if is_last {
+                break;
+            }
+        }
+        Ok(replica)
+    }
+}
+
+/// Some entries that follow `last`, and whether the log ends or is damaged behind them.
+fn entries(
+    log: &Inspector,
+    gid: GroupId,
+    mut last: Option<LogId>,
+) -> (Vec<state::store::Entry>, bool) {
+    let next = |last: Option<LogId>| last.map_or(0, |last| last.index + 1);
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let read = log.records(gid, next(last)..u64::MAX, &mut |record| {
+        let entry =
+            record.body.ok().and_then(|it| Codec.decode_entry(Bytes::copy_from_slice(it)).ok());
+        let Some(entry) =
+            entry.filter(|it| it.log_id.index == next(last) && Some(it.log_id) > last)
+        else {
+            let index = next(last);
+            output::warning(format_args!("group {gid}: entry {index} is missing or damaged"));
+            return ControlFlow::Break(());
+        };
+        (last, bytes) = (Some(entry.log_id), bytes + record.bytes);
+        entries.push(entry);
+        if bytes < REPLAY_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    let read = read.inspect_err(|fault| output::warning(fault));
+    (entries, read.is_err() || bytes < REPLAY_BYTES)
+}
+
+fn copy_files(from: &Path, to: &Path) -> Result<(), disk::Fault> {
+    fs::create_dir_all(to).or_fault("make directory", to)?;
+    for entry in fs::read_dir(from).or_fault("list directory", from)? {
+        let entry = entry.or_fault("list directory", from)?;
+        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        if path.is_dir() {
+            copy_files(&path, &copy)?;
+        } else {
+            fs::copy(&path, &copy).or_fault("copy", &path)?;
+        }
+    }
+    Ok(())
+}
+
+/// The log is only read.
+struct Whole;
+
+impl LogWatermark for Whole {
+    fn wait_until(&self, _: u64, _: Duration) -> bool {
+        true
+    }
+}

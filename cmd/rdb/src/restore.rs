@@ -1,0 +1,124 @@
+//! Restore: checks a backup, and runs the node that founds a cluster from it until all is in.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use api::moves::Part;
+use api::rights::audit::time_text;
+use api::rights::{ADMIN, Token, TokenHash};
+use backup::{Reader, Summary};
+use raft::Router;
+use raft::node::clock::{Clock, SystemClock};
+use tokio::sync::mpsc;
+
+use crate::config::Config;
+use crate::exit::{Exit, Failure};
+use crate::{node, output};
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+
+/// A backup that was found whole.
+#[derive(Debug)]
+pub(crate) struct Restore {
+    file: PathBuf,
+    summary: Summary,
+    keep_tokens: bool,
+}
+
+/// Founds a cluster from the file, with the node of `config`.
+pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<Exit, Failure> {
+    if config.node.groups == 0 {
+        return Err(Failure::usage("cluster.groups is 0, but rows need a group"));
+    }
+    let summary = verify(file)?;
+    let Summary { id, cluster, taken_ms, rows, .. } = summary;
+    let taken = time_text(taken_ms);
+    output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
+    (config.node.restoring, config.stay_down) = (Some(id), false);
+    Ok(node::run(config, Some(Restore { file: file.to_owned(), summary, keep_tokens })))
+}
+
+/// Reads all of the file. Nothing is written before that.
+pub(crate) fn verify(file: &Path) -> Result<Summary, Failure> {
+    let mut progress = every_second(|rows| format!("checked {rows} rows"));
+    backup::verify(open(file)?, &mut progress).map_err(|error| refused(file, &error))
+}
+
+fn open(file: &Path) -> Result<BufReader<File>, Failure> {
+    let shown = file.display();
+    if file.exists() && !file.is_file() || file == Path::new("-") {
+        return Err(Failure::usage(format!("{shown} is no file: a backup is read twice")));
+    }
+    let opened = File::open(file).map(BufReader::new);
+    opened.map_err(|error| Failure::usage(format!("cannot open {shown}: {error}")))
+}
+
+fn refused(file: &Path, error: &backup::Error) -> Failure {
+    Failure::refused(format!("cannot restore {}: {error}; take another backup", file.display()))
+}
+
+/// Says how far something is.
+pub(crate) fn every_second(line: impl Fn(u64) -> String) -> impl FnMut(u64) {
+    let mut said = Instant::now();
+    move |count| {
+        if said.elapsed() >= PROGRESS_EVERY {
+            output::progress(line(count));
+            said = Instant::now();
+        }
+    }
+}
+
+impl Restore {
+    /// Gives the file to the cluster of this node.
+    pub(crate) async fn carry_out(self, router: &Router) -> Result<(), Failure> {
+        let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
+        let reader = Reader::open(open(&file)?).map_err(|error| refused(&file, &error))?;
+        let mut manifest = reader.manifest.clone();
+        if manifest.id != id {
+            return Err(Failure::refused(format!("{} was replaced meanwhile", file.display())));
+        }
+        let secret = manifest.switch.map(|_| Token::secret(rand::random()));
+        manifest.tokens.retain(|_| keep_tokens);
+        manifest.tokens.extend(secret.as_deref().map(admin_token));
+        let (sender, parts) = mpsc::channel(2);
+        std::thread::spawn(move || read_parts(reader, rows, &sender));
+        router.restore(&manifest, parts).await.map_err(Failure::cannot("restore"))?;
+        let cluster = api::service::Service::status(router).cluster_id;
+        output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
+        if let Some(secret) = secret {
+            output::progress("rights are on; this administrator's token is shown only once:");
+            output::data(secret);
+        }
+        Ok(())
+    }
+}
+
+fn read_parts(
+    mut reader: Reader<BufReader<File>>,
+    all: u64,
+    to: &mpsc::Sender<Result<Part, String>>,
+) {
+    let (mut rows, mut progress) =
+        (0, every_second(|rows| format!("restored {rows} of {all} rows")));
+    while let Some(part) = reader.part().transpose() {
+        rows += part.as_ref().map_or(0, |part| part.rows.len() as u64);
+        let has_failed = part.is_err();
+        if to.blocking_send(part.map_err(|error| error.to_string())).is_err() || has_failed {
+            return;
+        }
+        progress(rows);
+    }
+}
+
+fn admin_token(secret: &str) -> Token {
+    Token {
+        hash: TokenHash::of(secret),
+        name: ADMIN.to_owned(),
+        role: ADMIN.to_owned(),
+        created_ms: SystemClock.wall_ms(),
+        expires_ms: None,
+        last_used_ms: None,
+    }
+}

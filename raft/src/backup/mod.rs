@@ -1,0 +1,73 @@
+//! Backup: how does the whole cluster get out as of one instant, and into a new one?
+//!
+//! * `cut`: any node finds an instant at which it knows the state of every group.
+//! * `spool`: each group's leader copies that state to its disk, where the client fetches it.
+//! * [`restore`]: a founder gives the groups of a new cluster their shards, as a move would.
+
+mod cut;
+pub mod restore;
+pub(crate) mod spool;
+
+use std::sync::Arc;
+
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use api::wire::peer;
+use api::wire::peer::backup_client::BackupClient;
+use api::wire::peer::backup_server::Backup;
+use api::{GroupId, NodeId};
+
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer};
+
+/// Answers other nodes about backups.
+pub(crate) struct Backing(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl Backup for Backing {
+    async fn cut(
+        &self,
+        request: Request<peer::CutRequest>,
+    ) -> Result<Response<peer::Blank>, Status> {
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        spool::take_step(&self.0, group, request.into_inner()).await?;
+        Ok(Response::new(peer::Blank {}))
+    }
+
+    async fn fetch(
+        &self,
+        request: Request<peer::FetchRequest>,
+    ) -> Result<Response<peer::Frames>, Status> {
+        self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        Ok(Response::new(peer::Frames { frames: spool::read(&self.0, request.get_ref()).await? }))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<peer::RestoreRequest>,
+    ) -> Result<Response<peer::Restored>, Status> {
+        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        restore::take_step(&self.0, &group, request.into_inner()).await.map(Response::new)
+    }
+}
+
+/// The way to another node, over one of its connections.
+fn client(
+    cluster: &Cluster,
+    node: NodeId,
+    channel: fn(&Peer) -> &Channel,
+) -> Result<BackupClient<Channel>, Status> {
+    let peer = cluster.peer(node).ok_or_else(|| Status::not_found("it is no member"))?;
+    Ok(BackupClient::new(channel(&peer).clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+fn leader(cluster: &Cluster, gid: GroupId) -> Result<NodeId, Status> {
+    let leader = cluster.access(gid).map_err(unavailable)?.leader();
+    leader.ok_or_else(|| unavailable("it has no leader"))
+}
+
+fn unavailable(why: impl ToString) -> Status {
+    Status::unavailable(why.to_string())
+}

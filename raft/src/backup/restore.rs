@@ -1,0 +1,254 @@
+//! Restore: one founder has the file, and gives it to a new cluster.
+//!
+//! The catalogue and the rights go to the meta group. Each data group receives all its shards
+//! in one move without a source, and compares them with the counts and digests of the old
+//! cluster. The same file gives the same parts, so a second run skips those that are in.
+//!
+//! # Invariants
+//!
+//! * Y3: a cluster that is founded from a backup serves nothing until all of it is in.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+
+use api::backup::{Manifest, Restore, VERSION_JUMP};
+use api::moves::{Cursor, End, Part, Step};
+use api::reshard::{Size, Watermark};
+use api::wire::peer;
+use api::{CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet};
+use state::MetaState;
+use state::data::moves::Stage;
+
+use super::{client, leader, unavailable};
+use crate::membership::view::Cluster;
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::placement::OWN_CALL;
+use crate::request::router::Router;
+use crate::sharding::lifecycle;
+
+/// Every real move has a higher id: the founding is config 1.
+const MOVE: MoveId = MoveId(1);
+
+/// Collections, tokens or certificates in one entry, and roles, which are far longer.
+const ITEMS_PER_ENTRY: usize = 1_000;
+const ROLES_PER_ENTRY: usize = 8;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// A step that fails for so long is reported, and again after as long.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+
+/// One group's move.
+struct Load {
+    gid: GroupId,
+    shards: ShardSet,
+    /// Parts of the file so far, and how many the group had before.
+    parts: u64,
+    had: u64,
+    /// What the shards add up to.
+    floors_ms: [u64; 2],
+    sequences: BTreeMap<ShardId, u64>,
+    counts: BTreeMap<CollectionId, (Size, u128)>,
+}
+
+impl Router {
+    /// Fills the cluster that this node founds, and opens it. `parts` are those of the file,
+    /// and end early with an error. Waits for as long as nodes are missing or have no room.
+    pub async fn restore(
+        &self,
+        manifest: &Manifest,
+        mut parts: mpsc::Receiver<Result<Part, String>>,
+    ) -> Result<(), String> {
+        let cluster = &*loop {
+            let founded = |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
+            match self.node.switchboard.cluster().filter(|it| founded(it)) {
+                Some(cluster) => break cluster,
+                None => sleep(RETRY_PAUSE).await,
+            }
+        };
+        for step in meta_steps(manifest) {
+            self.restore_meta(cluster, step).await?;
+        }
+        let mut meta = MetaState::clone(&*cluster.meta().map_err(|it| it.to_string())?);
+        Arc::make_mut(&mut meta.sharding).watermark = manifest.watermark;
+        if meta.groups.is_empty() {
+            return Err("the cluster was founded without groups; set cluster.groups".to_owned());
+        }
+        let begin = |(gid, shards)| self.begin_load(cluster, &meta, gid, shards);
+        let mut loads = try_join_all(meta.owners().into_iter().map(begin)).await?;
+        let mut time_ms = 0;
+        while let Some(part) = parts.recv().await.transpose()? {
+            time_ms = part.time_ms.max(time_ms);
+            let pieces = loads.iter_mut().filter_map(|load| load.piece(&part));
+            try_join_all(pieces.map(|(gid, step)| self.send(cluster, gid, step))).await?;
+        }
+        for load in &mut loads {
+            let end = Some(load.end(manifest.watermark));
+            if let Some((gid, step)) = load.import(Part { time_ms, end, ..Part::default() }) {
+                self.send(cluster, gid, step).await?;
+            }
+            let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
+            let activate = Content::Move(MOVE, Step::Activate(epoch));
+            if self.send(cluster, load.gid, activate).await? != u64::MAX {
+                return Err(format!("group {} has not got all its parts", load.gid));
+            }
+        }
+        self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
+    }
+
+    async fn begin_load(
+        &self,
+        cluster: &Cluster,
+        meta: &MetaState,
+        gid: GroupId,
+        shards: ShardSet,
+    ) -> Result<Load, String> {
+        for prepare in lifecycle::preparations(meta) {
+            self.send(cluster, gid, prepare).await?;
+        }
+        let had = self.send(cluster, gid, Content::Move(MOVE, Step::Receive(shards))).await?;
+        let (floors_ms, sequences, counts) = Default::default();
+        Ok(Load { gid, shards, parts: 0, had, floors_ms, sequences, counts })
+    }
+
+    /// Returns when this node's view has the step. Out of turn, the restore is finished already.
+    async fn restore_meta(&self, cluster: &Cluster, step: Restore) -> Result<(), String> {
+        let write = async || {
+            let step = MetaOperation::Restore(step.clone());
+            self.meta_write(cluster, OWN_CALL, step).await.map_err(unavailable)?;
+            self.catch_up_with_meta(cluster, OWN_CALL).await.map_err(unavailable)
+        };
+        insist(GroupId::META, write).await
+    }
+
+    /// Has the group's leader take a step. Returns [`peer::Restored::parts`].
+    async fn send(&self, cluster: &Cluster, gid: GroupId, step: Content) -> Result<u64, String> {
+        let Payload(payload) = Payload::encode(0, &step);
+        let send = async || {
+            let leader = leader(cluster, gid)?;
+            let route = Some(cluster.route(gid, leader));
+            let request = peer::RestoreRequest { route, payload: payload.clone() };
+            if leader == cluster.me {
+                let group = cluster.group(gid).map_err(unavailable)?;
+                return take_step(&self.node, &group, request).await;
+            }
+            Ok(client(cluster, leader, |peer| &peer.bulk)?.restore(request).await?.into_inner())
+        };
+        Ok(insist(gid, send).await?.parts)
+    }
+}
+
+/// Repeats a call until it works, or says that it never will.
+async fn insist<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Result<T, String> {
+    let mut reported = Instant::now();
+    loop {
+        let status = match timeout(2 * OWN_CALL.timeout, call()).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(status)) => status,
+            Err(_) => unavailable("it did not answer"),
+        };
+        if status.code() == Code::DataLoss {
+            return Err(format!("group {gid}: {}", status.message()));
+        }
+        if reported.elapsed() > REPORT_EVERY {
+            tracing::warn!(group = %gid, why = status.message(), "the restore waits");
+            reported = Instant::now();
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn meta_steps(manifest: &Manifest) -> Vec<Restore> {
+    let next = manifest.next_collection;
+    let collections = |some: &[_]| Restore::Collections { next, collections: some.to_vec() };
+    let roles = Vec::from_iter(manifest.roles.clone());
+    let certificates = Vec::from_iter(manifest.certificates.clone());
+    let mut steps = vec![collections(&[])];
+    steps.extend(manifest.collections.chunks(ITEMS_PER_ENTRY).map(collections));
+    steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|it| Restore::Roles(it.to_vec())));
+    steps.extend(manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Tokens(it.to_vec())));
+    steps.extend(certificates.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Certificates(it.to_vec())));
+    steps
+}
+
+impl Load {
+    /// The step that brings this group its share of a part, if it needs one.
+    fn piece(&mut self, part: &Part) -> Option<(GroupId, Content)> {
+        let shards = self.shards;
+        let is_own = |end: &&End| end.sequences.iter().all(|(shard, _)| shards.contains(*shard));
+        part.end.iter().filter(is_own).for_each(|end| self.add(end));
+        let rows = part.rows.iter().filter(|it| it.place().is_some_and(|it| shards.contains(it.0)));
+        let requests = part.requests.iter().filter(|(header, _)| shards.contains(header.shard));
+        let piece = Part {
+            time_ms: part.time_ms,
+            rows: rows.cloned().collect(),
+            requests: requests.cloned().collect(),
+            ..Part::default()
+        };
+        if piece.rows.is_empty() && piece.requests.is_empty() { None } else { self.import(piece) }
+    }
+
+    fn import(&mut self, part: Part) -> Option<(GroupId, Content)> {
+        self.parts += 1;
+        let part = Part { next: Cursor { parts: self.parts, ..Cursor::default() }, ..part };
+        (self.parts > self.had).then(|| (self.gid, Content::Move(MOVE, Step::Import(part.into()))))
+    }
+
+    fn add(&mut self, end: &End) {
+        for (floor_ms, its) in self.floors_ms.iter_mut().zip(end.floors_ms) {
+            *floor_ms = its.max(*floor_ms);
+        }
+        self.sequences.extend(end.sequences.iter().copied());
+        for &(collection, size, digest) in &end.counts {
+            let sum = self.counts.entry(collection).or_default();
+            *sum = ([sum.0, size].into_iter().sum(), sum.1.wrapping_add(digest));
+        }
+    }
+
+    fn end(&self, watermark: Watermark) -> End {
+        let jump = |last: u64| last.max(watermark.sequence).saturating_add(VERSION_JUMP);
+        End {
+            floors_ms: self.floors_ms,
+            sequences: self.sequences.iter().map(|(shard, last)| (*shard, jump(*last))).collect(),
+            counts: self.counts.iter().map(|(id, (size, digest))| (*id, *size, *digest)).collect(),
+        }
+    }
+}
+
+/// Takes a step as the group's leader. Once the shards are active, none changes anything.
+pub(super) async fn take_step(
+    node: &Node,
+    group: &Group,
+    request: peer::RestoreRequest,
+) -> Result<peer::Restored, Status> {
+    let cluster = node.switchboard.cluster().ok_or_else(|| unavailable("it stops"))?;
+    let bytes = request.payload.len() as u64;
+    let step = Payload(request.payload).decode().map(|(_, step)| step).ok().filter(|step| {
+        matches!(step, Content::Prepare(_) | Content::Move(MOVE, _))
+            && group.gid != GroupId::META
+            && bytes < api::limits::ENTRY_BYTES_MAX as u64
+    });
+    let step = step.ok_or_else(|| Status::invalid_argument("it is no step of a restore"))?;
+    if cluster.topology().restoring.is_none() {
+        return Ok(peer::Restored { parts: u64::MAX });
+    }
+    let bytes = bytes + group.store.used_bytes().unwrap_or(0);
+    let room = node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
+    room.map_err(unavailable)?;
+    group.take_step(step).await.map_err(unavailable)?;
+    let look = group.look(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
+    match look.map_err(unavailable)? {
+        (Some(side), _) if side.stage == Stage::Failed => {
+            Err(Status::data_loss("its rows do not add up to the digests in the backup"))
+        }
+        (Some(side), _) => Ok(peer::Restored { parts: side.cursor.parts }),
+        (None, known) => Ok(peer::Restored { parts: if known.is_empty() { 0 } else { u64::MAX } }),
+    }
+}

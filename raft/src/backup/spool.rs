@@ -1,0 +1,244 @@
+//! Spool: a group's share of a backup, from its view to a file without a name.
+//!
+//! An open view keeps the state from reusing pages. So it is copied at the disk's pace, not at
+//! the client's. The file goes when nobody reads it or the disk runs short: that ends the
+//! backup, and never the writes.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use api::backup::{BackupId, LAST_FRAME, frame};
+use api::limits::{BACKUP_HOLD_MAX, BACKUP_IDLE_MAX, BACKUPS_MAX};
+use api::wire::peer;
+use api::wire::peer::cut_request::Step;
+use api::{CollectionId, GroupId};
+use state::View;
+use state::data::backup::Selection;
+
+use super::unavailable;
+use crate::node::group::Group;
+use crate::node::{Node, disks};
+
+/// How long a step waits for the group, and a view for its next step.
+const STEP_MAX: Duration = Duration::from_secs(2);
+
+/// How long a read waits for frames that are not written yet.
+const READ_PATIENCE: Duration = Duration::from_secs(1);
+
+/// One read gives frames until it has so many bytes.
+const READ_BYTES: usize = 1 << 20;
+
+/// A spool that was read to its end stays so long, in case that answer is lost.
+const READ_AGAIN_WITHIN: Duration = Duration::from_secs(15);
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+type Key = (BackupId, GroupId);
+
+/// What a node keeps of backups.
+#[derive(Default)]
+pub(crate) struct Spools {
+    views: Mutex<BTreeMap<Key, Held>>,
+    files: Mutex<BTreeMap<Key, Arc<Spool>>>,
+}
+
+/// A view that waits for its next step.
+struct Held {
+    view: View,
+    /// Holds the group's proposals back, until its time is up or it is dropped.
+    hold: Option<AbortOnDropHandle<()>>,
+}
+
+struct Spool {
+    file: File,
+    /// The bytes of whole frames in it, or why there will be no more.
+    written: watch::Receiver<Result<u64, String>>,
+    read_at: Mutex<Instant>,
+    is_read: AtomicBool,
+}
+
+/// Takes a step of a cut, as the group's leader.
+pub(super) async fn take_step(
+    node: &Arc<Node>,
+    group: Arc<Group>,
+    request: peer::CutRequest,
+) -> Result<(), Status> {
+    let (key, views) = ((id(&request.id)?, group.gid), &node.spools.views);
+    let too_late = || unavailable("it has waited too long for the other groups");
+    match request.step() {
+        _ if group.gid == GroupId::META => Err(Status::invalid_argument("it has no shards")),
+        Step::CatchUp => {
+            admit(node, &group)?;
+            group.catch_up(STEP_MAX).await.map_err(unavailable)
+        }
+        Step::Hold => {
+            let held = hold(&group).await?;
+            views.lock().insert(key, held);
+            let node = Arc::clone(node);
+            tokio::spawn(async move {
+                sleep(STEP_MAX).await;
+                node.spools.views.lock().remove(&key);
+            });
+            Ok(())
+        }
+        Step::Confirm => {
+            let taken =
+                views.lock().get_mut(&key).map(|it| (it.view.applied_index(), it.hold.take()));
+            let (index, _hold) = taken.ok_or_else(too_late)?;
+            let read = group.reader.read_index(false, STEP_MAX).await.map_err(unavailable)?;
+            let is_unchanged = read.index <= index.map_err(unavailable)?;
+            is_unchanged.then_some(()).ok_or_else(too_late)
+        }
+        Step::Copy => {
+            let held = views.lock().remove(&key).ok_or_else(too_late)?;
+            let shards = request.shards.map(|list| list.parse()).transpose();
+            let selection = Selection {
+                shards: shards.map_err(unavailable)?.unwrap_or_default(),
+                next_collection: CollectionId(request.next_collection),
+                dropped: request.dropped.into_iter().map(CollectionId).collect(),
+            };
+            start(node, group, key, held.view, selection).await
+        }
+    }
+}
+
+/// Refuses a spool that would be one too many, or leave too little of the disk.
+fn admit(node: &Node, group: &Group) -> Result<(), Status> {
+    let mut files = node.spools.files.lock();
+    files.retain(|key, it| key.1 != group.gid || !it.is_read.load(Ordering::Relaxed));
+    if files.keys().filter(|key| key.1 == group.gid).count() >= BACKUPS_MAX {
+        return Err(unavailable(format!("{BACKUPS_MAX} other backups are running")));
+    }
+    drop(files);
+    let bytes = group.store.used_bytes().map_err(unavailable)?;
+    let disk = disks::with_margin(node.space.figures());
+    if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
+        let name = &node.options.name;
+        return Err(unavailable(format!("{name} needs {bytes} bytes of disk above its reserve")));
+    }
+    Ok(())
+}
+
+/// Lets the proposals that are under way end, holds the next ones back, and takes a view.
+async fn hold(group: &Group) -> Result<Held, Status> {
+    let quiet = timeout(STEP_MAX / 10, Arc::clone(&group.proposals).write_owned()).await;
+    let quiet = quiet.map_err(|_| unavailable("its entries take too long"))?;
+    let hold = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        sleep(BACKUP_HOLD_MAX).await;
+        drop(quiet);
+    })));
+    group.store.settle().await.map_err(unavailable)?;
+    let view = group.state().map_err(unavailable)?.ok_or_else(|| unavailable("it has left"))?;
+    Ok(Held { view, hold })
+}
+
+async fn start(
+    node: &Arc<Node>,
+    group: Arc<Group>,
+    key: Key,
+    view: View,
+    selection: Selection,
+) -> Result<(), Status> {
+    let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
+    let create = move || {
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
+        file.and_then(|file| fs::remove_file(&path).map(|()| file))
+    };
+    let file = disk::blocking::run(create).await.map_err(unavailable)?.map_err(unavailable)?;
+    let (tell, written) = watch::channel(Ok(0));
+    let (read_at, is_read) = (Mutex::new(Instant::now()), AtomicBool::new(false));
+    let spool = Arc::new(Spool { file, written, read_at, is_read });
+    let (weak, store) = (Arc::downgrade(&spool), group.store.clone());
+    node.spools.files.lock().insert(key, spool);
+    tokio::spawn(expire(Arc::clone(node), key, weak.clone()));
+    let copy = move || {
+        let write = |frame: &[u8]| -> Result<(), Box<dyn std::error::Error>> {
+            let spool = weak.upgrade().filter(|_| !store.waits_for_views());
+            (&spool.ok_or("its replica was closed or replaced")?.file).write_all(frame)?;
+            tell.send_modify(|it| it.iter_mut().for_each(|bytes| *bytes += frame.len() as u64));
+            Ok(())
+        };
+        let copied = view.back_up(&selection, |part| write(&frame(part)));
+        if let Err(why) = copied.and_then(|()| write(&LAST_FRAME)) {
+            tell.send_modify(|it| *it = Err(why.to_string()));
+        }
+    };
+    tokio::spawn(disk::blocking::run(copy));
+    Ok(())
+}
+
+/// Drops the spool when it is of no use, or in the way.
+async fn expire(node: Arc<Node>, key: Key, spool: Weak<Spool>) {
+    let why = loop {
+        sleep(LOOK_EVERY).await;
+        let Some(spool) = spool.upgrade() else { return };
+        let (idle, is_read) =
+            (spool.read_at.lock().elapsed(), spool.is_read.load(Ordering::Relaxed));
+        if is_read && idle > READ_AGAIN_WITHIN {
+            break None;
+        } else if idle > BACKUP_IDLE_MAX {
+            break Some("nobody reads it");
+        } else if disks::with_margin(node.space.figures()).is_short() {
+            break Some("the disk is nearly full");
+        }
+    };
+    if let Some(why) = why {
+        tracing::warn!(backup = %key.0, group = %key.1, why, "ended a backup");
+    }
+    let spool = node.spools.files.lock().remove(&key);
+    // Closing a large file takes long.
+    let _closed = disk::blocking::run(move || drop(spool)).await;
+}
+
+/// The next whole frames; none if they are not written yet. `NotFound`: they never will be.
+pub(super) async fn read(node: &Node, request: &peer::FetchRequest) -> Result<Bytes, Status> {
+    let (key, offset) = ((id(&request.id)?, GroupId(request.group)), request.offset);
+    let spool = node.spools.files.lock().get(&key).cloned().ok_or_else(|| {
+        Status::not_found(format!(
+            "its share is gone: it was not read for {BACKUP_IDLE_MAX:?}, or the node restarted \
+             or ran short of disk"
+        ))
+    })?;
+    *spool.read_at.lock() = Instant::now();
+    let mut written = spool.written.clone();
+    let more = written.wait_for(|it| !it.as_ref().is_ok_and(|bytes| *bytes <= offset));
+    drop(timeout(READ_PATIENCE, more).await);
+    let end = written.borrow().clone().map_err(Status::not_found)?;
+    let frames = disk::blocking::run(move || spool.frames(offset, end)).await;
+    frames.map_err(unavailable)?.map_err(|error| Status::not_found(error.to_string()))
+}
+
+impl Spool {
+    fn frames(&self, mut offset: u64, end: u64) -> io::Result<Bytes> {
+        let mut frames = Vec::new();
+        while offset < end && frames.len() < READ_BYTES {
+            let (mut length, at) = ([0; 4], frames.len());
+            self.file.read_exact_at(&mut length, offset)?;
+            self.is_read.fetch_or(length == LAST_FRAME, Ordering::Relaxed);
+            let bytes = length.len() + u32::from_be_bytes(length) as usize;
+            if bytes > crate::transport::peers::MESSAGE_BYTES_MAX {
+                return Err(io::Error::other("no frame begins at this offset"));
+            }
+            frames.resize(at + bytes, 0);
+            self.file.read_exact_at(frames.split_at_mut(at).1, offset)?;
+            offset += bytes as u64;
+        }
+        Ok(frames.into())
+    }
+}
+
+fn id(bytes: &[u8]) -> Result<BackupId, Status> {
+    BackupId::try_from(bytes).map_err(|_| Status::invalid_argument("no valid id of a backup"))
+}

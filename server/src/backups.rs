@@ -1,0 +1,55 @@
+//! Backups: `POST /v1/backups` takes the cut, and `GET /v1/backups/{id}` reads its spools.
+//!
+//! Every answer is short and may be asked for again at any node, so that a backup passes the
+//! proxy and survives the node that began it. The client makes the file.
+
+use std::sync::Arc;
+
+use api::backup::{BackupId, Spool};
+use api::service::Service;
+use axum::http::request::Parts;
+
+use crate::auth::{Guard, Need};
+use crate::body::RequestBody;
+use crate::proxy::Caller;
+use crate::query::Query;
+use crate::refused::Refused;
+use crate::reply::Reply;
+
+/// Takes a cut or, with an id, reads on.
+pub(crate) async fn answer<S: Service>(
+    guard: Guard<S>,
+    (caller, head, _): (&Caller, &Parts, RequestBody),
+    id: Option<String>,
+) -> Result<Reply, Refused> {
+    let place = id.map(|id| place(&id, head)).transpose()?;
+    if place.is_none() {
+        Query::parse(head.uri.query(), &[])?;
+    }
+    let door = &guard.door;
+    let call = guard.authorize(door.call(caller, &head.headers)?, Need::KnownAdmin)?;
+    let (service, timeout) = (Arc::clone(&door.service), call.timeout);
+    let read = async move {
+        let read = match place {
+            None => service.cut(call).await.map(|cut| Reply::json(&cut)),
+            Some((id, spool, offset)) => {
+                let frames = service.frames(id, spool, offset).await;
+                frames.map(|frames| Reply::of("application/octet-stream", frames))
+            }
+        };
+        read.map_err(|failure| Refused::by_service(&failure, false))
+    };
+    let reply = door.carry_out(timeout, false, Default::default(), read).await?;
+    reply.private().held(guard.answers(), false)
+}
+
+fn place(id: &str, head: &Parts) -> Result<(BackupId, Spool, u64), Refused> {
+    let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
+    let group = query.number("group")?.and_then(|group| group.try_into().ok());
+    match (id.parse(), group, query.number("node")?) {
+        (Ok(id), Some(group), Some(node)) => {
+            Ok((id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
+        }
+        _ => Err(Refused::bad_request("give id, group and node as POST /v1/backups answered them")),
+    }
+}

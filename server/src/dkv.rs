@@ -1,0 +1,149 @@
+//! Dkv: its REST routes below `/v0`, and what its gRPC calls share with them.
+//!
+//! Both have the messages of `api/proto/dkv.proto`; in JSON, bytes are base64.
+
+use std::sync::Arc;
+
+use api::service::{Consistency, Get, Service, Write};
+use api::wire::dkv;
+use api::{Condition, Operation, Refusal};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Map, json};
+
+use crate::auth::Guard;
+use crate::body::{self, RequestBody};
+use crate::door::Door;
+use crate::metrics::requests::{Measured, OK};
+use crate::options::Options;
+use crate::proxy::Caller;
+use crate::query::{self, Query};
+use crate::refused::Refused;
+use crate::reply::Reply;
+use crate::{bounds, form, grpc};
+
+/// What its REST routes start with.
+pub(crate) const PATH: &str = "/v0/";
+
+/// What a put answers.
+pub(crate) const SUCCESS: &str = "success";
+
+/// Where its rows are.
+const COLLECTION: &str = "dkv";
+
+const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
+
+#[derive(Deserialize)]
+struct Put {
+    key: Option<String>,
+    value: Option<String>,
+}
+
+/// A refusal in dkv's shape, with the code of gRPC.
+pub(crate) fn refusal(refused: &Refused) -> Reply {
+    let code = i32::from(grpc::status::code(refused));
+    refused.reply(Reply::json(&json!({"code": code, "message": refused.text, "details": []})))
+}
+
+pub(crate) fn no_row() -> Refused {
+    Refused::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
+}
+
+/// Answers a put or a get.
+pub(crate) async fn answer<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    measured: &mut Measured,
+) -> Result<Reply, Refused> {
+    let (door, guard) = (Arc::clone(&guard.door), Arc::new(guard));
+    let (call, asking) = (door.call(caller, &head.headers)?, Arc::clone(&guard));
+    let timeout = call.timeout;
+    if head.method.is_safe() {
+        measured.is("get");
+        let get = get(key(head)?)?;
+        let found = async move { asking.get(call, get).await };
+        let found = door.carry_out(timeout, false, Default::default(), found).await?;
+        let Some(row) = found.row else {
+            let mut reply = refusal(&no_row());
+            // Metrics count it as an answer like any other.
+            reply.code = OK;
+            return Ok(reply.private());
+        };
+        let shown = json!({"key": STANDARD.encode(row.key), "value": STANDARD.encode(row.value)});
+        let reply = Reply::json(&shown).of_row(found.route.as_ref(), row.version);
+        return reply.private().held(guard.answers(), false);
+    }
+    measured.is("put");
+    let (bytes, hold) =
+        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
+    let Put { key, value } = form::row(&bytes, EXAMPLE)?;
+    let field = |text: Option<String>, name| decode(&text.unwrap_or_default(), name);
+    let write = put(field(key, "key")?, field(value, "value")?, &door.options)?;
+    let written = async move { asking.write(call, write).await };
+    let (written, _) = door.carry_out(timeout, true, hold, written).await?;
+    let reply = Reply::json(&json!({"message": SUCCESS})).replay(written.replay);
+    Ok(reply.of_row(written.route.as_ref(), written.outcome.version))
+}
+
+/// The key from the rest of the path, slashes and all, or from the query.
+fn key(head: &Parts) -> Result<Bytes, Refused> {
+    let query = Query::parse(head.uri.query(), &["key"])?;
+    match (head.uri.path().strip_prefix("/v0/kv/key/").unwrap_or_default(), query.text("key")?) {
+        // A query has made a space of each plus.
+        ("", key) => decode(&key.unwrap_or_default().replace(' ', "+"), "key"),
+        (key, None) => decode(&query::segment(key, "the key")?, "key"),
+        (_, Some(_)) => Err(Refused::bad_request("path and query both name a key: give one")),
+    }
+}
+
+/// Base64 in either alphabet, padded or not, and in lines as `base64` prints it.
+fn decode(text: &str, field: &str) -> Result<Bytes, Refused> {
+    let text = text.replace('-', "+").replace('_', "/").replace(['\r', '\n'], "");
+    STANDARD_NO_PAD.decode(text.trim_end_matches('=')).map(Bytes::from).map_err(|error| {
+        Refused::bad_request(format!("type mismatch, parameter: {field}, it is no base64: {error}"))
+    })
+}
+
+pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, Refused> {
+    let Get { collection, key, .. } = get(key)?;
+    bounds::value(value.len(), options.value_bytes_max, "value")?;
+    Ok(Write { collection, operation: Operation::Put { key, value, condition: Condition::Always } })
+}
+
+pub(crate) fn get(key: Bytes) -> Result<Get, Refused> {
+    let key = grpc::ask::key(key)?;
+    Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
+}
+
+/// Who leads the first data group, and the other nodes.
+pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Refused> {
+    let status = door.service.status();
+    let reason = status.reason.unwrap_or_default();
+    let not_ready = || Refused::by_service(&Refusal::NotReady { reason }.into(), false);
+    let overview = status.cluster.ok_or_else(not_ready)?;
+    let leader = overview.groups.into_iter().find(|it| it.gid > 0).and_then(|it| it.leader);
+    let mut cluster = dkv::Cluster::default();
+    for node in overview.nodes {
+        let addr = door.options.advertised.get(&node.name).cloned().unwrap_or(node.address);
+        let node = dkv::Node { id: node.name, addr };
+        match leader.as_ref() == Some(&node.id) {
+            true => cluster.leader = Some(node),
+            false => drop(cluster.followers.insert(node.id.clone(), node)),
+        }
+    }
+    Ok(dkv::StatusReply { node_id: status.node, cluster: Some(cluster) })
+}
+
+/// The same in JSON.
+pub(crate) fn show_status<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
+    let dkv::StatusReply { node_id, cluster } = status(door)?;
+    let dkv::Cluster { leader, followers } = cluster.unwrap_or_default();
+    let shown = |node: dkv::Node| json!({"id": node.id, "addr": node.addr});
+    let followers = Map::from_iter(followers.into_iter().map(|(id, node)| (id, shown(node))));
+    let cluster = json!({"leader": leader.map(shown), "followers": followers});
+    Ok(Reply::json(&json!({"nodeId": node_id, "cluster": cluster})))
+}

@@ -1,0 +1,167 @@
+//! Ravel: `/put`, `/get` and `/delete`. A row holds the JSON text of its value, as it was sent.
+
+use std::sync::Arc;
+
+use api::service::{Call, Consistency, Failure, Get, Service, Write};
+use api::{Condition, Operation};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::auth::Guard;
+use crate::body::{self, RequestBody};
+use crate::metrics::requests::{Measured, OK};
+use crate::proxy::Caller;
+use crate::query::Query;
+use crate::refused::Refused;
+use crate::reply::Reply;
+use crate::{bounds, form};
+
+/// Where its rows are.
+const COLLECTION: &str = "ravel";
+
+const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
+
+/// What a path asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Verb {
+    Put,
+    Get,
+    Delete,
+}
+
+/// Ravel reads field names in either letter case.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Asked {
+    #[serde(alias = "Key")]
+    key: String,
+    #[serde(alias = "Val", deserialize_with = "even_null")]
+    val: Option<Box<RawValue>>,
+    #[serde(alias = "Value", deserialize_with = "even_null")]
+    value: Option<Box<RawValue>>,
+}
+
+#[derive(Serialize)]
+struct Found<'r> {
+    key: &'r str,
+    val: &'r RawValue,
+}
+
+fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::deserialize(json).map(Some)
+}
+
+/// What `GET /` answers.
+pub(crate) fn greeting() -> Reply {
+    Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
+}
+
+/// A refusal in Ravel's shape.
+pub(crate) fn refusal(refused: &Refused) -> Reply {
+    refused.reply(Reply::json(&json!({"error": refused.text})))
+}
+
+pub(crate) async fn answer<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    verb: Verb,
+    measured: &mut Measured,
+) -> Result<Reply, Refused> {
+    let (door, guard) = (Arc::clone(&guard.door), Arc::new(guard));
+    measured.is(match verb {
+        Verb::Put => "put",
+        Verb::Get => "get",
+        Verb::Delete => "delete",
+    });
+    let (bytes, hold) =
+        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
+    let asked = read(head, &bytes)?;
+    let (key, condition) = (Bytes::from(asked.key.clone()), Condition::Always);
+    let operation = match verb {
+        Verb::Put => Some(Operation::Put {
+            key,
+            value: asked.value(door.options.value_bytes_max)?,
+            condition,
+        }),
+        Verb::Delete => Some(Operation::Delete { key, condition }),
+        Verb::Get => None,
+    };
+    let (call, asking) = (door.call(caller, &head.headers)?, Arc::clone(&guard));
+    let (timeout, writes) = (call.timeout, operation.is_some());
+    let performed = async move {
+        match operation {
+            Some(operation) => write(&asking, call, operation).await,
+            None => get(&asking, call, &asked.key).await,
+        }
+    };
+    door.carry_out(timeout, writes, hold, performed).await?.private().held(guard.answers(), writes)
+}
+
+/// The body, whatever its `Content-Type`, with the key from there or from the query.
+fn read(head: &Parts, body: &[u8]) -> Result<Asked, Refused> {
+    let mut asked: Asked = form::row(body, EXAMPLE)?;
+    match Query::parse(head.uri.query(), &["key"])?.text("key")? {
+        Some(key) if asked.key.is_empty() => key.clone_into(&mut asked.key),
+        Some(key) if key != asked.key => {
+            return Err(Refused::bad_request("body and query name different keys: give one"));
+        }
+        Some(_) | None => {}
+    }
+    if asked.key.is_empty() {
+        return Err(form::wrong("key is missing or empty", EXAMPLE));
+    }
+    bounds::key(asked.key.len(), "key")?;
+    Ok(asked)
+}
+
+impl Asked {
+    fn value(&self, bytes_max: usize) -> Result<Bytes, Refused> {
+        let [val, value] = [&self.val, &self.value].map(|it| it.as_deref().map(RawValue::get));
+        if val.zip(value).is_some_and(|(val, value)| val != value) {
+            return Err(Refused::bad_request("val and value differ: give one of them"));
+        }
+        let text = val.or(value).ok_or_else(|| form::wrong("val is missing", EXAMPLE))?;
+        bounds::value(text.len(), bytes_max, "val")?;
+        Ok(Bytes::copy_from_slice(text.as_bytes()))
+    }
+}
+
+async fn write<S: Service>(
+    guard: &Guard<S>,
+    call: Call,
+    operation: Operation,
+) -> Result<Reply, Refused> {
+    let (written, _) =
+        guard.write(call, Write { collection: COLLECTION.into(), operation }).await?;
+    can_answer(guard, written.route.is_some())?;
+    let reply = Reply::json(&json!({"msg": "ok"})).replay(written.replay);
+    Ok(reply.of_row(written.route.as_ref(), written.outcome.version))
+}
+
+async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Reply, Refused> {
+    let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
+    let found =
+        guard.get(call, Get { collection, key: key.to_owned().into(), consistency }).await?;
+    can_answer(guard, found.route.is_some())?;
+    let Some(row) = found.row else {
+        let mut reply = refusal(&Refused::new(StatusCode::NOT_FOUND, "not_found", "Key not found"));
+        // Metrics count it as an answer like any other.
+        reply.code = OK;
+        return Ok(reply);
+    };
+    let val = serde_json::from_slice(&row.value).map_err(|_| {
+        let text = format!("the row holds no JSON; read it at /v1/kv/{COLLECTION}, or put it anew");
+        Refused::new(StatusCode::CONFLICT, "not_json", text)
+    })?;
+    Ok(Reply::json(&Found { key, val }).of_row(found.route.as_ref(), row.version))
+}
+
+/// Other doors take a cluster without groups for an empty one. Ravel's users wait for the first.
+fn can_answer<S: Service>(guard: &Guard<S>, was_routed: bool) -> Result<(), Refused> {
+    let can = was_routed || guard.door.service.has_groups();
+    can.then_some(()).ok_or_else(|| Refused::by_service(&Failure::NoGroups, false))
+}

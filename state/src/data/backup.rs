@@ -1,0 +1,71 @@
+//! Backup: all that one view has of some shards, as the parts of a move.
+
+use std::collections::BTreeSet;
+
+use api::moves::Part;
+use api::reshard::Size;
+use api::{CollectionId, ShardId, ShardSet};
+use disk::Fault;
+
+use super::export::Filling;
+use super::moves::Stage;
+use super::shards::{Ownership, Shard};
+use crate::seal::Record;
+use crate::view::View;
+
+/// The size of a part, which becomes a log entry when it is restored.
+const PART_BYTES: usize = 512 << 10;
+
+/// What a backup takes of a group.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// The shards.
+    pub shards: ShardSet,
+    /// Collections from this one on are left out.
+    pub next_collection: CollectionId,
+    /// So are these.
+    pub dropped: BTreeSet<CollectionId>,
+}
+
+impl View {
+    /// Gives `emit` the rows, the remembered requests, and then the end of each shard.
+    pub fn back_up<E: From<Fault>>(
+        &self,
+        selection: &Selection,
+        mut emit: impl FnMut(&Part) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Selection { shards, next_collection, dropped } = selection;
+        let is_live = |id: CollectionId| id < *next_collection && !dropped.contains(&id);
+        let mut empty = Part { time_ms: self.group_time_ms()?, ..Part::default() };
+        let mut is_all = false;
+        while !is_all {
+            let mut filling = Filling::new(empty.clone(), *shards, PART_BYTES);
+            is_all = self.export_rows(&mut filling)? && self.export_requests(&mut filling)?;
+            empty.next = std::mem::take(&mut filling.part.next);
+            filling.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_live(id)));
+            emit(&filling.part)?;
+        }
+        for shard in shards.iter() {
+            let mut end = self.end(ShardSet::from_iter([shard]))?;
+            end.counts.retain(|(id, ..)| is_live(*id));
+            emit(&Part { time_ms: empty.time_ms, end: Some(end), ..Part::default() })?;
+        }
+        Ok(())
+    }
+
+    /// How much each collection has in these shards.
+    pub fn sizes(&self, shards: ShardSet) -> Result<Vec<(CollectionId, Size)>, Fault> {
+        Ok(self.end(shards)?.counts.into_iter().map(|(id, size, _)| (id, size)).collect())
+    }
+
+    /// The shards of which it has every row, served or not, each with its last version.
+    pub fn whole_shards(&self) -> Result<Vec<(ShardId, u64)>, Fault> {
+        let complete = self.sides()?.into_iter().filter(|(_, side)| side.stage == Stage::Complete);
+        let arrived = complete.fold(ShardSet::default(), |all, (_, side)| all | side.shards);
+        let mut shards = Shard::read_all(&self.tables, &self.txn)?;
+        shards.retain(|(number, shard)| {
+            shard.is_served() || shard.state == Ownership::Frozen || arrived.contains(*number)
+        });
+        Ok(shards.into_iter().map(|(number, shard)| (number, shard.sequence)).collect())
+    }
+}

@@ -1,0 +1,84 @@
+//! Restore: the catalogue and the rights go into a backup, and out of it into a new cluster. Pure.
+
+use std::sync::Arc;
+
+use api::backup::{self, BackupId, Manifest, Restore};
+use api::rights::{self, Part, Role, Token};
+use api::{CollectionId, Outcome, Verdict};
+
+use super::apply::{Change, Step};
+use super::state::{Collection, MetaState};
+
+impl MetaState {
+    /// What a backup says of this state. A drop that has begun counts as done.
+    #[must_use]
+    pub fn manifest(&self, id: BackupId, taken_ms: u64) -> Manifest {
+        let live = self.collections.iter().filter(|(_, it)| !it.dropping);
+        let listed = |(name, it): (&Arc<str>, &Collection)| backup::Collection {
+            name: name.to_string(),
+            id: it.id.0,
+            indexed: it.indexed,
+        };
+        let rights = &self.rights;
+        Manifest {
+            id,
+            cluster: self.cluster().unwrap_or_default(),
+            taken_ms,
+            collections: live.map(listed).collect(),
+            next_collection: self.next_collection.0,
+            watermark: self.sharding.watermark,
+            switch: rights.switch,
+            roles: rights.roles.iter().map(|(name, it)| (name.clone(), Role::clone(it))).collect(),
+            tokens: rights.tokens.values().map(|it| Token::clone(it)).collect(),
+            certificates: rights.certificates.clone(),
+        }
+    }
+}
+
+/// Takes the step (`Done`), unless it is out of turn (`Mismatch`).
+pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
+    let is_turn = match step {
+        Restore::Begin(_) => state.founding.is_none() && state.topology.level >= rights::LEVEL,
+        _ => state.founding.is_some() && state.topology.restoring.is_some(),
+    };
+    if !is_turn {
+        return Step { outcome: Outcome::bare(Verdict::Mismatch, 0), changes: Vec::new() };
+    }
+    let (rights, mut changes) = (Arc::make_mut(&mut state.rights), Vec::new());
+    match step {
+        Restore::Begin(id) => {
+            let topology = Arc::make_mut(&mut state.topology);
+            (topology.restoring, topology.version) = (Some(*id), topology.version + 1);
+            changes.push(Change::Topology);
+        }
+        Restore::Collections { next, collections } => {
+            state.next_collection = state.next_collection.max(CollectionId(*next));
+            state.config.0 += 1;
+            changes.push(Change::Counters);
+            for backup::Collection { name, id, indexed } in collections {
+                let it = Collection { id: CollectionId(*id), dropping: false, indexed: *indexed };
+                Arc::make_mut(&mut state.collections).insert(name.as_str().into(), it);
+                changes.push(Change::Collection(name.as_str().into()));
+            }
+        }
+        Restore::Roles(roles) => {
+            rights.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
+            changes.extend(roles.iter().map(|it| Change::Rights(Part::Role(it.0.clone()))));
+        }
+        Restore::Tokens(tokens) => {
+            rights.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
+            changes.extend(tokens.iter().map(|it| Change::Rights(Part::Token(it.hash.id()))));
+        }
+        Restore::Certificates(all) => {
+            rights.certificates.extend(all.iter().cloned());
+            changes.extend(all.iter().map(|it| Change::Rights(Part::Certificate(it.0.clone()))));
+        }
+        Restore::Finish(switch) => {
+            let topology = Arc::make_mut(&mut state.topology);
+            (rights.switch, topology.has_rights) = (*switch, switch.is_some());
+            (topology.restoring, topology.version) = (None, topology.version + 1);
+            changes.extend([Change::Topology, Change::Rights(Part::Switch)]);
+        }
+    }
+    Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }
+}

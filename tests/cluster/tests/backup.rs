@@ -1,0 +1,213 @@
+//! Backup: does all get out of a serving cluster at one instant, and whole into a new one?
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use api::backup::VERSION_JUMP;
+use futures::future::join_all;
+use serde_json::Value;
+use tests::deadline::until;
+use tests::{Client, Cluster, Command, Options, Protocol, replicas};
+
+use crate::rights::{grant, token};
+
+const WAIT_MAX: Duration = Duration::from_secs(90);
+const WRITERS: usize = 8;
+
+/// Has `rdbctl` put so many rows into the collection `still`.
+pub(crate) fn fill(cluster: &Cluster, rows: usize) {
+    let lines = format!("seq {rows} | sed 's/.*/&,value &/'");
+    cluster.shell(&format!("(echo key,value; {lines}) | rdbctl import -c still")).ok();
+}
+
+/// How many links each writer's chain has. None may be missing before its last.
+fn chains(cluster: &Cluster) -> [usize; WRITERS] {
+    let mut links = [0; WRITERS];
+    for line in cluster.shell("rdbctl export chains").ok().lines() {
+        let row: Value = serde_json::from_str(line).unwrap();
+        let writer: usize = row["key"].as_str().unwrap()[..1].parse().unwrap();
+        let key = format!("{writer}-{:07}", links[writer]);
+        assert_eq!([&row["key"], &row["value"]], [&key, &key], "a later write without this one");
+        links[writer] += 1;
+    }
+    links
+}
+
+/// Each writer sends a row when its last one is acknowledged, to whichever group has it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
+    let old = Cluster::start().await;
+    fill(&old, 5_000);
+    let retried = Command::append("once", "k", "x").id("before");
+    let version = old.node(0).client.ok(&retried).await.version().unwrap();
+    let still = old.shell("rdbctl export still").ok();
+    let (library, acknowledged) = (old.library(), [const { Cell::new(0) }; WRITERS]);
+    let is_over = Cell::new(false);
+    let write = async |(writer, count): (usize, &Cell<usize>)| {
+        while !is_over.get() {
+            let key = format!("{writer}-{:07}", count.get());
+            library.put("chains", &key, &key).await.unwrap();
+            count.update(|it| it + 1);
+        }
+    };
+    let churn = async {
+        while !is_over.get() {
+            library.put("doomed", "k", "v").await.unwrap();
+            library.drop_collection("doomed").await.unwrap();
+        }
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let back_up = async {
+        let (mut taken, mut moved) = (BTreeMap::new(), 0);
+        for order in ["add", "remove 1", "add", "remove 2"] {
+            let order = format!("rdbctl group {order} --no-wait");
+            old.shell_beside(&order).await.ok();
+            loop {
+                let file = folder.path().join(taken.len().to_string());
+                let before = acknowledged.each_ref().map(Cell::get);
+                old.shell_beside(&format!("rdbctl backup {}", file.display())).await.ok();
+                let moves = !old.overview().await.transfers.is_empty();
+                taken.insert((moves, taken.len()), (file, before));
+                moved += usize::from(moves);
+                if !moves {
+                    break;
+                }
+            }
+            if moved > 1 {
+                break;
+            }
+        }
+        is_over.set(true);
+        taken.pop_last().filter(|((moves, _), _)| *moves).expect("shards moved during one").1
+    };
+    let writers = join_all(acknowledged.iter().enumerate().map(write));
+    let (_, (), (file, before)) = tokio::join!(writers, churn, back_up);
+    let old_id = old.cluster_id.clone();
+    drop(old);
+
+    let new = Cluster::start_with(Options::default().nodes(3).groups(4).restored(&file, &[])).await;
+    assert_eq!((new.cluster_id == old_id, new.overview().await.groups.len()), (false, 1 + 4));
+    let links = chains(&new);
+    assert!(links.iter().zip(before).all(|(has, had)| *has >= had), "{links:?}, {before:?}");
+    assert_eq!(new.shell("rdbctl export still").ok(), still);
+    let client = &new.node(1).client;
+    assert_eq!(
+        client.ok(&Command::find("still", "value 7")).await.json()["entries"][0]["key"],
+        "7"
+    );
+    let again = client.ok(&retried).await;
+    assert_eq!((again.is_replay(), again.version()), (true, Some(version)));
+    let next = client.ok(&Command::append("once", "k", "y")).await;
+    assert!(next.version().unwrap() > VERSION_JUMP && next.triple().value == "xy", "{next:?}");
+    new.shell("rdbctl group remove 1").ok();
+    assert_eq!(chains(&new), links);
+    replicas::compare(&new).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_not_whole_is_refused_before_anything_is_written() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    fill(&cluster, 1_000);
+    let named = cluster.shell("rdbctl backup kept/ -o plain").ok();
+    assert!(named.starts_with("kept/rdb-20") && named.ends_with("Z.backup\n"), "{named}");
+    let piped: Value = cluster.shell("rdbctl backup - | rdbctl backup verify - -o json").json();
+    assert_eq!(piped["backup"]["rows"], 1_000);
+    cluster.shell("rdbctl backup nowhere/file").fails(1, "does its folder exist");
+    let whole = fs::read(cluster.root().join(named.trim())).unwrap();
+    let mut flipped = whole.clone();
+    flipped[whole.len() - 6] ^= 1;
+    cluster.shell("echo rows | gzip >other").ok();
+    for (bytes, why) in [
+        (&whole[..whole.len() / 2], "cut short"),
+        (&flipped, "damaged"),
+        (b"key,value\n", "not a backup"),
+        (&fs::read(cluster.root().join("other")).unwrap(), "not a backup"),
+    ] {
+        fs::write(cluster.root().join("bad"), bytes).unwrap();
+        cluster.shell("rdbctl backup verify bad").fails(1, why);
+        cluster.shell("rdb dev --data-dir new --restore bad").fails(22, why);
+        cluster
+            .shell("rdb restore bad --config cluster/node-0.toml --node-data-dir new")
+            .fails(22, why);
+        assert!(!cluster.root().join("new").exists());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rights_stay_on_and_tokens_are_void_unless_kept() {
+    let old = Cluster::start_with(Options::default().nodes(1)).await;
+    fill(&old, 1);
+    let admin = old.operator().enable_auth(true, None).await.unwrap().token;
+    grant(&old.operator(), "anonymous", "*", "", &["monitor"]).await;
+    grant(&old.operator(), "reader", "still", "", &["read"]).await;
+    let reader = old.operator().create_token("reader", None, None).await.unwrap().token;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    old.shell(&format!("RDBCTL_TOKEN={admin} rdbctl backup {}", file.display())).ok();
+    drop(old);
+    for (flags, kept) in [(&[][..], 401), (&["--keep-tokens"], 200)] {
+        let new = Cluster::start_with(Options::default().nodes(1).restored(&file, flags)).await;
+        let said = new.dev_output();
+        let printed = said.lines().find(|line| line.starts_with("rdb_") && !line.contains(' '));
+        let (printed, node) = (printed.expect(&said), &new.node(0).client);
+        assert_eq!(node.page("/v1/kv/still/1").await.unwrap().status, 401);
+        for (secret, path, status) in [
+            (printed, "/v1/auth/roles/reader", 200),
+            (&admin, "/v1/kv/still/1", kept),
+            (&reader, "/v1/kv/still/1", kept),
+        ] {
+            let client = Client::showing(node.base(), &new.ca, Protocol::Http2, &token(secret));
+            assert_eq!(client.page(path).await.unwrap().status, status, "{flags:?} {path}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    // Values that do not pack, so that it has many parts.
+    let rows = "head -c 30000000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
+    cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
+    let sum = cluster.shell("rdbctl backup file >&2 && rdbctl export | sha256sum").ok();
+    cluster.kill_all();
+    cluster.nodes.iter().for_each(tests::Node::wipe);
+    cluster.nodes[1..].iter().for_each(tests::Node::start);
+    let restore = "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
+    let mut first = tests::shell::program(cluster.root(), "rdb");
+    let first = first.args(restore.split(' ').skip(1)).stderr(std::process::Stdio::null());
+    let mut first = first.spawn().unwrap();
+    until("some parts", WAIT_MAX, async || {
+        let status = cluster.node(1).status().await?;
+        status.group(1).filter(|it| it.applied > 10).map(drop).ok_or(format!("{status:?}"))
+    })
+    .await;
+    first.kill().and_then(|()| first.wait()).unwrap();
+    for path in ["/v1/kv/big/1", "/v1/kv/big/1?consistency=stale", "/v1/kv/big"] {
+        let answer = cluster.node(1).client.page(path).await.unwrap();
+        assert_eq!(answer.header("rdb-error"), "not_ready", "{answer:?}");
+    }
+    cluster.shell(restore).ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl export | sha256sum").ok(), sum);
+    cluster.node(0).terminate();
+    cluster.shell("rdbctl put big 1 later").ok();
+    cluster.shell(restore).fails(22, "");
+    assert_eq!(cluster.library().get("big", "1").await.unwrap().unwrap().value.unwrap(), "later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_that_nobody_reads_hold_up_no_write_and_end_with_their_node() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    fill(&cluster, 100);
+    let library = cluster.library();
+    let cuts = [library.cut().await.unwrap(), library.cut().await.unwrap()];
+    fill(&cluster, 200);
+    cluster.shell("rdbctl backup third --timeout 2s").fails(5, "2 other backups are running");
+    cluster.node(0).kill();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    let gone = library.frames(cuts[0].manifest.id, cuts[0].spools[0], 0).await.unwrap_err();
+    assert!(gone.to_string().contains("its share is gone"), "{gone}");
+    assert!(cluster.shell("rdbctl backup third").ok().contains("200 rows"));
+}

@@ -1,0 +1,47 @@
+//! Import: does `rdbctl import` put back what `export` took out, also after a break?
+
+use std::fs;
+
+use tests::{Cluster, Options};
+
+use crate::backup::fill;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_row_survives_both_formats_and_a_break_of_either_verb() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    fill(&cluster, 3_000);
+    for (key, value) in
+        [("%FF", &b"\0\xfe"[..]), ("empty", b""), ("=1", b"\"a\",\r\n"), ("q", b"'\n")]
+    {
+        let path = format!("/v1/kv/odd%20one/{key}");
+        assert!(cluster.node(0).client.request("PUT", &path, value).await.unwrap().status < 300);
+    }
+    let all = cluster.shell("rdbctl export").ok();
+    assert_eq!(all.lines().count(), 3_004);
+    for name in ["rows.jsonl", "rows.csv"] {
+        cluster.shell(&format!("rdbctl export --file {name}")).ok();
+        let file = cluster.root().join(name);
+        let whole = fs::read(&file).unwrap();
+        for length in [0, 20, 150, whole.len() / 2, whole.len()] {
+            fs::write(&file, &whole[..length]).unwrap();
+            cluster.shell(&format!("rdbctl export --file {name} --resume")).ok();
+            assert!(fs::read(&file).unwrap() == whole, "{name} from byte {length}");
+        }
+        for collection in ["still", "odd one"] {
+            cluster.library().drop_collection(collection).await.unwrap();
+        }
+        let import = |flags| cluster.shell(&format!("rdbctl import {name} {flags}")).ok();
+        assert_eq!(import("--dry-run"), "dry run: would import 3004 rows\n");
+        assert_eq!(import("--skip 3000"), "imported 4 rows\n");
+        assert_eq!(cluster.shell("rdbctl export").ok().lines().count(), 4);
+        assert_eq!(import(""), "imported 3004 rows\n");
+        assert!(cluster.shell("rdbctl export").ok() == all, "{name}");
+    }
+    let broken = r"printf 'key,value\na,1\n,2\n' >broken.csv; rdbctl import broken.csv -c new";
+    cluster.shell(broken).fails(2, "line 3");
+    cluster.shell("rdbctl export new").fails(3, "no collection");
+    cluster.node(0).kill();
+    let gone = format!("RDBCTL_ENDPOINTS={}", cluster.node(0).client.base());
+    let lost = cluster.shell(&format!("{gone} rdbctl import rows.csv --skip 7 --timeout 1s"));
+    assert!(lost.code != Some(0) && lost.err.contains("go on with --skip 7"), "{lost:?}");
+}

@@ -1,0 +1,207 @@
+//! Ravel: do `/put`, `/get` and `/delete` answer as its manual says? Cases A1 to A17.
+
+use serde_json::json;
+use tests::{Cluster, Command, Options};
+
+const OK: &str = r#"{"msg":"ok"}"#;
+const FRIEND: &str = r#"{"elliot":"Rami Malek","darlene":"Carly Chaikin"}"#;
+const JSON: &str = "-H 'Content-Type: application/json'";
+
+struct Ravel(Cluster);
+
+impl Ravel {
+    async fn start() -> Self {
+        Self(Cluster::start_with(Options::default().nodes(1).groups(1)).await)
+    }
+
+    /// Status and body. Every answer is JSON.
+    #[track_caller]
+    fn curl(&self, path: &str, flags: &str) -> (u16, String) {
+        let (base, ca) = (self.0.nodes.last().unwrap().client.base(), self.0.ca.display());
+        let shown = r"-w '\n%{http_code} %{content_type}'";
+        let out =
+            self.0.shell(&format!("curl -sS --cacert {ca} '{base}{path}' {flags} {shown}")).ok();
+        let (body, status) =
+            out.strip_suffix(" application/json").unwrap().rsplit_once('\n').unwrap();
+        (status.parse().unwrap(), body.trim_end().to_owned())
+    }
+
+    #[track_caller]
+    fn post(&self, path: &str, body: &str) -> (u16, String) {
+        self.curl(path, &format!("-X POST {JSON} -d '{body}'"))
+    }
+
+    #[track_caller]
+    fn put(&self, key: &str, field: &str, value: &str) {
+        let body = format!(r#"{{"key":"{key}","{field}":{value}}}"#);
+        assert_eq!(self.post("/put", &body), (200, OK.to_owned()));
+        self.has(key, value);
+    }
+
+    #[track_caller]
+    fn has(&self, key: &str, value: &str) {
+        let row = format!(r#"{{"key":"{key}","val":{value}}}"#);
+        assert_eq!(self.post("/get", &json!({"key": key}).to_string()), (200, row));
+    }
+
+    #[track_caller]
+    fn refuses(&self, path: &str, body: &str, status: u16, words: &str) {
+        let (got, said) = self.post(path, body);
+        let is_error = said.starts_with(r#"{"error":""#) && said.contains(words);
+        assert!(got == status && is_error, "{path} {body}: {got} {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a01_a_put_says_ok_and_other_doors_show_its_row() {
+    let ravel = Ravel::start().await;
+    ravel.put("the_answer", "val", "42");
+    let client = &ravel.0.node(0).client;
+    assert_eq!(client.page("/v1/kv/ravel/the_answer").await.unwrap().text(), "42");
+    assert_eq!(client.ok(&Command::get_key("ravel", "the_answer")).await.triple().value, "42");
+    client.ok(&Command::put_key("ravel", "the_answer", "forty-two")).await;
+    ravel.refuses("/get", r#"{"key":"the_answer"}"#, 409, "no JSON");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a02_value_is_an_alias_of_val() {
+    let ravel = Ravel::start().await;
+    ravel.put("the_answer", "value", "42");
+    assert_eq!(ravel.post("/put", r#"{"key":"the_answer","val":42,"value":42}"#).0, 200);
+    ravel.refuses("/put", r#"{"key":"the_answer","val":1,"value":2}"#, 400, "differ");
+    ravel.has("the_answer", "42");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a03_a_string_is_put() {
+    Ravel::start().await.put("dogegod", "value", r#""Elon Musk""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a04_an_object_is_put() {
+    Ravel::start().await.put("hello_friend", "value", FRIEND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a05_a_get_answers_with_val() {
+    let ravel = Ravel::start().await;
+    ravel.put("dogegod", "value", r#""Elon Musk""#);
+    let row = r#"{"key":"dogegod","val":"Elon Musk"}"#;
+    assert_eq!(ravel.post("/get", r#"{"key":"dogegod"}"#), (200, row.to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a06_types_survive_a_restart_of_every_process() {
+    let mut ravel = Ravel(Cluster::start_with(Options::default().nodes(3)).await);
+    ravel.put("the_answer", "val", "42");
+    ravel.put("hello_friend", "val", FRIEND);
+    ravel.0.kill_all();
+    ravel.0.resume(&[]).await;
+    ravel.has("the_answer", "42");
+    ravel.has("hello_friend", FRIEND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a07_a_delete_says_ok_also_when_repeated() {
+    let ravel = Ravel::start().await;
+    ravel.put("dogegod", "val", "1");
+    for _ in 0..2 {
+        assert_eq!(ravel.post("/delete", r#"{"key":"dogegod"}"#), (200, OK.to_owned()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a08_a_deleted_key_is_not_found() {
+    let ravel = Ravel::start().await;
+    ravel.put("dogegod", "val", "1");
+    ravel.post("/delete", r#"{"key":"dogegod"}"#);
+    let not_found = r#"{"error":"Key not found"}"#.to_owned();
+    assert_eq!(ravel.post("/get", r#"{"key":"dogegod"}"#), (404, not_found));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a09_numbers_stay_exact() {
+    let ravel = Ravel::start().await;
+    for value in ["true", "3.5", "9007199254740993", "1.10", "1e400", "-0"] {
+        ravel.put("k", "val", value);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a10_null_and_lists_are_values() {
+    let ravel = Ravel::start().await;
+    ravel.put("k", "val", "null");
+    ravel.put("k", "value", "[1,2]");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a11_a_put_without_a_value_is_refused() {
+    Ravel::start().await.refuses("/put", r#"{"key":"k"}"#, 400, "val is missing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a12_an_empty_or_missing_key_is_refused() {
+    let ravel = Ravel::start().await;
+    for path in ["/put", "/get", "/delete"] {
+        ravel.refuses(path, r#"{"key":"","val":1}"#, 400, "key is missing or empty");
+        ravel.refuses(path, r#"{"val":1}"#, 400, "key is missing or empty");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a13_a_body_is_json_whatever_its_type() {
+    let ravel = Ravel::start().await;
+    let row = r#"{"key":"k","val":1}"#;
+    assert_eq!(ravel.curl("/put", &format!("-d '{row}'")), (200, OK.to_owned()));
+    assert_eq!(ravel.curl("/get", r#"-H Content-Type: -d '{"key":"k"}'"#), (200, row.to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a14_bad_json_is_refused_in_json() {
+    let ravel = Ravel::start().await;
+    for body in [r#"{"key":"#, r#"["k",1]"#, r#"{"key":7,"val":1}"#, r#"{"key":"k","val":1}x"#] {
+        ravel.refuses("/put", body, 400, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a15_the_root_answers_with_a_string() {
+    let (status, body) = Ravel::start().await.curl("/", "");
+    assert!(status == 200 && serde_json::from_str::<String>(&body).is_ok(), "{status} {body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a16_the_verbs_of_http_work_as_post_does() {
+    let ravel = Ravel::start().await;
+    let row = r#"{"key":"dogegod","val":1}"#;
+    for (path, flags) in [("/delete?key=dogegod", ""), ("/delete", r#"-d '{"key":"dogegod"}'"#)] {
+        assert_eq!(ravel.curl("/put", &format!("-X PUT -d '{row}'")), (200, OK.to_owned()));
+        assert_eq!(ravel.curl("/get?key=dogegod", ""), (200, row.to_owned()));
+        assert_eq!(ravel.curl(path, &format!("-X DELETE {flags}")), (200, OK.to_owned()));
+        assert_eq!(ravel.curl("/get?key=dogegod", "").0, 404);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a17_requests_before_the_first_group_are_503() {
+    let ravel = Ravel::start().await;
+    let last = format!("rdbctl group remove 1 --last --confirm {}", ravel.0.cluster_id);
+    ravel.0.shell(&last).ok();
+    for path in ["/put", "/get", "/delete"] {
+        ravel.refuses(path, r#"{"key":"k","val":1}"#, 503, "group");
+    }
+    ravel.0.shell("rdbctl group add").ok();
+    ravel.put("k", "val", "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_under_its_idempotency_key_undoes_no_later_write() {
+    let ravel = Ravel::start().await;
+    for path in ["/put", "/delete"] {
+        let flags = format!(r#"-H 'Idempotency-Key: {path}' -d '{{"key":"k","val":1}}'"#);
+        assert_eq!(ravel.curl(path, &flags), (200, OK.to_owned()));
+        ravel.put("k", "val", "2");
+        assert_eq!(ravel.curl(path, &flags), (200, OK.to_owned()));
+        ravel.has("k", "2");
+    }
+}

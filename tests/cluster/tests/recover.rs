@@ -1,0 +1,62 @@
+//! Recover: what comes back when a majority is gone for good?
+
+use serde_json::Value;
+use tests::{Cluster, Options};
+
+use crate::backup::fill;
+
+const SUMS: &str = "find cluster/rdb_replica_* -type f | sort | xargs sha256sum";
+
+/// A cluster from the file that the first one's `rdb recover` makes.
+async fn recovered(old: Cluster, directories: &str) -> Cluster {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("saved");
+    let before = old.shell(SUMS).ok();
+    let recover = format!("rdb recover {directories} --only-file --file {}", file.display());
+    old.shell(&recover).fails(2, "must be gone for good");
+    old.shell(&format!("{recover} --yes")).ok();
+    assert_eq!(old.shell(SUMS).ok(), before);
+    drop(old);
+    Cluster::start_with(Options::default().nodes(1).restored(&file, &[])).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newest_survivor_counts_and_the_originals_stay() {
+    let mut old = Cluster::start_with(Options::default().replicas(5)).await;
+    fill(&old, 100);
+    old.node(0).kill();
+    old.shell("rdbctl group add").ok();
+    fill(&old, 1_000);
+    old.shell("rdb recover cluster/rdb_replica_1 --dry-run").fails(22, "stop its node first");
+    old.wait_caught_up(std::time::Duration::from_secs(30)).await;
+    let (rows, id) = (old.shell("rdbctl export").ok(), old.cluster_id.clone());
+    let survivor = &old.voters(3).await.into_iter().find(|it| it.runs()).unwrap().name.clone();
+    old.kill_all();
+    let both = &format!("cluster/rdb_replica_0 cluster/{survivor}");
+    let found: Value = old.shell(&format!("rdb recover {both} --dry-run -o json")).json();
+    let groups = found["groups"].as_array().unwrap();
+    assert!(groups.len() == 4 && groups.iter().all(|it| it["node"] == *survivor), "{found}");
+    assert_eq!(found["lost_shards"], "");
+    let new = recovered(old, both).await;
+    assert_ne!(new.cluster_id, id);
+    assert_eq!(new.shell("rdbctl export").ok(), rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_that_nobody_has_are_named_and_start_empty() {
+    let mut old = Cluster::start_with(Options::default().nodes(3).groups(1).replicas(3)).await;
+    fill(&old, 1_000);
+    old.shell("rdbctl group add --replicas 1").ok();
+    old.wait_caught_up(std::time::Duration::from_secs(30)).await;
+    let map = old.library().map(None).await.unwrap();
+    let survivor = &format!("cluster/{}", old.beside(old.leader(2).await).name);
+    old.kill_all();
+    let said = old.shell(&format!("rdb recover {survivor} --dry-run")).ok();
+    let lost = format!("Nobody has 512 shards, which will be empty: {}", map.groups[1].shards);
+    assert!(said.contains(&lost), "{said}");
+    let new = recovered(old, survivor).await;
+    let left = new.shell("rdbctl export").ok().lines().count();
+    assert!((400..600).contains(&left), "{left}");
+    fill(&new, 1_000);
+    assert_eq!(new.shell("rdbctl export").ok().lines().count(), 1_000);
+}

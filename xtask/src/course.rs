@@ -1,0 +1,24 @@
+//! Course: runs the tests that `tests/course.txt` gives for a name of the course MIT 6.5840.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::{driver, gate};
+
+/// Runs ours for every name that contains `name`.
+pub(crate) fn run(root: &Path, name: &str) -> bool {
+    let rows = include_str!("../../tests/course.txt").lines().filter(|row| !row.starts_with('#'));
+    let ours = BTreeSet::from_iter(rows.filter_map(|row| {
+        let mut words = row.split_whitespace();
+        let ours = words.next().zip(words.next());
+        ours.filter(|_| words.any(|theirs| theirs.contains(name)))
+    }));
+    if ours.is_empty() {
+        eprintln!("no name in tests/course.txt contains `{name}`");
+        return false;
+    }
+    ours.into_iter().all(|(kind, ours)| match kind {
+        "scenario" => driver::run(root, "sim", ["--scenario", ours].map(str::to_owned).into_iter()),
+        _ => gate::test(root, [ours.to_owned()].into_iter()),
+    })
+}
