@@ -9,6 +9,7 @@ use api::backup::VERSION_JUMP;
 use futures::future::join_all;
 use serde_json::Value;
 use tests::deadline::until;
+use tests::proxy::Proxy;
 use tests::{Client, Cluster, Command, Options, Protocol, replicas};
 
 use crate::rights::{grant, token};
@@ -39,6 +40,7 @@ fn chains(cluster: &Cluster) -> [usize; WRITERS] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let old = Cluster::start().await;
+    let proxy = Proxy::before(&old).await;
     fill(&old, 5_000);
     let retried = Command::append("once", "k", "x").id("before");
     let version = old.node(0).client.ok(&retried).await.version().unwrap();
@@ -67,7 +69,8 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
             loop {
                 let file = folder.path().join(taken.len().to_string());
                 let before = acknowledged.each_ref().map(Cell::get);
-                old.shell_beside(&format!("rdbctl backup {}", file.display())).await.ok();
+                let line = format!("rdbctl backup {} -e {}", file.display(), proxy.base);
+                old.shell_beside(&line).await.ok();
                 let moves = !old.overview().await.transfers.is_empty();
                 taken.insert((moves, taken.len()), (file, before));
                 moved += usize::from(moves);
@@ -85,7 +88,7 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let writers = join_all(acknowledged.iter().enumerate().map(write));
     let (_, (), (file, before)) = tokio::join!(writers, churn, back_up);
     let old_id = old.cluster_id.clone();
-    drop(old);
+    drop((proxy, old));
 
     let new = Cluster::start_with(Options::default().nodes(3).groups(4).restored(&file, &[])).await;
     assert_eq!((new.cluster_id == old_id, new.overview().await.groups.len()), (false, 1 + 4));
