@@ -1,7 +1,7 @@
 //! Records: rows in files, for `import` and `export`. Knows no cluster.
 //!
-//! The form of a file is found from its content: [`json`] reads our lines and the dumps of etcd
-//! and Consul, [`table`] reads CSV.
+//! The form of a file is found from its content: `json` reads our lines and the dumps of etcd
+//! and Consul, `table` reads CSV.
 
 mod json;
 mod table;
