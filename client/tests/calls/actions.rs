@@ -5,7 +5,7 @@ use api::service::Consistency;
 use certificates::Files;
 use client::{Client, Error, Expected, Range};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
-use server::{Options, Server};
+use server::Options;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -126,13 +126,12 @@ async fn only_the_given_certificates_are_trusted() {
     std::fs::write(&chain, cert.pem()).unwrap();
     std::fs::write(&key, signing_key.serialize_pem()).unwrap();
     let tls = server::tls::load(Files { chain, key, authorities: None }).unwrap();
-    let fake = std::sync::Arc::new(crate::fake::Fake::default());
-    let server = Server::new(fake, Options::new("n1")).unwrap();
+    let fake = std::sync::Arc::new(fake::Fake::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let stop = CancellationToken::new();
     let _end = stop.clone().drop_guard();
-    tokio::spawn(async move { server.run(listener, Some(tls), stop).await });
+    fake::serve(fake, Options::new("n1"), listener, Some(tls), stop);
     let client = |pem: &str| {
         let endpoint = format!("https://localhost:{port}");
         Client::builder().endpoints([endpoint]).ca_pem(pem).build().unwrap()

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use client::{Builder, Client};
-use server::{Options, Server};
+use fake::Fake;
+use server::Options;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-use crate::fake::Fake;
 
 /// Doors that lead to the same rows.
 pub struct Cluster {
@@ -28,13 +27,12 @@ impl Cluster {
         let mut cluster = Self { fake, doors: vec![], stops: vec![], _end: vec![] };
         for n in 0..doors {
             let options = Options::new(format!("n{n}"));
-            let server = Server::new(Arc::clone(&cluster.fake), options).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             cluster.doors.push(listener.local_addr().unwrap());
             let stop = CancellationToken::new();
             cluster._end.push(stop.clone().drop_guard());
             cluster.stops.push(stop.clone());
-            tokio::spawn(async move { server.run(listener, None, stop).await });
+            fake::serve(Arc::clone(&cluster.fake), options, listener, None, stop);
         }
         cluster
     }

@@ -7,10 +7,10 @@ use api::{GroupId, Refusal};
 use client::health::Probe;
 use client::snapshots::Goal;
 use client::{Error, Step};
+use fake::Mishap;
 use parking_lot::Mutex;
 
 use crate::cluster::{Cluster, builder, impostor, nobody};
-use crate::fake::Mishap;
 
 fn no_leader() -> Mishap {
     Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into())

@@ -10,8 +10,6 @@ mod actions;
 mod certificates;
 mod cluster;
 mod endpoints;
-#[path = "../../../server/tests/doors/fake.rs"]
-mod fake;
 mod orders;
 mod retries;
 mod streams;

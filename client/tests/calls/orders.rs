@@ -6,9 +6,9 @@ use api::service::{Failure, OutsideId};
 use api::{GroupId, Refusal, RequestId, ShardId};
 use client::Error;
 use client::cluster::{NodeState, Order, Overview, freshness};
+use fake::Mishap;
 
 use crate::cluster::{Cluster, builder, impostor, nobody};
-use crate::fake::Mishap;
 
 /// What release 0.1.0 answers at an unknown path.
 const OLD: &str =

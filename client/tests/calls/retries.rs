@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use api::{Applied, GroupId, Refusal};
 use client::Error;
 use client::retry::Policy;
+use fake::Mishap;
 
 use crate::cluster::{Cluster, Thief, builder, impostor, nobody};
-use crate::fake::Mishap;
 
 fn no_leader() -> Mishap {
     Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into())

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use api::{Applied, GroupId, Refusal};
 use client::Error;
 use client::stream::{Condition, Stream};
+use fake::Mishap;
 use futures::future::join_all;
 
 use crate::cluster::{Cluster, Thief, builder, nobody};
-use crate::fake::Mishap;
 
 const BINARY: &[u8] = b"\x00\xff\n";
 

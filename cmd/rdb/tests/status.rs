@@ -6,9 +6,6 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
-#[path = "../../../server/tests/doors/fake.rs"]
-mod fake;
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -17,7 +14,7 @@ use std::sync::Arc;
 use api::status::Status;
 use certificates::Files;
 use rdb::dev::status::StatusClient;
-use server::{Options, Server};
+use server::Options;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -45,12 +42,11 @@ async fn only_a_trusted_node_that_answers_gives_a_status() {
     };
     let node = Arc::new(fake::Fake::default());
     *node.known.lock() = Some(status.clone());
-    let server = Server::new(node, Options::new("a".to_owned())).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let ports = [&listener, &silent].map(|socket| socket.local_addr().unwrap().port());
     let tls = server::tls::load(own.clone()).unwrap();
-    tokio::spawn(async move { server.run(listener, Some(tls), CancellationToken::new()).await });
+    fake::serve(node, Options::new("a"), listener, Some(tls), CancellationToken::new());
 
     let answers = StatusClient::new(&own.chain).unwrap().ask(ports.into_iter()).await;
     assert!(answers == [Some(status), None]);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::cluster::{Group, GroupState, NodeState, Order, Setting, Transfer};
 use api::service::{Failure, OutsideId};
 use api::{GroupId, Refusal, RequestId};
+use fake::Mishap;
 use serde_json::json;
 
-use crate::fake::Mishap;
 use crate::harness::{Answer, Node, start, start_with};
 
 const DRAIN: &str = "POST /v1/nodes/n1/drain";

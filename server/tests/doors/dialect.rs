@@ -1,9 +1,9 @@
 //! The dialect: rdbv2's acceptance cases R1 to R19, and our extensions.
 
 use api::{GroupId, Refusal};
+use fake::Mishap;
 use serde_json::{Value, json};
 
-use crate::fake::Mishap;
 use crate::harness::{Answer, Node, start, start_with};
 
 /// `hex(sha256("test", 0, "test1"))`.

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use fake::Mishap;
 use server::Drained;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use crate::fake::Mishap;
 use crate::harness::{http1, read_to_close, read_until, start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;

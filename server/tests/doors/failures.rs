@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use api::service::Failure;
 use api::{GroupId, Refusal, ShardId};
+use fake::Mishap;
 use serde_json::json;
 
-use crate::fake::Mishap;
 use crate::harness::{start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;

@@ -8,6 +8,7 @@ use api::wire::kv::stream_answer::Result as Answered;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{GroupId, Refusal};
+use fake::Mishap;
 use futures::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -17,7 +18,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::fake::Mishap;
 use crate::harness::{Node, start, start_with};
 
 pub(crate) async fn client(node: &Node) -> KvClient<Channel> {

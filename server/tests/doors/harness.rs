@@ -8,17 +8,16 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use certificates::Files;
+use fake::Fake;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use reqwest::header::HeaderMap;
 use server::counters::Counters;
-use server::{Drained, Options, Server, Tls};
+use server::{Drained, Options, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-
-use crate::fake::Fake;
 
 /// A server that runs.
 pub struct Node {
@@ -113,14 +112,12 @@ async fn launch(
     let mut options = Options::new("n1");
     change(&mut options);
     let fake = Arc::new(Fake::default());
-    let server = Server::new(Arc::clone(&fake), options).unwrap();
-    let counters = server.counters();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let shutdown = CancellationToken::new();
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let stop = shutdown.clone();
-    let task = tokio::spawn(async move { server.run(listener, tls, stop).await });
+    let fake::Running { counters, task } =
+        fake::serve(Arc::clone(&fake), options, listener, tls, shutdown.clone());
     let http = client.resolve("localhost", address).build().unwrap();
     Node { address, fake, counters, shutdown, task, http, scheme }
 }

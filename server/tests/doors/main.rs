@@ -11,7 +11,6 @@ mod dialect;
 mod draining;
 mod early;
 mod failures;
-mod fake;
 mod frames;
 mod grpc;
 mod harness;

@@ -9,8 +9,8 @@ use api::figures::{
 use api::meter::{Durations, Sizes};
 use api::service::Failure;
 use api::{GroupId, Refusal};
+use fake::Mishap;
 
-use crate::fake::Mishap;
 use crate::harness::{Answer, Node, start};
 
 /// Every sample of a page, by its series.

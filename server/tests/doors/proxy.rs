@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use fake::Mishap;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use api::{GroupId, Refusal};
 
-use crate::fake::Mishap;
 use crate::harness::{Node, start_mutual};
 
 const APPEND: &str = r#"{"action":"append","payload":{"collection":"c","key":"k","value":"x"}}"#;

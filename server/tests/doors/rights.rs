@@ -5,13 +5,13 @@ use std::time::Duration;
 use api::rights::{Change, Enforcement, TokenHash};
 use api::service::Range;
 use api::wire::kv::stream_answer::Result as Answered;
+use fake::Mishap;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::fake::Mishap;
 use crate::grpc::{append, client, written};
 use crate::harness::{Answer, Node, read_until, start_with};
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use fake::Mishap;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
-use crate::fake::Mishap;
 use crate::harness::{Node, http1, read_to_close, read_until, start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;

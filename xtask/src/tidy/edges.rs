@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 23] = [
+const CRATES: [Crate; 24] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
@@ -33,11 +33,16 @@ const CRATES: [Crate; 23] = [
         uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
         tests_use: &["fuzz"],
     },
-    Crate { name: "server", uses: &["api", "certificates", "linger"], tests_use: &["fuzz"] },
+    Crate {
+        name: "server",
+        uses: &["api", "certificates", "linger"],
+        tests_use: &["fake", "fuzz"],
+    },
+    Crate { name: "fake", uses: &["api", "server"], tests_use: &[] },
     Crate {
         name: "client",
         uses: &["api", "failpoints"],
-        tests_use: &["certificates", "fuzz", "server"],
+        tests_use: &["certificates", "fake", "fuzz", "server"],
     },
     Crate { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
     Crate {
@@ -54,13 +59,13 @@ const CRATES: [Crate; 23] = [
             "state",
             "wal",
         ],
-        tests_use: &["fuzz"],
+        tests_use: &["fake", "fuzz"],
     },
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate {
         name: "rdbctl",
         uses: &["api", "backup", "load", "client"],
-        tests_use: &["fuzz", "server"],
+        tests_use: &["fake", "fuzz", "server"],
     },
     Crate { name: "legacy", uses: &["api", "disk"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
@@ -168,7 +173,9 @@ mod tests {
         for (height, place) in CRATES.iter().enumerate() {
             for used in place.uses.iter().chain(place.tests_use) {
                 let below = CRATES.iter().take(height).any(|lower| lower.name == *used);
-                assert!(below, "{} uses {used}", place.name);
+                // The server's own tests use the one instance of it that `fake` compiles.
+                let is_exception = (place.name, *used) == ("server", "fake");
+                assert!(below || is_exception, "{} uses {used}", place.name);
             }
         }
     }

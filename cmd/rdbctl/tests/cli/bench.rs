@@ -1,10 +1,10 @@
 //! Bench: a small load in a collection of its own.
 
 use api::{GroupId, Refusal};
+use fake::Mishap;
 use serde_json::Value;
 
 use crate::doors::Doors;
-use crate::fake::Mishap;
 use crate::process::{nobody, ran};
 
 fn bench(doors: &Doors, flags: &[&str]) -> (i32, String, String) {

@@ -5,11 +5,11 @@ use std::process::{Child, ChildStderr};
 
 use api::cluster::{NodeState, Order, Setting, Warning, WarningCode};
 use api::service::Failure;
+use fake::Mishap;
 use serde_json::{Value, json};
 
 use crate::cluster::interrupt;
 use crate::doors::Doors;
-use crate::fake::Mishap;
 use crate::process::{ran, started};
 
 fn doors(state: NodeState) -> Doors {

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use api::status::{
     GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
 };
-use server::{Options, Server};
+use fake::Fake;
+use server::Options;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-
-use crate::fake::Fake;
 
 /// Doors that lead to the same rows.
 pub struct Doors {
@@ -38,11 +37,9 @@ impl Doors {
             for n in 0..doors {
                 let admin_code_file = code.map(Path::to_owned);
                 let options = Options { admin_code_file, ..Options::new(format!("n{n}")) };
-                let server = Server::new(Arc::clone(&fake), options).unwrap();
                 let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
                 endpoints.push(format!("http://{}", listener.local_addr().unwrap()));
-                let never = CancellationToken::new();
-                tokio::spawn(async move { server.run(listener, None, never).await });
+                fake::serve(Arc::clone(&fake), options, listener, None, CancellationToken::new());
             }
             endpoints.join(",")
         });

@@ -13,8 +13,6 @@ mod change;
 mod cluster;
 mod dev;
 mod doors;
-#[path = "../../../../server/tests/doors/fake.rs"]
-mod fake;
 mod grammar;
 mod process;
 mod sharding;

@@ -1,8 +1,4 @@
-//! Fake: a node in memory, with exact answers and planned mishaps.
-//!
-//! The tests of the client crate and of rdbctl include this file as well.
-
-#![allow(dead_code, unreachable_pub, reason = "three test binaries use different parts of it")]
+//! An in-memory node that implements `Service`, with failures that a test can plan.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -33,23 +29,29 @@ pub struct Fake {
     world: Mutex<World>,
     plan: Mutex<VecDeque<Mishap>>,
     calls: AtomicUsize,
+    /// Why it is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
     /// What it says of the cluster, instead of next to nothing.
     pub known: Mutex<Option<Status>>,
+    /// The metrics that it reports.
     pub figures: Mutex<Figures>,
-    /// How often it was asked for snapshots, and why it would not note that.
+    /// The number of snapshot requests.
     pub snapshots_asked: AtomicUsize,
+    /// The error that snapshot requests get.
     pub snapshots_refused: Mutex<Option<Failure>>,
     /// The orders that it took, and whether each was a dry run.
     pub orders: Mutex<Vec<(Order, bool)>>,
-    /// Its only map, and what it says of moves.
+    /// Its only shard map.
     pub map: Mutex<Map>,
+    /// The shard moves that it reports.
     pub moves: Mutex<Moves>,
     /// What the last call carried.
     pub last_call: Mutex<Option<Call>>,
+    /// The consistency of the last read.
     pub last_consistency: Mutex<Option<Consistency>>,
     /// The scans that it was asked for.
     pub scans: Mutex<Vec<Scan>>,
+    /// Its roles and tokens.
     pub rights: Mutex<Arc<Rights>>,
     /// What it judges by instead of those.
     pub enforcement: Mutex<Option<Enforcement>>,
@@ -126,6 +128,7 @@ impl Fake {
         world.collections.get(collection)?.get(key).map(|(value, _)| value.clone())
     }
 
+    /// Whether the collection exists.
     pub fn has_collection(&self, collection: &str) -> bool {
         self.world.lock().collections.contains_key(collection)
     }
