@@ -1,6 +1,4 @@
 //! The `rdb` binary as a script sees it: help, codes, streams.
-//!
-//! Because this test runs the binary, `cargo test --workspace` always builds it.
 
 use std::fs;
 use std::net::TcpListener;

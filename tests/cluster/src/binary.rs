@@ -1,7 +1,6 @@
-//! Binary: where is the `rdb` that is tested?
+//! Finds the programs under test.
 //!
-//! Beside this executable: `target/<profile>/rdb`. Cargo builds it when the
-//! whole workspace is tested; with `-p tests` alone it takes what is there.
+//! They are beside the test's executable, in `target/<profile>`. `cargo xtask test` builds them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -16,18 +15,20 @@ pub const VARIABLE: &str = "TEST_RDB_BINARY";
 /// If there is none.
 #[must_use]
 pub fn path() -> PathBuf {
-    if let Some(path) = std::env::var_os(VARIABLE) {
-        return path.into();
-    }
+    std::env::var_os(VARIABLE).map_or_else(|| built("rdb"), PathBuf::from)
+}
+
+/// One of the workspace's programs.
+///
+/// # Panics
+///
+/// If it has not been built.
+#[expect(clippy::must_use_candidate, reason = "callers may only check that it exists")]
+pub fn built(name: &str) -> PathBuf {
     let this = std::env::current_exe().expect("a running program has a path");
-    let beside = this.ancestors().skip(1).take(2).map(|folder| folder.join("rdb"));
-    let found = beside.into_iter().find(|path| path.is_file());
-    found.unwrap_or_else(|| {
-        panic!(
-            "there is no `rdb` beside {}; build it with `cargo build --bin rdb`, or run \
-             `cargo test --workspace`, which does",
-            this.display()
-        )
+    let mut beside = this.ancestors().skip(1).take(2).map(|folder| folder.join(name));
+    beside.find(|path| path.is_file()).unwrap_or_else(|| {
+        panic!("`{name}` is not built; run the tests with `cargo xtask test`, which builds it")
     })
 }
 

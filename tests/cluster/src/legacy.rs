@@ -14,9 +14,9 @@ use tempfile::TempDir;
 
 use crate::client::{Client, Protocol};
 use crate::deadline::{until, until_blocking};
-use crate::process;
 use crate::shell::{self, Ran};
 use crate::slot::Slot;
+use crate::{binary, process};
 
 /// For anything that must happen.
 pub const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -42,8 +42,11 @@ impl Machine {
     ///
     /// # Panics
     ///
-    /// If there is no temporary directory.
+    /// If one of the commands is not built, or there is no temporary directory.
     pub async fn untouched() -> Self {
+        for name in ["dkv", "ravel_node", "ravel_cluster_admin", "rdbctl"] {
+            binary::built(name);
+        }
         let slot = Slot::take(false).await;
         let root = tempfile::Builder::new().prefix("rdb-tests-").tempdir();
         Self { root: root.expect("make a temporary directory"), children: Mutex::default(), slot }

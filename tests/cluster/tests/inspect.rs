@@ -76,7 +76,7 @@ async fn a_running_and_a_stopped_node_show_log_votes_state_and_snapshots() {
     assert!(!none.status.success(), "{}", text(&none));
 }
 
-/// Debian's lmdb-utils; `.ci/run` installs them.
+/// Debian's lmdb-utils; `cargo xtask setup` installs them.
 fn debian_tools_read(node: &Node) {
     for environment in [node.replication(), node.state(0), node.state(1), node.state(2)] {
         for tool in [["mdb_stat", "-a"], ["mdb_dump", "-a"]] {
