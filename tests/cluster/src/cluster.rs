@@ -17,6 +17,7 @@ use api::status::Status;
 
 use crate::binary;
 use crate::client::{Client, Protocol};
+use crate::compose::printed;
 use crate::deadline::{until, until_blocking};
 use crate::node::{Described, Node};
 use crate::process;
@@ -92,6 +93,11 @@ impl Cluster {
             options,
             slot,
         };
+        if let Some(archive) = &cluster.options.archive {
+            fs::create_dir(cluster.directory()).expect("make the cluster's folder");
+            let mut tar = Command::new("tar");
+            printed(tar.arg("-xf").arg(archive).arg("-C").arg(cluster.directory()));
+        }
         // Release 0.1.0 has neither the setting nor an overview.
         let is_elastic = binary::has_setting(&cluster.binary(), "replace_after");
         let replicas = cluster.options.replicas.filter(|_| is_elastic);

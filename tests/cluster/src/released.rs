@@ -1,40 +1,70 @@
-//! Released: an `rdb` of an earlier release, to see what must still work beside it.
+//! Provides the binaries and data of earlier releases.
 //!
-//! It lies in `target/released/COMMIT/rdb`. If it is not there, it is built from the
-//! repository's history, once; on two cores that takes five minutes.
+//! A release's `rdb` is kept in `target/released/COMMIT`. It is unpacked from [`ARCHIVE`] if the
+//! machine has that folder, and otherwise built from the repository's history, which takes
+//! minutes.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use tokio::sync::Mutex;
+use crate::compose::root;
+use crate::slot;
 
-/// The oldest release that this one serves beside, and whose data it opens.
-pub const OLDEST: &str = "ca7fa88";
+/// The commit of release 0.1.0.
+pub const V0_1: &str = "ca7fa88";
+/// The commit of release 0.2.0.
+pub const V0_2: &str = "40f624d";
 
-/// Tests of one process that want it at once build it once.
-static BUILDING: Mutex<()> = Mutex::const_new(());
+/// An optional folder beside the checkout, with a subfolder for each release's commit:
+///
+/// * `rdb.xz`: the released binary.
+/// * `data.tar.xz`: the folder of a five-node `rdb dev` cluster that the binary wrote.
+/// * `expected.json`: the rows in that cluster.
+pub const ARCHIVE: &str = "../shared/released";
+
+/// A file that is kept in the [`ARCHIVE`] for the release made from `commit`.
+#[must_use]
+pub fn archived(commit: &str, name: &str) -> Option<PathBuf> {
+    Some(root().join(ARCHIVE).join(commit).join(name)).filter(|path| path.is_file())
+}
 
 /// The `rdb` of the release made from `commit`.
 ///
 /// # Panics
 ///
-/// If it is not there and cannot be built.
-pub async fn binary(commit: &str) -> PathBuf {
-    let _alone = BUILDING.lock().await;
-    let source = crate::compose::root();
-    let folder = source.join("target/released").join(commit);
+/// If it can be neither unpacked nor built.
+pub async fn binary(commit: &'static str) -> PathBuf {
+    let _only_one = slot::lock(&format!("release-{commit}")).await;
+    let folder = root().join("target/released").join(commit);
     let binary = folder.join("rdb");
     if !binary.is_file() {
-        eprintln!("building the release {commit}; this takes minutes");
-        let commit = commit.to_owned();
-        let built = tokio::task::spawn_blocking(move || build(&source, &folder, &commit)).await;
-        built.expect("building does not panic").unwrap_or_else(|why| panic!("{why}"));
+        let made = tokio::task::spawn_blocking(move || match archived(commit, "rdb.xz") {
+            Some(packed) => {
+                unpack(&packed, &folder).map_err(|error| format!("{packed:?}: {error}"))
+            }
+            None => build(&root(), &folder, commit),
+        });
+        made.await.expect("it does not panic").unwrap_or_else(|why| panic!("{why}"));
     }
     binary
 }
 
+fn unpack(packed: &Path, folder: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let partial = folder.join("rdb.partial");
+    let status =
+        Command::new("xz").arg("-dc").arg(packed).stdout(File::create(&partial)?).status()?;
+    if !status.success() {
+        return Err(std::io::Error::other(format!("xz: {status}")));
+    }
+    fs::set_permissions(&partial, fs::Permissions::from_mode(0o755))?;
+    fs::rename(partial, folder.join("rdb"))
+}
+
 fn build(source: &Path, folder: &Path, commit: &str) -> Result<(), String> {
+    eprintln!("building the release {commit}; this takes minutes");
     let checkout = folder.join("source");
     fs::create_dir_all(&checkout).map_err(|error| format!("{}: {error}", checkout.display()))?;
     let mut archive = Command::new("git");

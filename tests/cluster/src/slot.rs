@@ -65,7 +65,8 @@ async fn take(alone: bool) -> (u16, Vec<Flock<File>>) {
     }
 }
 
-async fn lock(name: &str) -> Flock<File> {
+/// Waits for a lock that all test processes of this machine share.
+pub(crate) async fn lock(name: &str) -> Flock<File> {
     loop {
         match try_lock(name) {
             Some(held) => return held,

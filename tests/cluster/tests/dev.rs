@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::process::{all_of, signal};
-use tests::{Cluster, Command, Node, Options, binary, released};
+use tests::{Cluster, Command, Node, Options, binary};
 
 const NOTICE_MAX: Duration = Duration::from_secs(5);
 const READY_MAX: Duration = Duration::from_secs(20);
@@ -122,20 +122,20 @@ async fn a_stop_during_the_start_leaves_nothing() {
     cluster.resume(&[]).await;
 }
 
-fn add_node(cluster: &Cluster, args: &[&str]) -> Child {
+pub(crate) fn add_node(cluster: &Cluster, args: &[&str]) -> Child {
     let mut command = binary::command();
     command.args(["dev", "add-node", "-o", "json", "--timeout", "2m", "--data-dir"]);
     command.arg(cluster.directory()).args(args);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn added(asker: Child) -> Value {
+pub(crate) fn added(asker: Child) -> Value {
     let output = asker.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn failed(asker: Child, code: i32, words: &str) {
+pub(crate) fn failed(asker: Child, code: i32, words: &str) {
     let output = asker.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && said.contains(words), "{output:?}");
@@ -274,22 +274,6 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     let config = fs::read_to_string(cluster.directory().join("node-0.toml")).unwrap();
     assert!(!config.contains("rdb_replica_1") && !config.contains("rdb_replica_3"), "{config}");
     assert_eq!(added(add_node(&cluster, &["--dry-run"]))["name"], "rdb_replica_5");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_folder_of_the_first_release_grows_once_dev_and_its_nodes_are_upgraded() {
-    let old = released::binary(released::OLDEST).await;
-    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).binary(&old)).await;
-    failed(add_node(&cluster, &[]), 5, "`rdb dev` is of release 0.1.0");
-    cluster.end_dev(Signal::SIGTERM);
-    cluster.use_binary(&binary::path());
-    // The old node must also start on a file that this build writes.
-    fs::remove_file(cluster.directory().join("node-0.toml")).unwrap();
-    cluster.resume(&["--program", old.to_str().unwrap()]).await;
-    failed(add_node(&cluster, &[]), 5, "upgrade rdb_replica_0");
-    cluster.end_dev(Signal::SIGTERM);
-    cluster.resume(&[]).await;
-    assert_eq!(added(add_node(&cluster, &[]))["node_id"], 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

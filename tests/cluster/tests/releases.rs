@@ -1,15 +1,22 @@
-//! Releases: does this build serve beside an earlier one, and open what that one stored?
+//! Upgrades from earlier releases: this build serves beside them, and opens what they stored.
+//!
+//! These tests need the older binaries: `cargo xtask test --profile releases` runs them.
+
+mod archived;
 
 use std::time::Duration;
 
 use api::cluster::{Order, Setting, WarningCode};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use tests::deadline::until;
 use tests::proxy::Proxy;
-use tests::released::{self, OLDEST};
+use tests::released::{self, V0_1, V0_2};
 use tests::replicas::compare;
 use tests::workload::{Size, Workload};
 use tests::{Cluster, Command, NODES, Node, Options, Protocol, binary};
+
+use crate::dev::{add_node, added, failed};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
@@ -57,10 +64,10 @@ async fn quoted_keys_run_once(cluster: &Cluster, key: &str, first: usize) {
     }
 }
 
-/// A cluster of the oldest release. Each node runs this build from its next start on.
-async fn upgradable(nodes: usize) -> Cluster {
-    let old = released::binary(OLDEST).await;
-    let options = Options::default().nodes(nodes).small_snapshots().binary(&old);
+/// A cluster of an earlier release. Each node runs this build from its next start on.
+async fn upgradable(release: &'static str, nodes: usize) -> Cluster {
+    let old = released::binary(release).await;
+    let options = Options::default().nodes(nodes).replicas(nodes).small_snapshots().binary(&old);
     let mut cluster = Cluster::start_with(options).await;
     for node in &mut cluster.nodes {
         node.command[0] = binary::path().display().to_string();
@@ -69,8 +76,18 @@ async fn upgradable(nodes: usize) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
-    let mut cluster = upgradable(NODES).await;
+async fn nodes_of_0_1_and_of_this_build_serve_as_one_cluster() {
+    rolling_upgrade(V0_1, async |cluster| changes_wait_for(cluster, 4).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_of_0_2_and_of_this_build_serve_as_one_cluster() {
+    rolling_upgrade(V0_2, async |cluster| changes_and_backups_work_beside(cluster, 4).await).await;
+}
+
+/// Upgrades five nodes under load, one by one. `while_mixed` runs before the last one.
+async fn rolling_upgrade(release: &'static str, while_mixed: impl AsyncFn(&mut Cluster)) {
+    let mut cluster = upgradable(release, NODES).await;
     several_of_everything(cluster.node(0), 90).await;
     let proxy = Proxy::before(&cluster).await;
     // Compared while one node still runs the release, and when all run this build.
@@ -87,7 +104,7 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
             several_of_everything(cluster.node(4), 20 + index).await;
         }
         match part {
-            "most" => changes_wait_for(&mut cluster, 4).await,
+            "most" => while_mixed(&mut cluster).await,
             _ => has_voters(&cluster, NODES).await,
         }
         load.wait_acknowledged(100, PROGRESS_MAX).await;
@@ -102,9 +119,18 @@ async fn nodes_of_the_oldest_release_and_of_this_one_serve_as_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_again() {
-    let old = released::binary(OLDEST).await;
-    let options = Options::default().small_snapshots().binary(&old);
+async fn what_0_1_stored_opens_whole_and_its_requests_do_not_run_again() {
+    upgrade_all_at_once(V0_1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_0_2_stored_opens_whole_and_its_requests_do_not_run_again() {
+    upgrade_all_at_once(V0_2).await;
+}
+
+async fn upgrade_all_at_once(release: &'static str) {
+    let old = released::binary(release).await;
+    let options = Options::default().replicas(NODES).small_snapshots().binary(&old);
     let mut cluster = Cluster::start_with(options).await;
     several_of_everything(cluster.node(2), 1).await;
     let once = Command::append("kept-1", "once", "x").id("the-only-time");
@@ -145,6 +171,18 @@ async fn what_the_oldest_release_stored_opens_whole_and_its_requests_do_not_run_
     assert_eq!(library.map(Some(1)).await.unwrap(), first);
     cluster.wait_at_rest().await;
     compare(&cluster).await;
+}
+
+/// Shards move, and both builds take increments and backups, while `old` runs the release.
+async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
+    cluster.order(Order::Pin { shards: "0-99".parse().unwrap(), to: 2 }).await;
+    for (node, sum) in [(cluster.node(old), "1"), (cluster.node(0), "2")] {
+        let rdbctl = format!("rdbctl --endpoints {}", node.client.base());
+        let incremented = cluster.shell_beside(&format!("{rdbctl} increment n n")).await;
+        assert_eq!(incremented.ok().trim(), sum);
+        let backup = format!("{rdbctl} backup {sum}.backup && rdbctl backup verify {sum}.backup");
+        cluster.shell_beside(&backup).await.ok();
+    }
 }
 
 /// No change of the cluster or the rights, and no increment, is taken while `old` runs the release.
@@ -199,7 +237,7 @@ async fn has_voters(cluster: &Cluster, voters: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left() {
-    let cluster = upgradable(NODES).await;
+    let cluster = upgradable(V0_1, NODES).await;
     let load = Workload::without_failures(&cluster.library(), "dead");
     restart(&cluster.nodes[..3]).await;
     let dead = cluster.node(4);
@@ -220,7 +258,7 @@ async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left
 /// Its old life never says that it is upgraded.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_old_node_heals_when_it_comes_back_wiped_and_upgraded() {
-    let cluster = upgradable(3).await;
+    let cluster = upgradable(V0_1, 3).await;
     let load = Workload::without_failures(&cluster.library(), "wiped");
     restart(&cluster.nodes[..2]).await;
     let wiped = cluster.node(2);
@@ -235,7 +273,7 @@ async fn the_last_old_node_heals_when_it_comes_back_wiped_and_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
-    let mut cluster = upgradable(4).await;
+    let mut cluster = upgradable(V0_1, 4).await;
     restart(&cluster.nodes).await;
     has_voters(&cluster, 4).await;
     assert_eq!(cluster.overview().await.settings.replicas, None);
@@ -247,4 +285,20 @@ async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
     cluster.nodes[0].command[0] = cluster.binary().display().to_string();
     let ended = cluster.node(0).run_to_end(&[], READY_MAX).await;
     assert!(ended.code > Some(0) && ended.output.contains("identity"), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_of_the_first_release_grows_once_dev_and_its_nodes_are_upgraded() {
+    let old = released::binary(V0_1).await;
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).binary(&old)).await;
+    failed(add_node(&cluster, &[]), 5, "`rdb dev` is of release 0.1.0");
+    cluster.end_dev(Signal::SIGTERM);
+    cluster.use_binary(&binary::path());
+    // The old node must also start on a file that this build writes.
+    std::fs::remove_file(cluster.directory().join("node-0.toml")).unwrap();
+    cluster.resume(&["--program", old.to_str().unwrap()]).await;
+    failed(add_node(&cluster, &[]), 5, "upgrade rdb_replica_0");
+    cluster.end_dev(Signal::SIGTERM);
+    cluster.resume(&[]).await;
+    assert_eq!(added(add_node(&cluster, &[]))["node_id"], 2);
 }

@@ -17,6 +17,7 @@ pub struct Options {
     pub(super) founding: Vec<String>,
     pub(super) alone: bool,
     pub(super) binary: Option<PathBuf>,
+    pub(super) archive: Option<PathBuf>,
 }
 
 impl Default for Options {
@@ -24,8 +25,17 @@ impl Default for Options {
         let replicas = std::env::var(REPLICAS_VARIABLE).ok().map(|text| {
             text.parse().unwrap_or_else(|error| panic!("{REPLICAS_VARIABLE}={text}: {error}"))
         });
-        let (settings, founding) = Default::default();
-        Self { nodes: NODES, replicas, groups: 2, settings, founding, alone: false, binary: None }
+        let (settings, founding, binary, archive) = Default::default();
+        Self {
+            nodes: NODES,
+            replicas,
+            groups: 2,
+            settings,
+            founding,
+            alone: false,
+            binary,
+            archive,
+        }
     }
 }
 
@@ -70,6 +80,13 @@ impl Options {
     pub fn restored(mut self, file: &Path, flags: &[&str]) -> Self {
         self.founding = vec![format!("--restore={}", file.display())];
         self.founding.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        self
+    }
+
+    /// Starts on the `rdb dev` folder in this tar file.
+    #[must_use]
+    pub fn unpacked(mut self, archive: &Path) -> Self {
+        self.archive = Some(archive.to_owned());
         self
     }
 
