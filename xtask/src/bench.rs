@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::gate::cargo;
-use crate::metadata;
+use crate::{cargo, metadata};
 
 const BUILD: [&str; 8] =
     ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "bench"];
@@ -12,7 +11,7 @@ const BUILD: [&str; 8] =
 /// Builds `rdb` and `bench` and runs the latter with these arguments;
 /// whether it ended well.
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
-    if !cargo(root, &BUILD, &[]) {
+    if !cargo::run(root, &BUILD, &[]) {
         return false;
     }
     let ran = metadata::target_directory(root).and_then(|target| {

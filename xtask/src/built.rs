@@ -1,4 +1,4 @@
-//! Built: the executables of the whole workspace, tests and all, as the gate builds it.
+//! Built: the executables of the whole workspace, tests and all, as the tests build it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,18 +7,19 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::gate::cargo_in;
+use crate::cargo;
 use crate::metadata::{list, text};
 
 /// The name that a crate's unit tests go by.
 pub(crate) const UNITS: &str = "units";
 
-/// All targets of the workspace, so that cargo chooses the same features of all crates
+/// All binaries and tests of the workspace, so that cargo chooses the same features of all crates
 /// as for the tests, and nothing is built twice.
-const BUILD: [&str; 6] = [
+const BUILD: [&str; 7] = [
     "build",
     "--workspace",
-    "--all-targets",
+    "--bins",
+    "--tests",
     "--locked",
     "--message-format",
     "json-render-diagnostics",
@@ -37,7 +38,7 @@ impl Built {
     pub(crate) fn all(root: &Path) -> Result<Self, String> {
         println!("$ cargo {}", BUILD.join(" "));
         let failed = |error: io::Error| format!("start cargo: {error}");
-        let mut cargo = cargo_in(root);
+        let mut cargo = cargo::command(root, "cargo");
         let output = cargo.args(BUILD).stderr(Stdio::inherit()).output().map_err(failed)?;
         if !output.status.success() {
             return Err("the build failed".to_owned());

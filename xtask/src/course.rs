@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::{driver, gate};
+use crate::{driver, suite};
 
 /// Runs ours for every name that contains `name`.
 pub(crate) fn run(root: &Path, name: &str) -> bool {
@@ -19,6 +19,6 @@ pub(crate) fn run(root: &Path, name: &str) -> bool {
     }
     ours.into_iter().all(|(kind, ours)| match kind {
         "scenario" => driver::run(root, "sim", ["--scenario", ours].map(str::to_owned).into_iter()),
-        _ => gate::test(root, [ours.to_owned()].into_iter()),
+        _ => suite::test(root, &[ours]),
     })
 }

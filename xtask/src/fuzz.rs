@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::gate::cargo;
+use crate::cargo;
 
 const SECONDS_DEFAULT: u64 = 60;
 
@@ -40,7 +40,7 @@ impl Plan {
         let seconds = self.seconds.to_string();
         let arguments =
             ["test", "--workspace", "--lib", "--locked", "--", &self.targets, "--nocapture"];
-        cargo(root, &arguments, &[("RDB_FUZZ_SECONDS", &seconds)])
+        cargo::run(root, &arguments, &[("RDB_FUZZ_SECONDS", &seconds)])
     }
 }
 

@@ -1,36 +1,25 @@
-//! xtask: everything a contributor or a build machine runs, in one place.
-//!
-//! * `cargo xtask ci`: the whole gate. Reads only; never edits a file.
-//! * `cargo xtask test`: all tests, after installing what they start ([`setup`]).
-//! * `cargo xtask fix`: formats, and applies what clippy can fix itself.
-//! * `cargo xtask tidy`: the house rules that no compiler knows ([`tidy`]).
-//! * `cargo xtask package`: the Debian package ([`package`]).
-//! * `cargo xtask fuzz`: hostile bytes at every decoder, for long ([`fuzz`]).
-//! * `cargo xtask sim`, `cargo xtask chaos`: break simulated clusters, or five real
-//!   nodes for a while. `cargo xtask crashes`: kills nodes at every crash point.
-//!   `cargo xtask soak`: all of that, for hours ([`driver`]).
-//! * `cargo xtask bench compare`: rdb beside etcd and the machine's limits ([`mod@bench`]).
-//! * `cargo xtask bugs`: do the tests catch every injected bug ([`bugs`])?
-//! * `cargo xtask course`: runs a test of the course MIT 6.5840 by its name there ([`course`]).
+//! The commands that contributors and CI run. [`USAGE`] lists them, and each has a module.
 //!
 //! # Not here
 //!
 //! No crate of the workspace depends on this one, and it depends on none of
-//! them: the gate must still build when they do not.
+//! them: xtask must still build when they do not.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks")]
 
 mod bench;
 mod bugs;
 mod built;
+mod cargo;
+mod ci;
 mod course;
 mod driver;
 mod finding;
 mod fuzz;
-mod gate;
 mod metadata;
 mod package;
 mod setup;
+mod suite;
 mod tidy;
 mod tree;
 
@@ -39,10 +28,13 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask <command>
 
-  ci     run the whole gate; changes nothing
+  check  format, house rules and the quick tests, for use while working
+  test   every test that needs neither a container engine nor an older release
+  test NAME... [FLAG...]
+         the tests and scenarios with NAME in their name; takes the flags of `cargo nextest run`
+  ci [STEP...] [--skip STEP]
+         all steps of CI, or the named ones, such as clippy, containers and releases
   setup  install the programs that tests start, if any is missing
-  test [ARGUMENT...]
-         the same, then `cargo test --workspace` with these arguments
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
   package [--binaries DIR] [--out DIR]
@@ -76,10 +68,17 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
     let command = arguments.next();
     let done = match command.as_deref() {
-        Some("ci") => gate::ci(&root),
-        Some("setup") => setup::run(&root),
-        Some("test") => setup::run(&root) && gate::test(&root, arguments),
-        Some("fix") => gate::fix(&root),
+        Some("check") => suite::check(&root),
+        Some("test") => match Vec::from_iter(arguments).as_slice() {
+            [] => suite::test_all(&root),
+            chosen => suite::test(&root, &Vec::from_iter(chosen.iter().map(String::as_str))),
+        },
+        Some("ci") => {
+            let passed = ci::Plan::parse(arguments).and_then(|plan| plan.run(&root));
+            passed.inspect_err(|why| eprintln!("ci: {why}")).unwrap_or(false)
+        }
+        Some("setup") => setup::for_tests(&root),
+        Some("fix") => cargo::fix(&root),
         Some("tidy") => report("tidy", tidy::check(&root)),
         Some("package") => match package::Plan::parse(arguments) {
             Some(plan) => plan.run(&root),

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::gate::cargo;
-use crate::metadata;
+use crate::{cargo, metadata};
 
 const BUILD: [&str; 8] =
     ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "rdbctl"];
@@ -34,7 +33,7 @@ impl Plan {
 
     /// Builds the package; whether that worked.
     pub(crate) fn run(self, root: &Path) -> bool {
-        if self.binaries.is_none() && !cargo(root, &BUILD, &[]) {
+        if self.binaries.is_none() && !cargo::run(root, &BUILD, &[]) {
             return false;
         }
         let status = metadata::target_directory(root).and_then(|target| {

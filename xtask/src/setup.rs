@@ -1,17 +1,32 @@
-//! Setup: are the programs there that tests start, and Rust does not bring?
+//! Installs the programs that tests start, and that do not come with Rust.
 //!
-//! Those that are missing are installed from Debian's packages, after a line that names them.
-//! Where there is no `apt-get`, that line is all there is, and a person has to do it.
-//! Schemathesis, which Debian lacks, goes into a Python environment in `target`.
+//! Debian's packages are installed with `apt-get`; without it, setup fails and names the missing
+//! programs. Schemathesis and cargo's plugins, which Debian lacks, are installed under `target`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::cargo;
+
 /// Directories of programs that not every user has in PATH.
 const SYSTEM: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 const REQUIREMENTS: &str = "tests/cluster/schemathesis/requirements.txt";
+
+/// Where cargo's plugins are installed, each in a folder of its own.
+const PLUGINS: &str = "target/tools";
+
+/// A cargo plugin.
+#[derive(Clone, Copy, Debug)]
+struct Plugin {
+    name: &'static str,
+    /// The version that is installed, and the oldest that is accepted.
+    version: &'static str,
+}
+
+const NEXTEST: Plugin = Plugin { name: "cargo-nextest", version: "0.9.132" };
+const DENY: Plugin = Plugin { name: "cargo-deny", version: "0.19.0" };
 
 /// How one sees that something is there.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +44,7 @@ enum Need {
     Always,
     /// Chaos breaks more of a machine if it may.
     Root,
-    /// The deployment is tested in containers if there is an engine.
+    /// CI tests the deployment in containers if there is an engine.
     Engine,
 }
 
@@ -39,12 +54,14 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// What it is needed for, the sign of it, and Debian's package.
-const NEEDED: [(Need, Sign, &str); 15] = [
+const NEEDED: [(Need, Sign, &str); 18] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
+    (Need::Always, Sign::Program("make"), "make"),
     (Need::Always, Sign::Program("mdb_stat"), "lmdb-utils"),
     (Need::Always, Sign::Program("openssl"), "openssl"),
+    (Need::Always, Sign::Program("prometheus"), "prometheus"),
     (Need::Always, Sign::Program("promtool"), "prometheus"),
     // Earlier releases, which are tested beside this one, may lie packed beside the checkout.
     (Need::Always, Sign::Program("xz"), "xz-utils"),
@@ -58,11 +75,64 @@ const NEEDED: [(Need, Sign, &str); 15] = [
     (Need::Root, Sign::File(&FAKETIME), "libfaketime"),
     // For the base images, where no registry gives them.
     (Need::Engine, Sign::Program("debootstrap"), "debootstrap"),
+    (Need::Engine, Sign::Program("objcopy"), "binutils"),
 ];
 
-/// Installs what is missing; whether everything is there then.
-pub(crate) fn run(root: &Path) -> bool {
-    packages() && schemathesis(root)
+/// Installs what the tests need, and returns whether everything is there.
+pub(crate) fn for_tests(root: &Path) -> bool {
+    let needs: &[Need] = if is_root() { &[Need::Always, Need::Root] } else { &[Need::Always] };
+    packages(needs) && schemathesis(root) && NEXTEST.install(root)
+}
+
+/// Installs what all steps of CI need, and returns whether everything is there.
+pub(crate) fn for_ci(root: &Path) -> bool {
+    for_tests(root)
+        && (!works("docker", &["version"]) || packages(&[Need::Engine]))
+        && DENY.install(root)
+}
+
+/// `PATH` with the plugins that were installed here in front.
+pub(crate) fn search_path(root: &Path) -> String {
+    let plugins =
+        [NEXTEST, DENY].map(|plugin| plugin.prefix(root).join("bin").display().to_string());
+    format!("{}:{}", plugins.join(":"), std::env::var("PATH").unwrap_or_default())
+}
+
+impl Plugin {
+    fn prefix(self, root: &Path) -> PathBuf {
+        root.join(PLUGINS).join(self.name)
+    }
+
+    fn is_installed(self, root: &Path) -> bool {
+        let mut cargo = cargo::command(root, "cargo");
+        cargo.args([self.name.trim_start_matches("cargo-"), "--version"]);
+        let Ok(output) = cargo.env("PATH", search_path(root)).output() else { return false };
+        let printed = String::from_utf8_lossy(&output.stdout);
+        printed.split_whitespace().nth(1).is_some_and(|found| is_at_least(found, self.version))
+    }
+
+    /// Prefers a prebuilt binary, because compiling a plugin takes minutes.
+    fn install(self, root: &Path) -> bool {
+        if self.is_installed(root) {
+            return true;
+        }
+        let (Self { name, version }, prefix) = (self, self.prefix(root).display().to_string());
+        println!("installing {name} {version} into {prefix}");
+        let prebuilt = format!("{name}={version}");
+        let source = format!("{name}@{version}");
+        let done =
+            works("micromamba", &["create", "-y", "-p", &prefix, "-c", "conda-forge", &prebuilt])
+                || cargo::run(root, &["install", "--locked", "--root", &prefix, &source], &[]);
+        if !done {
+            eprintln!("{name} is missing; install it with: cargo install --locked {source}");
+        }
+        done
+    }
+}
+
+fn is_at_least(version: &str, oldest: &str) -> bool {
+    let numbers = |text: &str| Vec::from_iter(text.split('.').map(|part| part.parse::<u32>().ok()));
+    numbers(version) >= numbers(oldest)
 }
 
 fn schemathesis(root: &Path) -> bool {
@@ -74,40 +144,44 @@ fn schemathesis(root: &Path) -> bool {
     println!("installing Schemathesis into {}", place.display());
     let succeeds = |command: &mut Command| command.status().is_ok_and(|status| status.success());
     let pip = ["install", "--quiet", "--disable-pip-version-check", "--requirement"];
-    succeeds(Command::new("python3").args(["-m", "venv"]).arg(&place))
+    let done = succeeds(Command::new("python3").args(["-m", "venv"]).arg(&place))
         && succeeds(Command::new(place.join("bin/pip")).args(pip).arg(&wanted))
-        && fs::copy(wanted, installed).is_ok()
-}
-
-fn packages() -> bool {
-    let user = Command::new("id").arg("-u").output();
-    let is_root = user.is_ok_and(|output| output.stdout.starts_with(b"0"));
-    let has_engine = works("docker", &["version"]);
-    let applies = |need: Need| match need {
-        Need::Always => true,
-        Need::Root => is_root,
-        Need::Engine => has_engine,
-    };
-    let missing = NEEDED.iter().filter(|(need, sign, _)| applies(*need) && !is_there(*sign));
-    let missing: Vec<&str> = missing.map(|(_, _, package)| *package).collect();
-    if missing.is_empty() {
-        return true;
-    }
-    let packages = missing.join(" ");
-    if !is_there(Sign::Program("apt-get")) {
-        eprintln!(
-            "tests start programs that are not installed, and there is no apt-get to install \
-             them; in Debian their packages are: {packages}"
-        );
-        return false;
-    }
-    println!("tests start programs that are not installed; installing: {packages}");
-    let install = [&["install", "-q", "-y", "--no-install-recommends"], &missing[..]].concat();
-    let done = apt_get(is_root, &["update", "-q"]) && apt_get(is_root, &install);
+        && fs::copy(wanted, installed).is_ok();
     if !done {
-        eprintln!("that failed; install them as root: apt-get install {packages}");
+        eprintln!("schemathesis is missing: it could not be installed from {REQUIREMENTS}");
     }
     done
+}
+
+fn is_root() -> bool {
+    Command::new("id").arg("-u").output().is_ok_and(|output| output.stdout.starts_with(b"0"))
+}
+
+fn packages(needs: &[Need]) -> bool {
+    let missing = || {
+        let missing =
+            NEEDED.iter().filter(|(need, sign, _)| needs.contains(need) && !is_there(*sign));
+        missing.map(|(_, sign, package)| (*sign, *package)).collect::<Vec<_>>()
+    };
+    let mut packages: Vec<_> = missing().into_iter().map(|(_, package)| package).collect();
+    packages.dedup();
+    if packages.is_empty() {
+        return true;
+    }
+    if is_there(Sign::Program("apt-get")) {
+        println!("installing the programs that tests start: {}", packages.join(" "));
+        let install = [&["install", "-q", "-y", "--no-install-recommends"], &packages[..]].concat();
+        let _checked_below = apt_get(&["update", "-q"]) && apt_get(&install);
+    }
+    let missing = missing();
+    for (sign, package) in &missing {
+        let what = match sign {
+            Sign::Program(name) => name,
+            Sign::Works(..) | Sign::File(_) => package,
+        };
+        eprintln!("{what} is missing, and tests need it; on Debian: apt-get install {package}");
+    }
+    missing.is_empty()
 }
 
 fn is_there(sign: Sign) -> bool {
@@ -128,11 +202,23 @@ fn works(program: &str, arguments: &[&str]) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-fn apt_get(is_root: bool, arguments: &[&str]) -> bool {
+fn apt_get(arguments: &[&str]) -> bool {
+    let is_root = is_root();
     let mut command = Command::new(if is_root { "apt-get" } else { "sudo" });
     if !is_root {
         command.arg("apt-get");
     }
     command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive");
     command.status().is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        assert!(is_at_least("0.9.132", "0.9.132") && is_at_least("0.10.0", "0.9.132"));
+        assert!(!is_at_least("0.9.99", "0.9.132") && !is_at_least("unknown", "0.9.132"));
+    }
 }

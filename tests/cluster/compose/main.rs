@@ -40,10 +40,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_deployment_keeps_its_promises() {
-        if !has_engine() {
-            eprintln!("\n**** NOT TESTED: there is no container engine on this machine ****\n");
-            return;
-        }
+        assert!(has_engine(), "`docker version` fails: this test needs a container engine");
         let start = Instant::now();
         let said = |what: &str| eprintln!("{:6.1?} {what}", start.elapsed());
         let (compose, printed) = Compose::start();

@@ -1,0 +1,127 @@
+//! The list of CI steps.
+//!
+//! [`TEST`] runs first and alone. Then all [`LANES`] run at once, each one step after the other.
+//! A failed step does not stop the others, so one run shows everything that needs repair.
+
+mod runner;
+
+use std::path::Path;
+
+use crate::built::Built;
+use crate::setup;
+use runner::{Runner, Step};
+
+/// The README's test command. `.ci/run` calls it by itself, and then skips it here.
+const TEST: Step = Step::new("test", "cargo xtask test", 60);
+
+/// The first lanes run real clusters, and mostly wait. The last ones only compute, at the lowest
+/// priority, and so fill the idle CPU time without disturbing the clusters.
+///
+/// Commands run in `sh`, with these variables:
+/// * `BIN`: the folder with the binaries under test.
+/// * `SEED`, `TURN`: numbers that follow from the commit, so that a failure can be repeated.
+const LANES: [&[Step]; 4] = [
+    &[Step::new("containers", "cargo xtask test --profile containers --no-capture", 30)
+        .needing("a container engine", "docker version")],
+    &[
+        Step::new("fmt", "cargo fmt --all --check", 5),
+        Step::new("tidy", "cargo xtask tidy", 5),
+        Step::new("deny", "cargo deny check --hide-inclusion-graph bans licenses sources", 5),
+        Step::new("install", ".ci/check-install", 5),
+        Step::new("package", ".ci/check-package \"$BIN\"", 10)
+            .needing("dpkg-deb", "dpkg-deb --version"),
+        // The limit allows for building both releases from the repository's history.
+        Step::new("releases", "cargo xtask test --profile releases", 60),
+        Step::new("crashes", "cargo xtask crashes --seed $SEED", 15),
+        Step::new("chaos", "cargo xtask chaos --seconds 300 --seed $SEED", 15),
+    ],
+    &[
+        Step::new("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings", 60)
+            .with_environment(LINT)
+            .in_background(),
+        Step::new("doc", "cargo doc --workspace --no-deps --locked", 60)
+            .with_environment(LINT)
+            .in_background(),
+        Step::new("bugs", "cargo xtask bugs --rotate 4 --turn $TURN", 60).in_background(),
+    ],
+    &[Step::new("sim", "\"$BIN/sim\" --seeds 100 --base $SEED", 60).in_background()],
+];
+
+/// Lints use a target folder of their own, so that they do not hold the lock of the main one.
+/// They compile without the flags of `.cargo/config.toml`, as `cargo install --git` does.
+const LINT: &[(&str, &str)] =
+    &[("CARGO_TARGET_DIR", "target/lint"), ("RUSTFLAGS", ""), ("RUSTDOCFLAGS", "-D warnings")];
+
+/// The steps to run.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    names: Vec<&'static str>,
+}
+
+fn steps() -> impl Iterator<Item = &'static Step> {
+    std::iter::once(&TEST).chain(LANES.into_iter().flatten())
+}
+
+impl Plan {
+    /// Parses `[STEP...] [--skip STEP]...`.
+    pub(crate) fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, String> {
+        let all: Vec<_> = steps().map(|step| step.name).collect();
+        let known = |name: String| {
+            let found = all.iter().copied().find(|known| *known == name);
+            found.ok_or_else(|| format!("no step `{name}`; the steps are: {}", all.join(", ")))
+        };
+        let (mut names, mut skipped) = (Vec::new(), Vec::new());
+        let mut arguments = arguments.into_iter();
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--skip" => skipped.push(known(arguments.next().unwrap_or_default())?),
+                _ => names.push(known(argument)?),
+            }
+        }
+        if names.is_empty() {
+            names = all;
+        }
+        names.retain(|name| !skipped.contains(name));
+        Ok(Self { names })
+    }
+
+    /// Runs the steps, prints a table of their results, and returns whether none failed.
+    pub(crate) fn run(&self, root: &Path) -> Result<bool, String> {
+        let runner = Runner::new(root)?;
+        let run_lane = |lane: &[Step]| {
+            let chosen = lane.iter().filter(|step| self.names.contains(&step.name));
+            chosen.for_each(|step| runner.run(step));
+        };
+        if !setup::for_ci(root) {
+            return Ok(false);
+        }
+        Built::all(root)?;
+        run_lane(&[TEST]);
+        std::thread::scope(|scope| {
+            for lane in LANES {
+                scope.spawn(move || run_lane(lane));
+            }
+        });
+        Ok(runner.summarize())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(line: &str) -> Result<Vec<&'static str>, String> {
+        Plan::parse(line.split_whitespace().map(str::to_owned)).map(|plan| plan.names)
+    }
+
+    #[test]
+    fn steps_are_chosen_and_skipped_by_name() {
+        let all = names("").unwrap();
+        assert_eq!(all.len(), steps().count());
+        assert_eq!(names("--skip test").unwrap(), all[1..]);
+        assert_eq!(names("chaos clippy --skip chaos").unwrap(), ["clippy"]);
+        for wrong in ["clipy", "--skip", "--skip clipy"] {
+            assert!(names(wrong).unwrap_err().contains("clippy"), "{wrong}");
+        }
+    }
+}
