@@ -4,6 +4,7 @@
 //! * [`markdown`]: titles and links of documents.
 //! * [`layout`]: which folders there are, and which of them are the product.
 //! * [`edges`]: which crate may depend on which.
+//! * [`targets`]: no test or example is in a target that runs none.
 //! * [`invariants`]: every numbered property is in code and has a test.
 //! * [`bugs`]: every injected bug is in the code, tested and documented.
 //! * [`mirrors`]: what documents repeat from code is what the code says.
@@ -17,6 +18,7 @@ mod layout;
 mod markdown;
 mod mirrors;
 mod source;
+mod targets;
 
 use std::path::Path;
 
@@ -42,6 +44,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     let metadata = metadata::query(root)?;
     layout::check_dependencies(&metadata, &mut findings);
     edges::check(&metadata, &mut findings);
+    targets::check(&metadata, &texts, &mut findings);
     findings.sort();
     findings.dedup();
     Ok(findings)
