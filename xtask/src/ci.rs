@@ -14,15 +14,18 @@ use runner::{Runner, Step};
 /// The README's test command. `.ci/run` calls it by itself, and then skips it here.
 const TEST: Step = Step::new("test", "cargo xtask test", 60);
 
-/// The first lanes run real clusters, and mostly wait. The last ones only compute, at the lowest
-/// priority, and so fill the idle CPU time without disturbing the clusters.
+/// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the
+/// idle CPU time without disturbing the clusters.
 ///
 /// Commands run in `sh`, with these variables:
 /// * `BIN`: the folder with the binaries under test.
 /// * `SEED`, `TURN`: numbers that follow from the commit, so that a failure can be repeated.
 const LANES: [&[Step]; 4] = [
-    &[Step::new("containers", "cargo xtask test --profile containers --no-capture", 30)
-        .needing("a container engine", "docker version")],
+    &[
+        Step::new("containers", "cargo xtask test --profile containers --no-capture", 30)
+            .needing("a container engine", "docker version"),
+        Step::new("chaos", "cargo xtask chaos --seconds 300 --seed $SEED", 15),
+    ],
     &[
         Step::new("fmt", "cargo fmt --all --check", 5),
         Step::new("tidy", "cargo xtask tidy", 5),
@@ -31,20 +34,18 @@ const LANES: [&[Step]; 4] = [
         Step::new("package", ".ci/check-package \"$BIN\"", 10)
             .needing("dpkg-deb", "dpkg-deb --version"),
         // The limit allows for building both releases from the repository's history.
-        Step::new("releases", "cargo xtask test --profile releases", 60),
+        Step::new("releases", "cargo xtask test --profile releases", 90),
         Step::new("crashes", "cargo xtask crashes --seed $SEED", 15),
-        Step::new("chaos", "cargo xtask chaos --seconds 300 --seed $SEED", 15),
     ],
     &[
-        Step::new("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings", 60)
-            .with_environment(LINT)
-            .in_background(),
-        Step::new("doc", "cargo doc --workspace --no-deps --locked", 60)
-            .with_environment(LINT)
-            .in_background(),
-        Step::new("bugs", "cargo xtask bugs --rotate 4 --turn $TURN", 60).in_background(),
+        Step::new("clippy", ".ci/idle cargo clippy --workspace --bins --tests -- -D warnings", 90)
+            .with_environment(LINT),
+        Step::new("doc", ".ci/idle cargo doc --workspace --no-deps", 90).with_environment(LINT),
     ],
-    &[Step::new("sim", "\"$BIN/sim\" --seeds 100 --base $SEED", 60).in_background()],
+    &[
+        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 100 --base $SEED", 90),
+        Step::new("bugs", ".ci/idle cargo xtask bugs --rotate 4 --turn $TURN", 90),
+    ],
 ];
 
 /// Lints use a target folder of their own, so that they do not hold the lock of the main one.

@@ -1,4 +1,4 @@
-//! Driver: a program that breaks clusters, built as the gate builds it and run.
+//! Driver: a program that breaks clusters, built as the tests build it and run.
 
 use std::path::Path;
 use std::process::Command;

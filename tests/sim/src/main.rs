@@ -6,7 +6,6 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread::available_parallelism;
-use std::time::Duration;
 
 use clap::Parser;
 use sim::many::Many;
@@ -42,9 +41,6 @@ struct Args {
     /// The first of the new seeds; chosen and printed if not given.
     #[arg(long, requires = "seeds")]
     base: Option<u64>,
-    /// Begins no more runs after so many seconds.
-    #[arg(long, requires = "seeds", value_name = "SECONDS")]
-    seconds: Option<u64>,
     /// Processes at once; as many as there are processors if not given.
     #[arg(long, requires = "seeds")]
     jobs: Option<usize>,
@@ -84,7 +80,6 @@ fn main() -> ExitCode {
                 seeds,
                 base: args.base.unwrap_or_else(|| u64::from(rand::random::<u32>())),
                 ticks,
-                time: args.seconds.map_or(Duration::MAX, Duration::from_secs),
                 jobs: args.jobs.unwrap_or_else(processors),
                 keep_going: args.keep_going,
                 keep: args.keep,

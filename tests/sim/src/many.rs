@@ -37,8 +37,6 @@ pub struct Many {
     pub base: u64,
     /// Milliseconds in which things break, for new seeds.
     pub ticks: u32,
-    /// After so much time no more runs are begun.
-    pub time: Duration,
     /// Processes at once.
     pub jobs: usize,
     /// Whether to go on after a failure.
@@ -75,7 +73,7 @@ impl Many {
         let progress = Mutex::new(Progress::default());
         thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
-                scope.spawn(|| self.work(&runs, start, &progress));
+                scope.spawn(|| self.work(&runs, &progress));
             }
         });
         let progress = progress.into_inner();
@@ -96,12 +94,12 @@ impl Many {
         *failed == 0 && missing.is_empty()
     }
 
-    /// One of the workers: takes runs until none is left, one failed, or time is up.
-    fn work(&self, runs: &[Kept], start: Instant, progress: &Mutex<Progress>) {
+    /// One of the workers: takes runs until none is left or one has failed.
+    fn work(&self, runs: &[Kept], progress: &Mutex<Progress>) {
         loop {
             let next = {
                 let mut progress = progress.lock();
-                if progress.failed > 0 && !self.keep_going || start.elapsed() >= self.time {
+                if progress.failed > 0 && !self.keep_going {
                     return;
                 }
                 progress.begun += 1;

@@ -27,8 +27,6 @@ pub(super) struct Step {
     /// A step that takes longer is taken to hang, and fails.
     timeout_minutes: u32,
     environment: &'static [(&'static str, &'static str)],
-    /// Added to the scheduling priority.
-    niceness: u8,
     /// What the machine must have, and a command that succeeds if it does.
     needs: Option<(&'static str, &'static str)>,
 }
@@ -39,16 +37,11 @@ impl Step {
         command: &'static str,
         timeout_minutes: u32,
     ) -> Self {
-        Self { name, command, timeout_minutes, environment: &[], niceness: 0, needs: None }
+        Self { name, command, timeout_minutes, environment: &[], needs: None }
     }
 
     pub(super) const fn with_environment(self, environment: &'static [(&str, &str)]) -> Self {
         Self { environment, ..self }
-    }
-
-    /// Runs the step at the lowest priority.
-    pub(super) const fn in_background(self) -> Self {
-        Self { niceness: 19, ..self }
     }
 
     /// Skips the step, with a warning, on a machine where `probe` fails.
@@ -144,7 +137,7 @@ impl Runner {
             // With `--foreground`, Ctrl-C reaches the step.
             let mut shell = cargo::command(&self.root, "timeout");
             shell.args(["--foreground", &format!("{}m", step.timeout_minutes)]);
-            shell.args(["nice", "-n", &step.niceness.to_string(), "sh", "-c", line]);
+            shell.args(["sh", "-c", line]);
             shell.envs(self.environment.iter().cloned()).envs(step.environment.iter().copied());
             shell.stdin(Stdio::null());
             shell.stdout(log.try_clone()?).stderr(log.try_clone()?).status()
@@ -203,7 +196,7 @@ mod tests {
         let echo = || Step::new("echo", "echo $SEED", 1).needing("truth", "true");
         assert!(run(&[Step::new("fail", "false", 1).needing("luck", "false"), echo()]));
         fs::remove_file(folder.join("echo.log")).unwrap();
-        assert!(!run(&[Step::new("fail", "false", 1).in_background(), echo()]));
+        assert!(!run(&[Step::new("fail", "false", 1), echo()]));
         assert_eq!(fs::read_to_string(folder.join("echo.log")).unwrap(), "7\n");
         fs::remove_dir_all(folder).unwrap();
     }
