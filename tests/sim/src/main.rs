@@ -11,6 +11,9 @@ use clap::Parser;
 use sim::many::Many;
 use sim::one::One;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs a simulated cluster, breaks it, and judges what clients saw.
 #[derive(Debug, Parser)]
 struct Args {
