@@ -27,6 +27,7 @@ use crate::membership::view::Cluster;
 use crate::membership::{founding, joining};
 use crate::node::Node;
 use crate::request::router::Router;
+use crate::transport::latency::Latency;
 use crate::transport::peers::Peer;
 use crate::transport::switchboard::peer_name;
 
@@ -204,11 +205,12 @@ impl Node {
     pub(crate) async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();
+        let (sent, sent_ms) = (tokio::time::Instant::now(), self.wall_ms());
         let request = peer::HelloRequest {
             name: self.options.name.clone(),
             address: self.peers.own_address(),
             incarnation: Bytes::copy_from_slice(&incarnation.0),
-            wall_ms: self.wall_ms(),
+            wall_ms: sent_ms,
             generation: number,
             process,
             cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
@@ -219,6 +221,9 @@ impl Node {
         let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
         let hello = answer.ok().and_then(Result::ok).map(Response::into_inner);
         let hello = hello.filter(|hello| hello.name == peer.name);
+        if let Some(hello) = &hello {
+            peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
+        }
         peer.contact.answered(hello.as_ref());
         hello
     }

@@ -25,6 +25,7 @@ use crate::node::binding::StoredMembership;
 use crate::node::group::Group;
 use crate::request::access::Access;
 use crate::request::remote::Remote;
+use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
 
 /// This node's place in its cluster, and the newest view.
@@ -109,6 +110,13 @@ impl Cluster {
     #[must_use]
     pub fn is_reachable(&self, id: NodeId) -> bool {
         id == self.me || self.view().answer(id).is_some()
+    }
+
+    /// The round trip and the clock offset to another node. `None` for this node, and for one
+    /// that is unreachable or not measured yet.
+    #[must_use]
+    pub fn latency(&self, id: NodeId) -> Option<Latency> {
+        self.peer(id).filter(|_| self.is_reachable(id))?.contact.latency()
     }
 
     /// The nodes that keep the cluster below this level: whoever answers under their names has not

@@ -13,6 +13,8 @@ use api::Incarnation;
 use api::wire::peer::HelloResponse;
 use api::wire::peer::hello_response::State;
 
+use crate::transport::latency::{Latency, Samples};
+
 /// The hellos to and from one name.
 pub(crate) struct Contact {
     /// Of earlier times this process knows nothing.
@@ -27,6 +29,7 @@ struct Heard {
     answered: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
+    samples: Samples,
 }
 
 impl Contact {
@@ -45,6 +48,16 @@ impl Contact {
         if hello.state() == State::Empty {
             heard.version = None;
         }
+    }
+
+    /// Records the timing of a hello that it responded to.
+    pub(crate) fn measured(&self, sample: Latency) {
+        self.heard.lock().samples.record(sample);
+    }
+
+    /// The estimate from its last responses, however old.
+    pub(crate) fn latency(&self) -> Option<Latency> {
+        self.heard.lock().samples.estimate()
     }
 
     /// Notes that it said hello as a member that has this version of the topology.

@@ -14,6 +14,7 @@ mod contact;
 pub mod exchange;
 #[cfg(test)]
 mod hostile;
+pub mod latency;
 pub mod listener;
 pub mod message;
 pub mod network;

@@ -1,0 +1,78 @@
+//! Latency: estimates the round trip and the clock offset to a peer from its hellos.
+//!
+//! Queues, a busy CPU and connection setup only ever add time, so the fastest of the last few
+//! hellos is the best estimate of both, as in NTP's clock filter (RFC 5905, section 10).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// How many hellos count. There is one per second, so a change shows within as many seconds.
+const WINDOW: usize = 5;
+
+/// How far away a peer is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Latency {
+    /// The time from a request to its response.
+    pub round_trip: Duration,
+    /// The peer's wall clock minus this node's, accurate to half the round trip.
+    pub clock_offset_ms: i64,
+}
+
+impl Latency {
+    /// Of one hello, sent at `sent_ms` by this node's clock and handled at `peer_ms` by the peer's.
+    pub(crate) fn of_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
+        let one_way_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
+        let arrived_ms = sent_ms.saturating_add(one_way_ms);
+        Self { round_trip, clock_offset_ms: peer_ms.wrapping_sub(arrived_ms).cast_signed() }
+    }
+}
+
+/// The last hellos to one peer, newest first.
+#[derive(Default)]
+pub(super) struct Samples(VecDeque<Latency>);
+
+impl Samples {
+    pub(super) fn record(&mut self, sample: Latency) {
+        self.0.truncate(WINDOW - 1);
+        self.0.push_front(sample);
+    }
+
+    /// `None` before the second hello, because the first one includes connection setup.
+    pub(super) fn estimate(&self) -> Option<Latency> {
+        let fastest = self.0.iter().min_by_key(|sample| sample.round_trip);
+        fastest.copied().filter(|_| self.0.len() > 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(round_trip_ms: u64, clock_offset_ms: i64) -> Latency {
+        Latency { round_trip: Duration::from_millis(round_trip_ms), clock_offset_ms }
+    }
+
+    #[test]
+    fn the_offset_is_signed_and_excludes_the_travel_time() {
+        for (peer_ms, offset_ms) in [(10_075, 0), (13_075, 3_000), (75, -10_000)] {
+            let measured = Latency::of_hello(10_000, Duration::from_millis(150), peer_ms);
+            assert_eq!(measured, sample(150, offset_ms));
+        }
+    }
+
+    #[test]
+    fn slow_responses_are_ignored_until_they_fill_the_window() {
+        let mut samples = Samples::default();
+        samples.record(sample(30, 9));
+        assert_eq!(samples.estimate(), None);
+        samples.record(sample(1, 0));
+        for _ in 1..WINDOW {
+            samples.record(sample(150, 40));
+            assert_eq!(samples.estimate(), Some(sample(1, 0)));
+        }
+        samples.record(sample(150, 41));
+        assert_eq!(samples.estimate(), Some(sample(150, 41)));
+        samples.record(sample(2, 1));
+        assert_eq!(samples.estimate(), Some(sample(2, 1)));
+    }
+}
