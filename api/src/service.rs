@@ -22,7 +22,7 @@ use crate::outcome::Outcome;
 use crate::rights::audit::{Actor, Record};
 use crate::rights::{self, Changed, Enforcement, Rights, TokenId};
 use crate::snapshot::Noted;
-use crate::status::Status;
+use crate::status::{Diagnostics, Status};
 
 pub use failure::Failure;
 
@@ -128,6 +128,9 @@ pub trait Service: Send + Sync + 'static {
     /// What this node knows of the cluster, without asking anyone and without
     /// touching the disk.
     fn status(&self) -> Status;
+
+    /// The rest of the status. Does not block either.
+    fn diagnostics(&self) -> Diagnostics;
 
     /// Whether this node should get requests from a proxy, check by check.
     fn readiness(&self) -> Vec<Check>;

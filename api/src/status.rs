@@ -3,7 +3,9 @@
 //! Nodes write it, clients and tools read it. A field may be added; a reader
 //! ignores fields it does not know.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +39,49 @@ pub struct Status {
     /// Whom its client port lets in; `None` from release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthStatus>,
+}
+
+/// The fields of `/v1/status` that are newer than [`Status`]. A node of an older release sends
+/// none of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Diagnostics {
+    /// The measurements of each reachable peer, by its name.
+    pub peers: BTreeMap<String, PeerLatency>,
+    /// For each group with a replica on this node, by id: how many leaders the node saw take
+    /// office within the last [`ELECTIONS_WINDOW`].
+    pub recent_elections: BTreeMap<u32, u32>,
+    /// The names of the nodes that hold no data group, because they have `node.controller` set.
+    pub controllers: BTreeSet<String>,
+}
+
+/// The period that [`Diagnostics::recent_elections`] covers.
+pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(120);
+
+/// A peer's distance and clock, as measured by the responding node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PeerLatency {
+    /// The shortest round trip of the last few seconds, in microseconds.
+    pub round_trip_us: u64,
+    /// The peer's clock minus the responding node's. It is accurate to half the round trip.
+    pub clock_offset_ms: i64,
+}
+
+impl PeerLatency {
+    /// A measurement.
+    #[must_use]
+    pub fn new(round_trip: Duration, clock_offset_ms: i64) -> Self {
+        let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
+        Self { round_trip_us, clock_offset_ms }
+    }
+
+    /// The round trip.
+    #[must_use]
+    pub const fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.round_trip_us)
+    }
 }
 
 /// The rights at the node that answers.

@@ -21,7 +21,7 @@ use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
 use crate::retry::{Budget, Decision, Progress};
 use crate::snapshots::Asked;
-use crate::status::Seen;
+use crate::status::{Diagnostics, Seen};
 use crate::trace::Step;
 
 /// The consistency of reads that take what the asked node has.
@@ -250,14 +250,24 @@ impl Client {
     /// What each endpoint knows of the cluster, in the order they were given. All
     /// are asked at once and none twice: who does not answer is part of the answer.
     pub async fn statuses(&self) -> Vec<Seen> {
+        self.diagnose().await.into_iter().map(|(seen, _)| seen).collect()
+    }
+
+    /// Like [`statuses`](Self::statuses), and adds each node's diagnostics. They are empty if the
+    /// endpoint gives no status, or runs an older release.
+    pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
         let all = self.shared.ask_path(Method::GET, "/v1/status", |it| match it.status {
-            StatusCode::OK => Ok(json(&it.body)),
+            StatusCode::OK => Ok(json(&it.body).and_then(|status| Ok((status, json(&it.body)?)))),
             status if it.headers.contains_key("rdb-error") => {
                 Err(refused(status, &it.headers, &it.body))
             }
             status => Ok(Err(wrong_status(status).into_error(false))),
         });
-        all.await.map(|(endpoint, status)| Seen { endpoint, status }).collect()
+        let all = all.await.map(|(endpoint, response)| match response {
+            Ok((status, diagnostics)) => (Seen { endpoint, status: Ok(status) }, diagnostics),
+            Err(error) => (Seen { endpoint, status: Err(error) }, Diagnostics::default()),
+        });
+        all.collect()
     }
 
     /// Each endpoint's word on its health, in the order they were given. All are

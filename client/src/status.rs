@@ -5,8 +5,8 @@
 //! node it picks.
 
 pub use api::status::{
-    AuthStatus, GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
-    StorageStatus,
+    AuthStatus, Diagnostics, ELECTIONS_WINDOW, GroupStatus, NodeStatus, PeerLatency, ReplicaState,
+    ReplicaStatus, SnapshotStatus, Status, StorageStatus,
 };
 
 use crate::error::Error;

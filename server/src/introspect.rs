@@ -2,7 +2,7 @@
 
 use api::limits;
 use api::service::Service;
-use api::status::Status;
+use api::status::{Diagnostics, Status};
 use serde::Serialize;
 
 use crate::door::Door;
@@ -11,7 +11,16 @@ use crate::reply::Reply;
 
 /// `GET /v1/status`.
 pub(crate) fn status<S: Service>(door: &Door<S>) -> Reply {
-    Reply::json(&Status { auth: Some(door.auth_status()), ..door.service.status() })
+    let status = Status { auth: Some(door.auth_status()), ..door.service.status() };
+    Reply::json(&FullStatus { status, diagnostics: door.service.diagnostics() })
+}
+
+#[derive(Serialize)]
+struct FullStatus {
+    #[serde(flatten)]
+    status: Status,
+    #[serde(flatten)]
+    diagnostics: Diagnostics,
 }
 
 /// `GET /v1/limits`.

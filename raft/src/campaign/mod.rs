@@ -15,6 +15,7 @@
 //!
 //! Timers are openraft configuration; whose log is newer is the log's to say.
 
+pub(crate) mod changes;
 pub(crate) mod failover;
 pub(crate) mod handover;
 pub(crate) mod idle;

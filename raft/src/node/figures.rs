@@ -53,7 +53,7 @@ fn of_raft(cluster: &Cluster, group: &Group) -> RaftFigures {
         has_leader: metrics.current_leader.is_some(),
         is_leader: metrics.current_leader == Some(cluster.me),
         term: metrics.current_term,
-        leader_changes: group.leader_changes.get(),
+        leader_changes: group.leader_changes.total(),
         committed,
         applied: group.applied_index(),
         lags: BTreeMap::from_iter(lags).into_iter().collect(),

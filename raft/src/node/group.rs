@@ -15,6 +15,7 @@ use api::meter::{Counter, Durations};
 use api::{Answer, Command, Content, GroupId, MetaCommand, NodeId, Payload, Refusal};
 use state::{Applied, Store};
 
+use crate::campaign::changes::LeaderChanges;
 use crate::membership::view::Cluster;
 use crate::node::binding::{LogId, Types, Vote};
 use crate::node::clock::ClusterClock;
@@ -82,7 +83,7 @@ pub struct Group {
     /// The last candidate whose log was shorter than this member's.
     pub(crate) outdone: watch::Sender<Option<NodeId>>,
     /// Leaders seen to take office.
-    pub(crate) leader_changes: Arc<Counter>,
+    pub(crate) leader_changes: Arc<LeaderChanges>,
     /// Snapshots from a peer that broke off or were refused.
     pub(crate) arrivals_failed: Counter,
     /// How long entries of this node took until a majority had them.
@@ -114,7 +115,7 @@ impl Group {
         clock: Arc<ClusterClock>,
     ) -> Arc<Self> {
         let Network { group: gid, cluster, log, space } = network;
-        let leader_changes = Arc::<Counter>::default();
+        let leader_changes = Arc::<LeaderChanges>::default();
         let changes = Arc::clone(&leader_changes);
         let leadership = watch_leadership(gid, &handle, Arc::clone(&cluster), changes);
         let applied = store.applied();
@@ -297,7 +298,7 @@ fn watch_leadership(
     group: GroupId,
     handle: &Handle,
     cluster: Arc<Cluster>,
-    changes: Arc<Counter>,
+    changes: Arc<LeaderChanges>,
 ) -> watch::Receiver<Leadership> {
     let mut figures = handle.0.server_metrics();
     let (sender, receiver) = watch::channel(Leadership::default());

@@ -6,7 +6,8 @@ use openraft::ServerState;
 
 use api::figures::SpaceFigures;
 use api::status::{
-    GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
+    Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
+    Status, StorageStatus,
 };
 use api::{GroupId, NodeId};
 use state::SnapshotFile;
@@ -39,6 +40,26 @@ impl Node {
             cluster: member.map(|cluster| overview::of(self, cluster)),
             auth: None,
         }
+    }
+
+    /// What this node has measured of its peers and groups.
+    #[must_use]
+    pub fn diagnostics(&self) -> Diagnostics {
+        let mut diagnostics = Diagnostics::default();
+        let Some(cluster) = self.member.get() else { return diagnostics };
+        let view = cluster.view();
+        for (id, member) in view.topology.members() {
+            if let Some(it) = cluster.latency(id) {
+                let latency = PeerLatency::new(it.round_trip, it.clock_offset_ms);
+                diagnostics.peers.insert(member.name.clone(), latency);
+            }
+            if view.topology.nodes.get(&id).is_some_and(|node| node.controller) {
+                diagnostics.controllers.insert(member.name.clone());
+            }
+        }
+        let elections = view.groups.values().map(|it| (it.gid.0, it.leader_changes.recent()));
+        diagnostics.recent_elections = elections.collect();
+        diagnostics
     }
 
     /// The nodes of its cluster, or its seeds while it has none.

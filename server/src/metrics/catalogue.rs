@@ -129,6 +129,10 @@ metrics! {
 
     PEER_REACHABLE: Gauge "rdb_peer_reachable" ["peer"],
         "1 if the other node answered this node's last hello message, else 0.";
+    PEER_ROUND_TRIP: Gauge "rdb_peer_round_trip_seconds" ["peer"],
+        "The shortest round trip to the other node in the last five seconds.";
+    PEER_CLOCK_OFFSET: Gauge "rdb_peer_clock_offset_seconds" ["peer"],
+        "The other node's clock minus this node's, accurate to half the round trip.";
     HAS_LEADER: Gauge "rdb_raft_has_leader" ["group"],
         "1 if this node knows a leader of the group, else 0.";
     IS_LEADER: Gauge "rdb_raft_is_leader" ["group"],

@@ -4,7 +4,7 @@ use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::figures::{Figures, GroupFigures};
 use api::meter::Distribution;
 use api::service::Service;
-use api::status::{AuthStatus, Status};
+use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
 
 use super::catalogue::{self as metric, Metric};
@@ -25,6 +25,7 @@ pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
     of_connections(&mut page, &door.counters);
     of_certificates(&mut page, door);
     of_cluster(&mut page, &door.service.status());
+    of_peers(&mut page, &figures, &door.service.diagnostics());
     of_consensus(&mut page, &figures);
     of_storage(&mut page, &figures);
     of_process(&mut page, Process::read());
@@ -128,11 +129,22 @@ fn shards_pending(overview: &Overview) -> usize {
     overview.transfers.iter().fold(ShardSet::default(), |all, it| all | it.shards).len()
 }
 
-fn of_consensus(page: &mut Exposition, figures: &Figures) {
+fn of_peers(page: &mut Exposition, figures: &Figures, diagnostics: &Diagnostics) {
     let mut reachable = page.family(&metric::PEER_REACHABLE);
     for (peer, answers) in &figures.peers {
         reachable.sample(&[peer], u8::from(*answers));
     }
+    let mut round_trips = page.family(&metric::PEER_ROUND_TRIP);
+    for (peer, latency) in &diagnostics.peers {
+        round_trips.sample(&[peer], latency.round_trip().as_secs_f64());
+    }
+    let mut offsets = page.family(&metric::PEER_CLOCK_OFFSET);
+    for (peer, latency) in &diagnostics.peers {
+        offsets.sample(&[peer], latency.clock_offset_ms as f64 / 1e3);
+    }
+}
+
+fn of_consensus(page: &mut Exposition, figures: &Figures) {
     each_group(page, &metric::HAS_LEADER, figures, |group| group.raft.has_leader.into());
     each_group(page, &metric::IS_LEADER, figures, |group| group.raft.is_leader.into());
     each_group(page, &metric::TERM, figures, |group| group.raft.term);

@@ -16,7 +16,7 @@ use api::service::{
     Scan, Service, Write, Written,
 };
 use api::snapshot::{Goal, Noted};
-use api::status::{GroupStatus, Status};
+use api::status::{Diagnostics, GroupStatus, Status};
 use api::{Fingerprint, GroupId, MetaOperation, Operation, Outcome, RequestId, Verdict};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -33,6 +33,8 @@ pub struct Fake {
     pub unready: Mutex<Option<String>>,
     /// What it says of the cluster, instead of next to nothing.
     pub known: Mutex<Option<Status>>,
+    /// The rest of its status.
+    pub diagnostics: Mutex<Diagnostics>,
     /// The metrics that it reports.
     pub figures: Mutex<Figures>,
     /// The number of snapshot requests.
@@ -369,6 +371,10 @@ impl Service for Fake {
         let alone =
             || Status { node: "n1".to_owned(), node_id: 1, ready: true, ..Status::default() };
         self.known.lock().clone().unwrap_or_else(alone)
+    }
+
+    fn diagnostics(&self) -> Diagnostics {
+        self.diagnostics.lock().clone()
     }
 
     fn readiness(&self) -> Vec<Check> {

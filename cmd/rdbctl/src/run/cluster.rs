@@ -62,7 +62,7 @@ pub(super) async fn perform(contact: &Contact, verb: &ClusterVerb) -> Result<Don
 async fn status(contact: &Contact, args: &Status, form: Form) -> Result<Done, Failure> {
     if args.again.watch {
         let look = async || {
-            let report = Report::of(&contact.client.statuses().await);
+            let report = Report::diagnosed(contact.client.diagnose().await);
             screen::render(&report, &problem::problems(&report), form)
         };
         return watch(&args.again, look).await;
@@ -81,12 +81,12 @@ async fn report(contact: &Contact) -> Result<Report, Failure> {
     let started = Instant::now();
     loop {
         let is_last = started.elapsed() >= NOTICED_WITHIN;
-        let seen = contact.client.statuses().await;
-        let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
+        let seen = contact.client.diagnose().await;
+        let silent = seen.iter().map(|(seen, _)| (&*seen.endpoint, seen.status.as_ref().err()));
         if let Some(failure) = all_silent(silent, NO_STATUS) {
             return Err(failure);
         }
-        let report = Report::of(&seen);
+        let report = Report::diagnosed(seen);
         if is_last || !report.may_miss_a_death() {
             return Ok(report);
         }

@@ -1,8 +1,10 @@
 //! Problem: what is wrong with the cluster, and what should be done?
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
+use client::status::ELECTIONS_WINDOW;
 use serde::Serialize;
 
 use crate::failure::{ADD_A_GROUP, SEE_MOVES};
@@ -15,6 +17,13 @@ pub const LAG_ENTRIES_MAX: u64 = 1_000;
 /// A replica applies what nobody there waits for up to four seconds late, which is thousands of
 /// entries under load. The alert rule has the same limit.
 pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
+
+/// A start, a rolling restart of five nodes and the rebalancing after it stay within this many
+/// leader changes.
+pub const RECENT_ELECTIONS_MAX: u32 = 7;
+
+/// Synchronized clocks differ by far less. At five seconds, nodes reject the proxy's requests.
+pub const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
 const ADD_A_NODE: &str = "`rdbctl node --help` says how to add a node";
 
@@ -44,8 +53,10 @@ pub fn problems(report: &Report) -> Vec<Problem> {
     found.extend(report.warnings.iter().filter_map(of_warning));
     nodes(report, &mut found);
     for group in &report.groups {
+        found.extend(frequent_elections(group));
         lag(group, &mut found);
     }
+    clocks(report, &mut found);
     endpoints(report, &mut found);
     found
 }
@@ -164,6 +175,38 @@ fn no_room(node: &Node) -> Option<Problem> {
         format!("{} has {free} of free disk, less than its reserve of {reserve}", node.name),
         "make room there; writes go on while a majority of the nodes has room",
     ))
+}
+
+fn frequent_elections(group: &Group) -> Option<Problem> {
+    let Group { gid, recent_elections, .. } = group;
+    let seconds = ELECTIONS_WINDOW.as_secs();
+    (*recent_elections > RECENT_ELECTIONS_MAX).then(|| {
+        Problem::new(
+            format!("group {gid} has had {recent_elections} leaders in the last {seconds} s"),
+            "look for restarting nodes, slow disks and packet loss; for long round trips, raise \
+             raft.election_min and raft.election_max",
+        )
+    })
+}
+
+/// Compares each clock with the median, as seen by the node that has measured the most peers.
+fn clocks(report: &Report, found: &mut Vec<Problem>) {
+    let Some(observer) = report.nodes.iter().max_by_key(|node| node.peers.len()) else { return };
+    let peers = observer.peers.iter().map(|(name, it)| (it.clock_offset_ms, name));
+    let mut offsets: Vec<_> = peers.chain([(0, &observer.name)]).collect();
+    offsets.sort();
+    let median = offsets.get(offsets.len() / 2).map_or(0, |(offset, _)| *offset);
+    for (offset, name) in offsets {
+        let distance = offset.abs_diff(median);
+        if distance > CLOCK_OFFSET_MAX_MS {
+            let seconds = Duration::from_millis(distance).as_secs_f64();
+            let side = if offset > median { "ahead of" } else { "behind" };
+            found.push(Problem::new(
+                format!("the clock of {name} is {seconds:.1} s {side} the cluster's"),
+                "synchronize the machines' clocks, for example with NTP",
+            ));
+        }
+    }
 }
 
 fn lag(group: &Group, found: &mut Vec<Problem>) {

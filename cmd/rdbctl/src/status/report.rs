@@ -11,7 +11,8 @@ use client::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
 };
 use client::status::{
-    GroupStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status, StorageStatus,
+    Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, Seen, SnapshotStatus,
+    Status, StorageStatus,
 };
 use serde::Serialize;
 
@@ -75,6 +76,10 @@ pub struct Node {
     pub unreachable_from: Vec<String>,
     /// What its disk holds and has left, if it was asked.
     pub storage: Option<StorageStatus>,
+    /// It holds no data group, by its setting `node.controller`.
+    pub controller: bool,
+    /// What it has measured of the other nodes, if it was asked.
+    pub peers: BTreeMap<String, PeerLatency>,
 }
 
 /// A group.
@@ -102,6 +107,8 @@ pub struct Group {
     pub replicas: Vec<Replica>,
     /// How many more voters it may lose and go on; `None` if it has no majority now.
     pub spare: Option<usize>,
+    /// The most leader changes that a node has seen lately.
+    pub recent_elections: u32,
 }
 
 /// A replica of a group.
@@ -156,6 +163,29 @@ impl Report {
             warnings: overview.warnings.clone(),
             auth_warnings: auth_warnings(&answers),
         }
+    }
+
+    /// Like [`Self::of`], with what the nodes have measured.
+    #[must_use]
+    pub fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
+        let (seen, diagnostics): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
+        let mut report = Self::of(&seen);
+        for (endpoint, mut diagnostics) in report.endpoints.iter().zip(diagnostics) {
+            if endpoint.removed || endpoint.cluster_id != report.cluster_id {
+                continue;
+            }
+            for node in &mut report.nodes {
+                node.controller |= diagnostics.controllers.contains(&node.name);
+                if endpoint.node.as_ref() == Some(&node.name) {
+                    node.peers = std::mem::take(&mut diagnostics.peers);
+                }
+            }
+            for group in &mut report.groups {
+                let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
+                group.recent_elections = group.recent_elections.max(seen);
+            }
+        }
+        report
     }
 
     /// Whether a silent endpoint could be a node that is up only by the word of others.

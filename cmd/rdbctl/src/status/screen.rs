@@ -1,9 +1,10 @@
 //! Screen: the report and its problems, as text.
 //!
 //! For people one table of nodes, with a column per group for the replicas'
-//! lag, and one of groups, within about 100 columns. Programs get everything.
+//! lag, one of groups and one of round trips, within about 100 columns. Programs get everything.
 
 use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
+use client::status::PeerLatency;
 use serde::Serialize;
 
 use crate::change::steps_left;
@@ -55,6 +56,9 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
     }
     if !report.groups.is_empty() {
         text += &format!("\n{}", group_sheet(report, Form::Table).table());
+    }
+    if report.nodes.iter().any(|node| !node.peers.is_empty()) {
+        text += &format!("\nround trip / clock offset, in ms:\n{}", peer_sheet(report).table());
     }
     for problem in problems {
         let (what, hint) = (visible(&problem.what), visible(&problem.hint));
@@ -115,10 +119,29 @@ fn node_sheet(report: &Report) -> Sheet {
             log_size(node, Form::Table),
             free_size(node, Form::Table),
         ];
-        let state = has_states.then(|| or_dash(node.state));
+        let role = if node.controller { ", controller" } else { "" };
+        let state = has_states.then(|| or_dash(node.state) + role);
         sheet.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
     }
     sheet
+}
+
+/// A row for each node that was asked. The columns go by node id, to fit the screen.
+fn peer_sheet(report: &Report) -> Sheet {
+    let columns = report.nodes.iter().map(|node| format!("TO {}", node.node_id));
+    let mut sheet = Sheet::new(["FROM".to_owned()].into_iter().chain(columns));
+    for from in report.nodes.iter().filter(|node| !node.peers.is_empty()) {
+        let cells = report.nodes.iter().map(|to| {
+            let latency = from.peers.get(&to.name);
+            or_dash(latency.map(|it| format!("{}/{:+}", round_trip_ms(it), it.clock_offset_ms)))
+        });
+        sheet.add([from.node_id.to_string()].into_iter().chain(cells));
+    }
+    sheet
+}
+
+fn round_trip_ms(latency: &PeerLatency) -> String {
+    format!("{:.1}", latency.round_trip().as_secs_f64() * 1e3)
 }
 
 pub(super) fn ready(node: &Node) -> &'static str {
@@ -213,6 +236,11 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
             free_size(node, Form::Plain),
         ]);
         lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
+        lines.extend(node.controller.then(|| vec!["controller".to_owned(), node.name.clone()]));
+        for (peer, latency) in &node.peers {
+            let (from, offset) = (node.name.clone(), latency.clock_offset_ms.to_string());
+            lines.push(vec!["peer".to_owned(), from, peer.clone(), round_trip_ms(latency), offset]);
+        }
     }
     for group in &report.groups {
         lines.push(vec![

@@ -1,17 +1,21 @@
 //! Tests of the status screen: from nodes' answers to the text.
 
+use std::time::Duration;
+
 use client::Error;
 use client::cluster::{
     self, Action, GroupState, NodeState, Overview, Removed, Role, Step, Transfer, Warning,
     WarningCode,
 };
 use client::status::{
-    GroupStatus, NodeStatus, ReplicaState, ReplicaStatus, Seen, SnapshotStatus, Status,
-    StorageStatus,
+    Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, Seen,
+    SnapshotStatus, Status, StorageStatus,
 };
 
 use crate::cli::Form;
-use crate::status::problem::{LAG_ENTRIES_MAX, UNAPPLIED_ENTRIES_MAX, problems};
+use crate::status::problem::{
+    LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, UNAPPLIED_ENTRIES_MAX, problems,
+};
 use crate::status::report::Report;
 use crate::status::screen::render;
 use crate::wait::missing;
@@ -453,4 +457,45 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     let seen = [knowing("a", &newer), knowing("b", &overview())];
     assert_eq!(wrongs(&seen), ["none"]);
     assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
+}
+
+/// A healthy cluster whose first node has measured the clocks of the other two.
+fn diagnosed(offsets_ms: [i64; 2], elections: u32) -> Report {
+    let mut diagnostics = Diagnostics::default();
+    for ((name, round_trip_us), offset) in [("b", 340), ("c", 150_000)].into_iter().zip(offsets_ms)
+    {
+        let latency = PeerLatency::new(Duration::from_micros(round_trip_us), offset);
+        diagnostics.peers.insert(name.to_owned(), latency);
+    }
+    diagnostics.recent_elections.insert(1, elections);
+    diagnostics.controllers.insert("c".to_owned());
+    // The others run an older release.
+    let diagnostics = [diagnostics, Diagnostics::default(), Diagnostics::default()];
+    let seen = NAMES.map(|me| knowing(me, &overview()));
+    Report::diagnosed(seen.into_iter().zip(diagnostics).collect())
+}
+
+#[test]
+fn round_trips_clock_offsets_and_controllers_are_shown() {
+    let report = diagnosed([2, -40], 1);
+    let table = render(&report, &[], Form::Table);
+    let row = |start: &str| table.lines().rfind(|line| line.starts_with(start)).unwrap();
+    assert_eq!(
+        Vec::from_iter(row("1 ").split_whitespace())[..4],
+        ["1", "-", "0.3/+2", "150.0/-40"]
+    );
+    assert!(row("c ").ends_with(", controller") && !row("b ").contains("controller"), "{table}");
+    let plain = render(&report, &[], Form::Plain);
+    assert!(plain.contains("peer\ta\tc\t150.0\t-40\n") && plain.contains("controller\tc\n"));
+}
+
+#[test]
+fn a_wrong_clock_and_frequent_elections_are_problems() {
+    let found = |offsets_ms, elections| -> Vec<_> {
+        problems(&diagnosed(offsets_ms, elections)).into_iter().map(|it| it.what).collect()
+    };
+    assert_eq!(found([1_000, -1_000], RECENT_ELECTIONS_MAX), [""; 0]);
+    assert_eq!(found([3, 2_503], 1), ["the clock of c is 2.5 s ahead of the cluster's"]);
+    assert_eq!(found([60_000, 60_010], 1), ["the clock of a is 60.0 s behind the cluster's"]);
+    assert_eq!(found([0, 0], 25), ["group 1 has had 25 leaders in the last 120 s"]);
 }

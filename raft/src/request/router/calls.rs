@@ -14,7 +14,7 @@ use api::service::{
     Call, Consistency, Failure, Found, Get, Page, Ran, Scan, Service, Write, Written,
 };
 use api::snapshot::Noted;
-use api::status::Status;
+use api::status::{Diagnostics, Status};
 use api::{GroupId, MetaOperation, Refusal, Verdict};
 
 use super::{Router, collection_of, too_many_collections};
@@ -151,6 +151,10 @@ impl Service for Router {
 
     fn status(&self) -> Status {
         self.node.status()
+    }
+
+    fn diagnostics(&self) -> Diagnostics {
+        self.node.diagnostics()
     }
 
     fn readiness(&self) -> Vec<api::service::Check> {
