@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use api::cluster::{Order, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, Failure};
-use api::topology::{Change, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
+use api::topology::{Change, LEVEL, Life, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
 use super::health::Health;
@@ -143,6 +143,19 @@ pub(super) fn try_out(
     if state == State::Leaving && health.answers(node) && !is_drained {
         return Err(Failure::ChangeRefused(format!(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
+        )));
+    }
+    // Only a leader can replace a voter, and only the missing voters' data can restore one.
+    // A forming group has no data, and is replaced as a whole.
+    let lost = before.groups.iter().find(|(_, group)| {
+        let voters = &group.settled_voters;
+        group.life != Life::Forming && voters.contains(&node) && !health.has_majority(voters)
+    });
+    if let Some((gid, _)) = lost {
+        return Err(Failure::ChangeRefused(format!(
+            "{name} is a voter of group {gid}, which has no majority and so cannot replace it. \
+             Keep its disk, and start the group's missing nodes with their data; if they are lost \
+             for good, see `rdb recover --help`"
         )));
     }
     if policy::is_needed(&future, node) {

@@ -342,3 +342,17 @@ fn the_stored_form_of_a_topology_is_pinned() {
     let later = form.replace("600000", r#"600000,"zones":2"#);
     assert!(topology::decode::<Topology>(later.as_bytes()).is_err());
 }
+
+#[test]
+fn a_voter_of_a_group_without_a_majority_is_neither_removed_nor_drained() {
+    let mut model = Model::new(5, 3);
+    model.rest();
+    let voters = Vec::from_iter(model.topology.groups[&GROUP].settled_voters.clone());
+    model.health.room.retain(|id, _| !voters[..2].contains(id));
+    for (node, state) in [(voters[0], State::Leaving), (voters[2], State::Draining)] {
+        let error = model.mark(node.0, state).unwrap_err();
+        assert!(error.contains("no majority") && error.contains("Keep its disk"), "{error}");
+    }
+    model.health.room.insert(voters[1], 1000);
+    assert_eq!(model.mark(voters[0].0, State::Leaving), Ok(()));
+}

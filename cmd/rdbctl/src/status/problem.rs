@@ -113,11 +113,21 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
 
 /// What to do for the voters that are not up.
 fn bring_back(group: &Group, report: &Report) -> String {
+    // Without a majority, a group cannot replace any replica.
+    let is_lost = group.spare.is_none();
     let mut hints: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for replica in group.voters().filter(|replica| !replica.up) {
         let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
+            // A wiped node runs again under a new id.
+            Some(Node { state: Some(NodeState::Joining), reachable: true, .. }) if is_lost => {
+                "has lost its data; see `rdb recover --help` if the others have too"
+            }
             Some(Node { state: Some(NodeState::Joining), reachable: true, .. })
-            | Some(Node { state: Some(NodeState::Leaving), .. }) => "its replica is being replaced",
+            | Some(Node { state: Some(NodeState::Leaving), .. })
+                if !is_lost =>
+            {
+                "its replica is being replaced"
+            }
             Some(Node { reachable: true, .. }) => "runs and takes no part, for the reason below",
             _ => "start again",
         };
@@ -130,11 +140,17 @@ fn bring_back(group: &Group, report: &Report) -> String {
 fn nodes(report: &Report, found: &mut Vec<Problem>) {
     for node in &report.nodes {
         let name = &node.name;
-        if node.state == Some(NodeState::Leaving) {
+        let votes = |group: &&Group| group.voters().any(|voter| voter.node == *name);
+        let needed_by = report.without_majority().find(votes);
+        if let Some(Group { gid, .. }) = needed_by.filter(|_| !node.reachable) {
+            found.push(Problem::new(
+                format!("{name} is not reachable"),
+                format!("keep its disk and start it again: group {gid} needs its data"),
+            ));
+        } else if node.state == Some(NodeState::Leaving) {
             // It need not answer any more.
             continue;
-        }
-        if !node.reachable {
+        } else if !node.reachable {
             let remove = format!("start it again, or `rdbctl node remove {name}` if it is lost");
             let (what, hint) = match node.state {
                 Some(NodeState::Dead) => ("not reachable, and counts as dead", &*remove),

@@ -201,6 +201,11 @@ impl Report {
         sharding::left(self.groups.iter().map(|group| (group.gid, group.state)), &self.transfers)
     }
 
+    /// The groups that can neither serve nor heal until a voter comes back.
+    pub fn without_majority(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.spare.is_none())
+    }
+
     /// Whether anybody answered at all.
     #[must_use]
     pub fn has_answers(&self) -> bool {

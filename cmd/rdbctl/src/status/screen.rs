@@ -44,8 +44,12 @@ pub fn render(report: &Report, problems: &[Problem], form: Form) -> String {
 
 fn screen(report: &Report, problems: &[Problem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
-    if let Some(left) = steps_left(&report.steps) {
-        text += &format!("replicas are moving; {}\n", visible(&left));
+    let is_blocked = |step: &Step| report.without_majority().any(|group| group.gid == step.gid);
+    let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
+    for (steps, what) in [(moving, "are moving"), (blocked, "cannot move without a majority")] {
+        if let Some(left) = steps_left(&steps) {
+            text += &format!("replicas {what}; {}\n", visible(&left));
+        }
     }
     if let Some(left) = report.resharding() {
         let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };

@@ -459,6 +459,21 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
 }
 
+/// As after a removal that was taken just before the group lost its majority.
+#[test]
+fn without_a_majority_nothing_is_said_to_be_replaced_and_the_disks_are_needed() {
+    let mut overview = overview();
+    (overview.nodes[1].state, overview.nodes[1].reachable) = (NodeState::Dead, false);
+    (overview.nodes[2].state, overview.nodes[2].reachable) = (NodeState::Leaving, false);
+    overview.steps.push(Step { gid: 1, node: "d".into(), node_id: 4, action: Action::Copy });
+    let text = shown(&[knowing("a", &overview)], Form::Table);
+    for misleading in ["being replaced", "are moving", "node remove"] {
+        assert!(!text.contains(misleading), "{text}");
+    }
+    assert!(text.contains("hint: start again: b, c"), "{text}");
+    assert_eq!(text.matches("keep its disk").count(), 2, "{text}");
+}
+
 /// A healthy cluster whose first node has measured the clocks of the other two.
 fn diagnosed(offsets_ms: [i64; 2], elections: u32) -> Report {
     let mut diagnostics = Diagnostics::default();
