@@ -19,7 +19,8 @@
 //! # Not found
 //!
 //! A copy whose newer generations were met only by members that are all away now, and a
-//! copy of a running directory that is put back within [`RAISE_EVERY`].
+//! copy of a running directory that is put back within [`RAISE_EVERY`]. A leader's heartbeats
+//! reveal the latter if it lacks entries that it had acknowledged to that leader.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -116,6 +117,12 @@ impl Generations {
         let mut next = self.stored.clone();
         next.own += 1;
         self.replace(next)
+    }
+
+    /// Gives an old copy the lowest generation, durably. Each start raises the generation, so a
+    /// copy that is started again and again would otherwise overtake the newest one.
+    pub fn reset(&mut self) -> Result<(), Fault> {
+        self.replace(Stored { own: 0, ..self.stored.clone() })
     }
 
     /// Judges what another member says, and remembers it, durably, if it is news.

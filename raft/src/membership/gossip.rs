@@ -59,8 +59,14 @@ pub(crate) async fn run(
         if cluster.topology().state(cluster.me) == Some(State::Removed) {
             return std::future::pending().await;
         }
-        let foreign = outvoted(cluster.id, heard.len() + 1, &heard);
-        if let Some(why) = foreign.or_else(|| outlived(node.registry.generation().number, &heard)) {
+        if let Some(why) = outvoted(cluster.id, heard.len() + 1, &heard) {
+            return why;
+        }
+        let lost_entries = cluster.lost_entries.borrow().clone();
+        if let Some(why) =
+            lost_entries.or_else(|| outlived(node.registry.generation().number, &heard))
+        {
+            let _fault_is_reported = node.registry.write(Registry::mark_as_old).await;
             return why;
         }
         for id in nodes.keys() {

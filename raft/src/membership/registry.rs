@@ -120,6 +120,11 @@ impl Registry {
         Ok(())
     }
 
+    /// Makes sure that this directory is refused at its later starts too.
+    pub(crate) fn mark_as_old(&self) -> Result<(), String> {
+        self.or_report(self.generations.lock().reset())
+    }
+
     /// Judges the generation that another member shows, and remembers it durably.
     pub(crate) fn judge(&self, shown: Generation) -> Result<Judgement, String> {
         self.or_report(self.generations.lock().meet(shown))

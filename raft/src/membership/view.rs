@@ -34,6 +34,8 @@ pub struct Cluster {
     pub id: ClusterId,
     /// This node.
     pub me: NodeId,
+    /// Why the node must stop, once a replica has found that it lost acknowledged entries.
+    pub(crate) lost_entries: watch::Sender<Option<String>>,
     peers: Arc<Peers>,
     view: watch::Sender<Arc<View>>,
 }
@@ -61,7 +63,8 @@ impl Cluster {
     #[must_use]
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
         let (id, me) = (adopted.cluster_id, adopted.node_id);
-        let cluster = Self { id, me, peers, view: watch::Sender::default() };
+        let (lost_entries, view) = Default::default();
+        let cluster = Self { id, me, lost_entries, peers, view };
         cluster.update(|view| view.topology = Arc::new(adopted.topology()));
         cluster
     }
@@ -280,8 +283,8 @@ mod tests {
         let dialled = Arc::<Dialled>::default();
         let seeds = [("n2".to_owned(), "settings".to_owned())].into();
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
-        let cluster =
-            Arc::new(Cluster { id, me: NodeId(1), peers, view: watch::Sender::default() });
+        let (lost_entries, view) = Default::default();
+        let cluster = Arc::new(Cluster { id, me: NodeId(1), lost_entries, peers, view });
         let topology = Topology::default().founded(nodes(&[1, 2, 3], "meta"), 1);
         cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));

@@ -98,6 +98,8 @@ pub struct Group {
     path: Arc<Path>,
     /// Its log, for figures.
     pub(crate) log: LogReader,
+    /// Its log had entries beyond the first membership when it was opened.
+    pub(crate) opened_with_entries: bool,
     /// What the log had taken in when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
     /// Set before it is closed on a node that goes on.
@@ -158,6 +160,7 @@ impl Group {
             outbound: Arc::clone(&path.outbound),
             proposals: Arc::clone(&path.proposals),
             path,
+            opened_with_entries: log.flushed_index() > Some(0),
             log,
             snapshot_at_bytes,
             closed: AtomicBool::new(false),

@@ -12,6 +12,7 @@
 //! A stream that stays silent is ended by the connection's pings.
 
 pub mod heartbeat;
+mod reversion;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -80,8 +81,11 @@ where
     });
     let opened = tokio::time::timeout(ttl.max(OPEN_TIMEOUT_MIN), client.append(messages)).await;
     let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
-    Ok(Box::pin(responses.map(|response| match response {
-        Ok(response) => message::read_append_result(response).map_err(unreachable),
+    Ok(Box::pin(responses.map(move |response| match response {
+        Ok(response) => reversion::check_append(
+            link,
+            message::read_append_result(response).map_err(unreachable)?,
+        ),
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
     })))
 }
@@ -137,7 +141,7 @@ impl Replication for Replicating {
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Responses>, Status> {
-        let results = self.take(request)?;
+        let results = self.take(request, Kind::Entries)?;
         let results = results.inspect(|_| CrashPoint::EntriesAcknowledging.reached());
         Ok(Response::new(Box::pin(results)))
     }
@@ -146,20 +150,31 @@ impl Replication for Replicating {
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Responses>, Status> {
-        self.take(request).map(Response::new)
+        self.take(request, Kind::Heartbeats).map(Response::new)
     }
 }
 
 type Responses = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
 
+/// What a stream carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Entries,
+    Heartbeats,
+}
+
 impl Replicating {
-    fn take(&self, request: Request<Streaming<peer::AppendRequest>>) -> Result<Responses, Status> {
+    fn take(
+        &self,
+        request: Request<Streaming<peer::AppendRequest>>,
+        kind: Kind,
+    ) -> Result<Responses, Status> {
         let name = peer_name(&request)?;
         let switchboard = Arc::clone(&self.0);
         // The answer's head must not wait for the first message: the leader may
         // have nothing to send yet, and takes a silent stream for a dead one.
         let results = async move {
-            match open(switchboard, &name, request.into_inner()).await {
+            match open(switchboard, &name, request.into_inner(), kind).await {
                 Ok(results) => results,
                 Err(status) => Box::pin(stream::once(async { Err(status) })),
             }
@@ -173,9 +188,11 @@ async fn open(
     switchboard: Arc<Switchboard>,
     name: &PeerName,
     mut messages: Streaming<peer::AppendRequest>,
+    kind: Kind,
 ) -> Result<Responses, Status> {
     let Some(first) = messages.message().await? else { return Ok(Box::pin(stream::empty())) };
     let group = switchboard.group_of(first.route.as_ref(), name)?;
+    let cluster = switchboard.cluster().ok_or_else(|| Status::unavailable("the node stops"))?;
     let route = first.route.clone();
     let messages = stream::once(async { Ok(first) }).chain(messages);
     // Every frame names its route: one that strays from the stream's ends it,
@@ -189,10 +206,16 @@ async fn open(
     let is_open = move || switchboard.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = requests.take_while(taken).filter_map(ready);
-    let heard = Arc::clone(&group.heard);
-    let results = group.handle.append(Box::pin(whole)).map(move |result| match result {
+    let results = group.handle.append(Box::pin(whole));
+    let results = results.map(move |result| match result {
+        Ok(result)
+            if kind == Kind::Heartbeats
+                && !reversion::check_heartbeat(&cluster, &group, &result) =>
+        {
+            Err(Status::data_loss("this node has lost entries that it had acknowledged"))
+        }
         Ok(result) => {
-            *heard.lock() = result.is_ok().then(Instant::now);
+            *group.heard.lock() = result.is_ok().then(Instant::now);
             Ok(message::append_result(&result))
         }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),

@@ -86,6 +86,12 @@ impl Link {
         move || log.vote().is_some_and(|vote| vote.leader_id == leader)
     }
 
+    /// The index of the last entry that the member has acknowledged to this node as its leader.
+    pub(crate) fn acknowledged(&self) -> Option<u64> {
+        let metrics = self.network.cluster.group(self.network.group).ok()?.handle.metrics();
+        Some((*metrics.replication.as_ref()?.get(&self.to)?)?.index)
+    }
+
     /// The route of a message on this link.
     #[must_use]
     pub fn route(&self) -> peer::Route {

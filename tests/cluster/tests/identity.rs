@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use tests::deadline::until;
 use tests::node::copy_directory;
 use tests::workload::Workload;
-use tests::{Cluster, Command};
+use tests::{Cluster, Command, Options};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
@@ -42,6 +42,11 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
         assert!(ended.output.contains(words), "{words:?} is not in {}", ended.output);
     }
 
+    // A supervisor that restarts it must not get it accepted.
+    for _ in 0..3 {
+        assert_eq!(node.run_to_end(&[], REFUSED_MAX).await.code, REFUSED);
+    }
+
     fs::remove_dir_all(&node.data).unwrap();
     fs::rename(&newest, &node.data).unwrap();
     node.start();
@@ -51,6 +56,40 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
         if answer.status == 200 { Ok(()) } else { Err(answer.text().to_owned()) }
     })
     .await;
+}
+
+/// The copy has the newest generation, so only a leader can tell that its log went back.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
+    // Only a leader that has the node's acknowledgements notices, so none may be replaced.
+    let options = Options::default().nodes(3).groups(1).replicas(3);
+    let options = options.set("raft.election_min", "4s").set("raft.election_max", "5s");
+    let cluster = Cluster::start_with(options).await;
+    let leader = cluster.leader(1).await;
+    let (node, copy) = (cluster.beside(leader), cluster.root().join("copy"));
+    leader.client.ok(&Command::put_key("rows", "k", "old")).await;
+    cluster.wait_caught_up(PROGRESS_MAX).await;
+    node.pause();
+    copy_directory(&node.data, &copy).unwrap();
+    node.resume();
+    leader.client.ok(&Command::put_key("rows", "k", "new")).await;
+    until("the node's acknowledgement", PROGRESS_MAX, async || {
+        let status = leader.status().await?;
+        let group = status.group(1).unwrap();
+        let has_all = group.replicas.iter().all(|it| it.applied >= Some(group.committed));
+        if has_all { Ok(()) } else { Err(format!("{group:?}")) }
+    })
+    .await;
+    node.kill();
+    fs::remove_dir_all(&node.data).unwrap();
+    fs::rename(&copy, &node.data).unwrap();
+
+    for cause in ["which this node had acknowledged", "is an old copy"] {
+        let ended = node.run_to_end(&[], REFUSED_MAX).await;
+        assert!(ended.code == REFUSED && ended.output.contains(cause), "{ended:?}");
+    }
+    let row = leader.client.ok(&Command::get_key("rows", "k")).await.triple();
+    assert_eq!(row.value, "new");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -66,7 +66,7 @@ pub(crate) const EXPECTED: [Expected; 20] = [
         ),
         says: &["reader/tests.rs"],
     },
-    Expected { bug: "ack-before-sync", layer: sim(8), says: &["follower log reversion"] },
+    Expected { bug: "ack-before-sync", layer: sim(8), says: &["which this node had acknowledged"] },
     Expected { bug: "vote-before-sync", layer: SCRIPTS, says: &["wal/script.rs"] },
     Expected {
         bug: "applied-apart",

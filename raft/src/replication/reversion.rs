@@ -1,0 +1,53 @@
+//! Detects a follower whose log has lost entries that it had acknowledged.
+//!
+//! That happens when a node starts from a copy of its running directory, such as a VM snapshot,
+//! that is too new for [generations](crate::membership::generations) to tell. The node may have
+//! forgotten votes as well, so it must stop.
+//!
+//! A heartbeat names the last entry that its receiver has acknowledged to this leader. A follower
+//! that accepts the leader and lacks that entry has lost it.
+
+use openraft::errors::RPCError;
+use openraft::raft::StreamAppendError;
+
+use crate::membership::view::Cluster;
+use crate::node::binding::{AppendResult, LogId, Types};
+use crate::node::group::Group;
+use crate::transport::network::{Link, unreachable};
+
+/// On a follower: checks its response to a heartbeat. Returns false, and has the node stopped,
+/// if the response shows that entries were lost.
+pub(super) fn check_heartbeat(cluster: &Cluster, group: &Group, response: &AppendResult) -> bool {
+    // A replica that began empty may be the successor of one that a deposed leader still knows.
+    let Some(lost) = conflict(response).filter(|_| group.opened_with_entries) else { return true };
+    cluster.lost_entries.send_replace(Some(format!(
+        "this data directory is an old copy, or its disk has lost synced writes: it lacks entry {} \
+         of group {}, which this node had acknowledged. It must not vote; put the newest copy \
+         back, or move this one away and start with an empty one",
+        lost.index, group.gid,
+    )));
+    false
+}
+
+/// On a leader: turns a conflict about an acknowledged entry into an error, because openraft
+/// assumes that none occurs.
+pub(super) fn check_append(
+    link: &Link,
+    response: AppendResult,
+) -> Result<AppendResult, RPCError<Types>> {
+    match conflict(&response) {
+        Some(lost) if Some(lost.index) <= link.acknowledged() => Err(unreachable(format!(
+            "the follower has lost entry {}, which it had acknowledged: its data directory may be \
+             an old copy",
+            lost.index
+        ))),
+        _ => Ok(response),
+    }
+}
+
+fn conflict(response: &AppendResult) -> Option<LogId> {
+    match response {
+        Err(StreamAppendError::Conflict(id)) => Some(*id),
+        _ => None,
+    }
+}
