@@ -1,15 +1,17 @@
 //! Bulk: reads everything out, as rows of any bytes or as the frames of a backup.
 
 pub use api::backup::{BackupId, Cut, Spool};
+use api::limits::RANGE_ROWS_MAX;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::calls::Client;
+use crate::answer::{Page, Row};
+use crate::calls::{Client, Range};
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::{Request, is_dot_segment};
 
 /// Rows in the order of their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,18 +37,22 @@ struct Shown {
 
 impl Client {
     /// A page of the rows from the key `start` on, whatever bytes they hold.
+    ///
+    /// The collections `.` and `..` cannot be named in a URL and are read through `/command`,
+    /// which rejects a page with `not_text` if one of its rows is not UTF-8.
     pub async fn pairs(
         &self,
         collection: &str,
         start: &str,
         cursor: Option<&str>,
     ) -> Result<Pairs, Error> {
-        if matches!(collection, "." | "..") {
-            let message =
-                format!("no URL can name the collection `{collection}`; use gRPC's Range");
-            return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
+        if is_dot_segment(collection) {
+            let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
+            let Page { rows, cursor } = self.range_by_key(collection, range).await?;
+            let pair = |row: Row| (row.key.into(), row.value.unwrap_or_default().into());
+            return Ok(Pairs { rows: rows.into_iter().map(pair).collect(), cursor });
         }
-        let limit = api::limits::RANGE_ROWS_MAX.to_string();
+        let limit = RANGE_ROWS_MAX.to_string();
         let query = &[("start", start), ("limit", &limit), ("cursor", cursor.unwrap_or_default())];
         let path = ["kv", collection];
         let Listed { rows, cursor } =

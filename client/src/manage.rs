@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::Applied;
 use api::wire::headers::ADMIN_CODE;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -20,6 +21,9 @@ const OLD_ANSWERS_MAX: u32 = 3;
 
 /// The code with which newer nodes, too, refuse changes while an old one is left.
 const UPGRADE_PENDING: &str = "upgrade_pending";
+
+/// The bytes that are percent-encoded in a path segment: all but RFC 3986's unreserved ones.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// One request.
 pub(crate) struct Request<'r> {
@@ -49,6 +53,10 @@ impl Client {
     /// Retries a request under one idempotency key. Returns the body of its answer.
     pub(crate) async fn send(&self, request: Request<'_>) -> Result<Vec<u8>, Error> {
         let Request { what, method, path, query, body, code } = request;
+        if let Some(name) = path.iter().find(|name| is_dot_segment(name)) {
+            let message = format!("`{name}` is not a valid name");
+            return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
+        }
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = |url, key: &str, patience| {
             let mut url = at(url, path);
@@ -112,8 +120,15 @@ impl Refusals {
     }
 }
 
-/// The endpoint's URL of a path below `/v1`. Segments are escaped.
+/// Whether URL parsers remove this name from a path, even when it is percent-encoded.
+pub(crate) fn is_dot_segment(name: &str) -> bool {
+    matches!(name, "." | "..")
+}
+
+/// The endpoint's URL of a path below `/v1`.
 pub(crate) fn at(mut url: Url, path: &[&str]) -> Url {
-    url.path_segments_mut().expect("an HTTP URL has a path").clear().push("v1").extend(path);
+    // `Url::path_segments_mut` would drop tab, CR and LF instead of encoding them.
+    let segments = path.iter().map(|name| utf8_percent_encode(name, RESERVED).to_string());
+    url.set_path(&format!("/v1/{}", Vec::from_iter(segments).join("/")));
     url
 }

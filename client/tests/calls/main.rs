@@ -10,6 +10,7 @@ mod actions;
 mod certificates;
 mod cluster;
 mod endpoints;
+mod names;
 mod orders;
 mod retries;
 mod streams;

@@ -1,0 +1,46 @@
+//! Names reach the node unchanged when they are part of a URL.
+
+use client::Error;
+use client::cluster::Order;
+
+use crate::cluster::Cluster;
+
+#[tokio::test]
+async fn every_collection_name_and_start_key_reads_its_own_rows() {
+    let cluster = Cluster::start(1).await;
+    let ascii = (0..128_u8).map(|byte| format!("a{}b", char::from(byte)));
+    let others = ["ab", "ab\r", " ab ", ".", "..", "...", ".\t", "%2e", "a%09b", "../ab", "ü"];
+    let names = Vec::from_iter(ascii.chain(others.map(str::to_owned)));
+    for name in &names {
+        cluster.fake.plant(name, b"\0", b"before the start key");
+        cluster.fake.plant(name, name.as_bytes(), b"");
+    }
+    let client = cluster.client();
+    for name in names {
+        let page = client.pairs(&name, &name, None).await.unwrap();
+        assert_eq!(page.rows, [(name.into(), "".into())]);
+    }
+}
+
+#[tokio::test]
+async fn a_name_with_a_line_end_does_not_address_another_node() {
+    let cluster = Cluster::start(1).await;
+    cluster.fake.becomes(api::cluster::NodeState::Draining);
+    let error = cluster.client().order(&Order::Remove("n1\r".to_owned()), false).await.unwrap_err();
+    assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_such_node"), "{error}");
+    assert!(cluster.fake.orders.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_dot_segment_does_not_address_another_route() {
+    let client = Cluster::start(1).await.client();
+    for name in [".", ".."] {
+        for error in [
+            client.role(name).await.unwrap_err(),
+            client.delete_certificate(name).await.unwrap_err(),
+            client.order(&Order::Drain(name.to_owned()), false).await.unwrap_err(),
+        ] {
+            assert!(error.to_string().contains("is not a valid name"), "{error}");
+        }
+    }
+}
