@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use api::Applied;
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 
 use crate::answer::Answer;
-use crate::error::Error;
+use crate::error::{Error, RATE_LIMITED, is_throttling};
 use crate::retry::Trouble;
 use crate::trace::Step;
 
@@ -38,6 +38,8 @@ pub(crate) struct Failed {
     pub(crate) status: u16,
     pub(crate) code: String,
     pub(crate) message: String,
+    /// How long the node's rate limit will reject the request.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 /// The part of a problem body that matters here.
@@ -123,7 +125,12 @@ pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> F
     let is_busy = status == StatusCode::TOO_MANY_REQUESTS;
     let trouble = Trouble::refused(applied, is_busy, problem.retryable);
     let Problem { code, detail: message, .. } = problem;
-    Failed { trouble, status: status.as_u16(), code, message }
+    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    // Only a rate limit has a known end. With other errors the header is a constant, and backoff
+    // finds the end of an election much sooner.
+    let seconds: Option<u32> = seconds.filter(|_| code == RATE_LIMITED);
+    let retry_after = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+    Failed { trouble, status: status.as_u16(), code, message, retry_after }
 }
 
 fn not_answered(error: &reqwest::Error) -> Failed {
@@ -152,12 +159,18 @@ fn cause(error: &reqwest::Error) -> String {
 impl Failed {
     /// A failure without an HTTP status.
     pub(crate) fn new(trouble: Trouble, code: &str, message: &str) -> Self {
-        Self { trouble, status: 0, code: code.to_owned(), message: message.to_owned() }
+        let (code, message) = (code.to_owned(), message.to_owned());
+        Self { trouble, status: 0, code, message, retry_after: None }
     }
 
     /// An answer that cannot be read.
     pub(crate) fn garbled(message: &str) -> Self {
         Self::new(Trouble::Final(Applied::Unknown), "garbled", message)
+    }
+
+    /// Whether a limit of the caller's role rejected the attempt.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.trouble == Trouble::Busy && is_throttling(&self.code)
     }
 
     /// What a trace says of it.
@@ -168,7 +181,7 @@ impl Failed {
     /// What the call comes to if no further attempt is made. `unknown`: an
     /// attempt of the same call may have taken effect.
     pub(crate) fn into_error(self, unknown: bool) -> Error {
-        let Self { trouble, status, code, message } = self;
+        let Self { trouble, status, code, message, .. } = self;
         // Judged from the request alone, so every attempt was refused alike.
         let always = matches!(status, 400 | 405 | 413 | 422);
         match trouble {

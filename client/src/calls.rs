@@ -27,11 +27,17 @@ use crate::trace::Step;
 /// The consistency of reads that take what the asked node has.
 const STALE: &str = "stale";
 
+/// The shortest and the longest wait of [`Client::wait_when_throttled`] between two attempts.
+/// The upper bound lets it notice that the role's limit was raised.
+const THROTTLE_WAIT_MIN: Duration = Duration::from_millis(250);
+const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(60);
+
 /// A connection to a cluster. Cheap to clone; clones share connections and budget.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     stale: bool,
+    waits_when_throttled: bool,
     key: Option<Arc<str>>,
 }
 
@@ -86,13 +92,21 @@ impl Client {
         let budget = Mutex::default();
         let leaders = Leaders::among(urls.len());
         let shared = Shared { http, urls, settings, preferred, leaders, budget };
-        Self { shared: Arc::new(shared), stale: false, key: None }
+        Self { shared: Arc::new(shared), stale: false, waits_when_throttled: false, key: None }
     }
 
     /// The same client, whose reads take what the asked node has, however old.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { stale: true, ..self.clone() }
+    }
+
+    /// Returns a client for bulk work, whose calls slow down at a limit of the caller's role
+    /// instead of failing. They wait as `Retry-After` says, as often as needed, and that time
+    /// does not count against the timeout. Drop a call to stop waiting.
+    #[must_use]
+    pub fn wait_when_throttled(&self) -> Self {
+        Self { waits_when_throttled: true, ..self.clone() }
     }
 
     /// The same client for exactly one write, under the caller's own idempotency
@@ -345,7 +359,7 @@ impl Client {
             Some(key) if !reads => Arc::clone(key),
             _ => random_key().into(),
         };
-        let deadline = Instant::now() + shared.settings.timeout;
+        let mut deadline = Instant::now() + shared.settings.timeout;
         let mut attempts = 0;
         let mut unknown = false;
         shared.budget.lock().earn();
@@ -359,13 +373,21 @@ impl Client {
                 Ok(result) => return result,
                 Err(failed) => failed,
             };
+            // A write with an unknown outcome keeps its deadline: idempotency keys expire.
+            if self.waits_when_throttled && failed.is_throttled() && !unknown {
+                let wait = failed.retry_after.unwrap_or_default();
+                let wait = wait.clamp(THROTTLE_WAIT_MIN, THROTTLE_WAIT_MAX);
+                shared.settings.trace.step(failed.step(&address, Some(wait)));
+                sleep(wait).await;
+                deadline = Instant::now() + shared.settings.timeout;
+                continue;
+            }
             attempts += 1;
             shared.leaders.lost(endpoint);
             // Remembered for good: a later, certain refusal says nothing of this one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
-            let decision =
-                shared.settings.policy.decide(failed.trouble, shared.progress(attempts, deadline));
-            let again = match decision {
+            let (policy, progress) = (shared.settings.policy, shared.progress(attempts, deadline));
+            let again = match policy.decide_with(failed.trouble, failed.retry_after, progress) {
                 Decision::Again(pause) => shared.budget.lock().spend().then_some(pause),
                 Decision::GiveUp => None,
             };

@@ -4,6 +4,14 @@ use api::Applied;
 
 use crate::answer::Row;
 
+/// The error code for a request above a rate limit of the caller's role.
+pub(crate) const RATE_LIMITED: &str = "rate_limited";
+
+/// Whether the error code means that a limit of the caller's role is reached.
+pub(crate) fn is_throttling(code: &str) -> bool {
+    matches!(code, RATE_LIMITED | "over_share")
+}
+
 /// Why a call has no answer. Each variant names who acts next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -50,6 +58,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the call was not applied because the caller's role has reached its rate limit or
+    /// its share of a queue. The same call succeeds at a slower pace.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        matches!(self, Self::NotApplied { code, .. } if is_throttling(code))
+    }
+
     /// Whether a write that failed like this may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {

@@ -121,6 +121,29 @@ impl Policy {
         Decision::Again(pause)
     }
 
+    /// Like [`Self::decide`], but respects the `Retry-After` of a rate limit.
+    pub(crate) fn decide_with(
+        &self,
+        trouble: Trouble,
+        retry_after: Option<Duration>,
+        progress: Progress,
+    ) -> Decision {
+        // Each node has its own limit, so all are tried before the wait.
+        let wait = retry_after.filter(|_| progress.attempts >= progress.endpoints);
+        match (self.decide(trouble, progress), wait) {
+            (Decision::Again(pause), Some(wait))
+                if wait + self.attempt_min <= progress.remaining =>
+            {
+                Decision::Again(pause.max(wait))
+            }
+            // The header is rounded up to seconds, so the limit may end up to a second earlier.
+            (_, Some(wait)) if wait >= progress.remaining + Duration::from_secs(1) => {
+                Decision::GiveUp
+            }
+            (decision, _) => decision,
+        }
+    }
+
     /// Between half and all of the `round`th pause.
     fn pause(&self, round: u32, jitter: f64) -> Duration {
         let doublings = round.saturating_sub(1).min(16);
@@ -197,6 +220,19 @@ mod tests {
         assert_eq!(pause(Trouble::Busy, 1), Duration::from_millis(25));
         assert_eq!(pause(Trouble::Busy, 2), Duration::from_millis(50));
         assert_eq!(pause(Trouble::Busy, 20), Duration::from_millis(800));
+    }
+
+    #[test]
+    fn a_rate_limit_is_waited_for_after_all_nodes_were_tried() {
+        let decided = |seconds, progress| {
+            let wait = Some(Duration::from_secs(seconds));
+            Policy::default().decide_with(Trouble::Busy, wait, progress)
+        };
+        assert_eq!(decided(60, progress(2)), Decision::Again(Duration::from_millis(50)));
+        assert_eq!(decided(4, progress(3)), Decision::Again(Duration::from_secs(4)));
+        assert_eq!(decided(6, progress(3)), Decision::GiveUp);
+        let hurried = Progress { remaining: Duration::from_millis(500), ..progress(3) };
+        assert_eq!(decided(1, hurried), Decision::Again(Duration::from_millis(100)));
     }
 
     #[test]

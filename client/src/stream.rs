@@ -50,6 +50,7 @@ const ORDERS_MAX: usize = 1024;
 pub struct Stream {
     orders: mpsc::Sender<Order>,
     timeout: Duration,
+    fails_when_throttled: bool,
     troubles: Arc<Troubles>,
 }
 
@@ -93,7 +94,14 @@ impl Stream {
         let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&troubles));
         // Ends when the last clone is gone and all calls are answered.
         tokio::spawn(driver.run());
-        Self { orders, timeout, troubles }
+        Self { orders, timeout, fails_when_throttled: false, troubles }
+    }
+
+    /// Returns a handle for callers that set their own pace. At a limit of the caller's role its
+    /// calls fail at once ([`Error::is_throttled`]), and do not use up the stream's retries.
+    #[must_use]
+    pub fn fail_when_throttled(&self) -> Self {
+        Self { fails_when_throttled: true, ..self.clone() }
     }
 
     /// Writes `value` under `key`.
@@ -190,7 +198,8 @@ impl Stream {
 
     async fn call(&self, action: Action) -> Result<Answered, Error> {
         let deadline = Instant::now() + self.timeout;
-        let (order, mut ticket) = Order::new(action, deadline);
+        let (mut order, mut ticket) = Order::new(action, deadline);
+        order.fails_when_throttled = self.fails_when_throttled;
         let answered = timeout_at(deadline, async {
             self.orders.send(order).await.ok()?;
             ticket.answer().await

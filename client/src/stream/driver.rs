@@ -131,6 +131,7 @@ impl Driver {
                     failures += 1;
                     self.lost("unreachable", &status);
                     self.end_if_denied(&status);
+                    self.end_if_throttled(&status);
                 }
             }
             self.current = self.current.wrapping_add(1);
@@ -258,12 +259,13 @@ impl Driver {
         open.refusals += 1;
         open.unknown |= applied == Applied::Unknown;
         let remaining = open.order.deadline.saturating_duration_since(Instant::now());
+        let status = u16::try_from(status).unwrap_or_default();
+        let failed = Failed { trouble, status, code, message, retry_after: None };
         let again = match self.policy.decide(trouble, self.progress(open.refusals, remaining)) {
+            _ if failed.is_throttled() && open.fails_when_throttled() => None,
             Decision::Again(pause) => self.budget.spend().then_some(pause),
             Decision::GiveUp => None,
         };
-        let status = u16::try_from(status).unwrap_or_default();
-        let failed = Failed { trouble, status, code, message };
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), again));
         let Some(pause) = again else {
             let error = failed.into_error(open.unknown);
@@ -282,11 +284,26 @@ impl Driver {
             Code::PermissionDenied => 403,
             _ => return,
         };
-        let code = denial.metadata().get("rdb-code").and_then(|code| code.to_str().ok());
-        let failed =
-            Failed::new(Trouble::Final(Applied::No), code.unwrap_or_default(), denial.message());
+        let failed = Failed::new(Trouble::Final(Applied::No), code_of(denial), denial.message());
         for Open { order, unknown, .. } in std::mem::take(&mut self.open).into_values() {
             order.answer(Err(Failed { status, ..failed.clone() }.into_error(unknown)));
+        }
+    }
+
+    /// Fails the calls that ask for it if a limit of the caller's role rejected the connection.
+    fn end_if_throttled(&mut self, status: &Status) {
+        let failed = Failed::new(Trouble::Busy, code_of(status), status.message());
+        if !failed.is_throttled() {
+            return;
+        }
+        // Calls that are still queued would time out behind the others.
+        while self.open.len() < OPEN_MAX
+            && let Ok(order) = self.orders.try_recv()
+        {
+            self.admit(order);
+        }
+        for (_, open) in self.open.extract_if(.., |_, open| open.fails_when_throttled()) {
+            open.order.answer(Err(failed.clone().into_error(false)));
         }
     }
 
@@ -321,6 +338,13 @@ impl Driver {
     }
 }
 
+impl Open {
+    /// A call with an unknown outcome is always retried: only its own number makes that safe.
+    fn fails_when_throttled(&self) -> bool {
+        self.order.fails_when_throttled && !self.unknown
+    }
+}
+
 impl StreamLink {
     /// An estimate of the node's clock. It lags by the greeting's travel time, so calls look
     /// older than they are, never younger.
@@ -328,6 +352,11 @@ impl StreamLink {
         let (then_ms, at) = self.greeted;
         then_ms + u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
+}
+
+/// The node's error code, or an empty string.
+fn code_of(status: &Status) -> &str {
+    status.metadata().get("rdb-code").and_then(|code| code.to_str().ok()).unwrap_or_default()
 }
 
 fn hung_up() -> Status {

@@ -29,6 +29,8 @@ pub(super) struct Order {
     pub(super) action: Action,
     /// When its caller stops waiting.
     pub(super) deadline: Instant,
+    /// The caller handles the limits of its role, so they cause no retry.
+    pub(super) fails_when_throttled: bool,
     stage: Arc<AtomicU8>,
     done: oneshot::Sender<Answer>,
 }
@@ -49,7 +51,8 @@ impl Order {
     pub(super) fn new(action: Action, deadline: Instant) -> (Self, Ticket) {
         let stage = Arc::new(AtomicU8::new(WAITING));
         let (done, answer) = oneshot::channel();
-        let order = Self { action, deadline, stage: Arc::clone(&stage), done };
+        let order =
+            Self { action, deadline, fails_when_throttled: false, stage: Arc::clone(&stage), done };
         let ticket = Ticket { writes: order.writes(), stage, answer };
         (order, ticket)
     }

@@ -14,3 +14,4 @@ mod names;
 mod orders;
 mod retries;
 mod streams;
+mod throttling;
