@@ -11,8 +11,6 @@
 //! # }
 //! ```
 
-use std::time::Duration;
-
 pub use api::cluster::{
     Action, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Order, Overview,
     Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
@@ -21,36 +19,20 @@ pub use api::cluster::{
 pub use api::reshard::Size;
 pub use api::shard::BadShards;
 pub use api::{ShardId, ShardSet};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use crate::answer::json;
-use crate::attempt::send;
 use crate::calls::Client;
 use crate::error::Error;
-use crate::manage::{Request, at};
-
-/// How long other endpoints may take after the first has given its overview.
-const STRAGGLERS_MAX: Duration = Duration::from_millis(300);
+use crate::manage::Request;
 
 impl Client {
     /// Nodes, groups and settings. All endpoints are asked and the newest answer counts,
     /// because a node that is cut off keeps answering with what it knew.
     pub async fn overview(&self) -> Result<Overview, Error> {
-        let shared = &*self.shared;
-        let asked = shared.urls.iter().map(|url| async move {
-            let request = shared.http.get(at(url.clone(), &["cluster"]));
-            json::<Overview>(&send(request, shared.patience()).await.ok()?.body).ok()
-        });
-        let mut asked: FuturesUnordered<_> = asked.collect();
-        while let Some(answer) = asked.next().await {
-            let Some(first) = answer else { continue };
-            let others: Vec<_> = asked.take_until(sleep(STRAGGLERS_MAX)).collect().await;
-            let newer = |a, b| std::cmp::max_by_key(a, b, freshness);
-            return Ok(others.into_iter().flatten().fold(first, newer));
+        let overviews = self.poll_endpoints(&["cluster"]).await;
+        if let Some(newest) = overviews.into_iter().max_by_key(freshness) {
+            return Ok(newest);
         }
         self.manage(Request::new("overview", Method::GET, &["cluster"])).await
     }

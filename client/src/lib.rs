@@ -45,6 +45,7 @@ pub mod health;
 #[cfg(test)]
 mod hostile;
 pub mod leaders;
+mod limits;
 mod locate;
 mod manage;
 mod request;
@@ -58,5 +59,6 @@ pub use answer::{Page, Row, Written};
 pub use builder::{BuildError, Builder};
 pub use calls::{Client, Expected, Range};
 pub use error::Error;
+pub use limits::Limits;
 pub use locate::{Held, Located};
 pub use trace::Step;

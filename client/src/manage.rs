@@ -1,16 +1,20 @@
 //! Manage: a request to a route below `/v1`, which nodes of earlier releases may lack.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api::Applied;
 use api::wire::headers::ADMIN_CODE;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::sleep;
 
 use crate::answer::json;
-use crate::attempt::{Failed, Received, command, refused};
+use crate::attempt::{Failed, Received, command, refused, send};
 use crate::builder::secret;
 use crate::calls::Client;
 use crate::error::Error;
@@ -18,6 +22,9 @@ use crate::retry::Trouble;
 
 /// How often a node without these routes is asked. A proxy may pick another node next time.
 const OLD_ANSWERS_MAX: u32 = 3;
+
+/// How long other endpoints may take to respond to a poll after the first one has.
+const STRAGGLERS_MAX: Duration = Duration::from_millis(300);
 
 /// The code with which newer nodes, too, refuse changes while an old one is left.
 const UPGRADE_PENDING: &str = "upgrade_pending";
@@ -48,6 +55,23 @@ impl Client {
     /// Sends a request, and reads its answer as JSON.
     pub(crate) async fn manage<T: DeserializeOwned>(&self, it: Request<'_>) -> Result<T, Error> {
         json(&self.send(it).await?)
+    }
+
+    /// Gets `path` from all endpoints at once, without retries. Returns the valid responses that
+    /// arrive soon after the first.
+    pub(crate) async fn poll_endpoints<T: DeserializeOwned>(&self, path: &[&str]) -> Vec<T> {
+        let shared = &*self.shared;
+        let requests = shared.urls.iter().map(|url| async move {
+            let request = shared.http.get(at(url.clone(), path));
+            json::<T>(&send(request, shared.patience()).await.ok()?.body).ok()
+        });
+        let mut requests: FuturesUnordered<_> = requests.collect();
+        while let Some(response) = requests.next().await {
+            let Some(first) = response else { continue };
+            let others: Vec<_> = requests.take_until(sleep(STRAGGLERS_MAX)).collect().await;
+            return [first].into_iter().chain(others.into_iter().flatten()).collect();
+        }
+        Vec::new()
     }
 
     /// Retries a request under one idempotency key. Returns the body of its answer.
