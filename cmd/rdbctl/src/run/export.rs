@@ -1,74 +1,185 @@
-//! Export: writes collections in the order of their names, and rows in that of their keys.
+//! `rdbctl export`: writes collections in the order of their names, and rows in that of their keys.
 //!
-//! So the last row of a file says where to go on.
+//! The last row of a file therefore says where `--resume` continues.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Write};
-use std::path::Path;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
 
 use client::bulk::Pairs;
+use client::{Client, Error};
 use serde_json::json;
+use tokio::sync::oneshot;
 
 use crate::cli::Form;
 use crate::cli::bulk::Export;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::Progress;
+use crate::output::{self, Progress};
 use crate::records::{Format, Record};
 use crate::run::backup::failed;
+use crate::run::order::interrupt;
 use crate::run::{Contact, Done, read_failure};
 
+/// One run of the command.
+struct Job<'j> {
+    args: &'j Export,
+    client: Client,
+    format: Format,
+    /// `None` while a write is in progress.
+    to: Option<Box<dyn Write + Send>>,
+    progress: Progress,
+    rows: u64,
+    /// The collections that were left out because the role may not read them.
+    forbidden: Vec<String>,
+    /// The collections that could be read only in part.
+    incomplete: Vec<String>,
+}
+
 pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failure> {
-    let names = names(contact, &args.collections).await?;
     let ending = args.file.as_deref().and_then(Path::extension);
     let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
-    let format = args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
-    let name = args.file.as_deref().map_or("stdout".into(), Path::to_string_lossy);
-    let unwritten = |error| failed(&format!("cannot write {name}: {error}"), "name another --file");
-    let file = args.file.as_deref().map(|path| open(path, format, args.resume));
-    let (file, last) = file.transpose().map_err(unwritten)?.unzip();
-    let is_begun = file.as_ref().is_some_and(|it| it.metadata().is_ok_and(|it| it.len() > 0));
-    let mut to: Box<dyn Write> = match &file {
-        Some(file) => Box::new(file),
-        None => Box::new(io::stdout().lock()),
+    let mut job = Job {
+        args,
+        client: contact.client.wait_when_throttled(),
+        format: args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl }),
+        to: None,
+        progress: Progress::new(contact.verbosity),
+        rows: 0,
+        forbidden: Vec::new(),
+        incomplete: Vec::new(),
     };
-    let mut text = Vec::from(if is_begun { "" } else { format.header() });
-    let (mut progress, mut count, last) = (Progress::new(contact.verbosity), 0_u64, last.flatten());
-    for collection in
-        names.iter().filter(|name| last.as_ref().is_none_or(|it| it.collection <= **name))
-    {
-        let after = last.as_ref().filter(|it| it.collection == *collection).map(|it| &it.key[..]);
-        let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
-        let mut next = Some(None::<String>);
-        while let Some(cursor) = next {
-            let page = contact.client.pairs(collection, start, cursor.as_deref()).await;
-            let Pairs { rows, cursor } =
-                page.map_err(|error| resumable(read_failure(error), args))?;
-            for (key, value) in rows.iter().filter(|(key, _)| Some(&key[..]) > after) {
-                format.write(&mut text, collection, key, value);
-                count += 1;
-            }
-            match to.write_all(&std::mem::take(&mut text)) {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Done::default()),
-                written => written.map_err(unwritten)?,
-            }
-            progress.count(|| format!("exported {count} rows"));
-            next = cursor.map(Some);
+    let flow = tokio::select! {
+        biased;
+        () = interrupt() => {
+            let failure = failed("interrupted", "the export is incomplete");
+            Err(resumable(Failure { exit: Exit::Interrupted, ..failure }, args))
         }
+        flow = job.run() => flow,
+    };
+    let Job { progress, rows, forbidden, incomplete, .. } = job;
+    drop(progress);
+    // Missing data is reported even with --quiet.
+    for name in &forbidden {
+        output::note(format!("warning: left out collection {name:?}: the role may not read it"));
     }
-    to.write_all(&text).and_then(|()| to.flush()).map_err(unwritten)?;
+    if flow?.is_break() {
+        return Ok(Done::default());
+    }
+    if !incomplete.is_empty() {
+        let message = format!(
+            "exported {rows} rows, but not all of {incomplete:?}: \
+             rows that are not UTF-8 cannot be exported from a collection named . or .."
+        );
+        return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
+    }
     Ok(match (&args.file, contact.form) {
         (Some(_), Some(Form::Json | Form::Ndjson)) => {
-            format!("{}\n", json!({"rows": count})).into()
+            format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
         }
-        _ => Done { note: Some(format!("exported {count} rows")), ..Done::default() },
+        _ => Done { note: Some(format!("exported {rows} rows")), ..Done::default() },
     })
 }
 
+impl Job<'_> {
+    /// Returns `Break` if the output's reader has gone.
+    async fn run(&mut self) -> Result<ControlFlow<()>, Failure> {
+        let names = names(&self.client, &self.args.collections).await?;
+        let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
+        let opened = detached(move || open(path, format, resume)).await;
+        let (to, last) = match opened {
+            Err(error) => return self.write_failure(&error),
+            Ok(opened) => opened,
+        };
+        self.to = Some(to);
+        for name in
+            names.iter().filter(|name| last.as_ref().is_none_or(|it| it.collection <= **name))
+        {
+            let after = last.as_ref().filter(|it| it.collection == *name).map(|it| &it.key[..]);
+            if self.collection(name, after).await?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Writes the rows of one collection that follow the key `after`.
+    async fn collection(
+        &mut self,
+        name: &str,
+        after: Option<&[u8]>,
+    ) -> Result<ControlFlow<()>, Failure> {
+        let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
+        let mut next = Some(None::<String>);
+        while let Some(cursor) = next {
+            let Pairs { rows, cursor } =
+                match self.client.pairs(name, start, cursor.as_deref()).await {
+                    Ok(page) => page,
+                    Err(error) => return self.read_failure(name, cursor.is_none(), error),
+                };
+            let mut text = Vec::new();
+            for (key, value) in rows.iter().filter(|(key, _)| Some(&key[..]) > after) {
+                self.format.write(&mut text, name, key, value);
+                self.rows += 1;
+            }
+            if let Err(error) = self.write(text).await {
+                return self.write_failure(&error);
+            }
+            self.progress.count(|| format!("exported {} rows", self.rows));
+            next = cursor.map(Some);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn write(&mut self, text: Vec<u8>) -> io::Result<()> {
+        let mut to = self.to.take().expect("the output is open, and no write has failed");
+        let written = detached(move || to.write_all(&text).and_then(|()| to.flush()).map(|()| to));
+        self.to = Some(written.await?);
+        Ok(())
+    }
+
+    /// Decides whether the export goes on with the next collection.
+    fn read_failure(
+        &mut self,
+        name: &str,
+        is_first_page: bool,
+        error: Error,
+    ) -> Result<ControlFlow<()>, Failure> {
+        let may_skip = self.args.collections.is_empty() && is_first_page;
+        match &error {
+            Error::Rejected { code, .. } if code == "forbidden" && may_skip => {
+                self.forbidden.push(name.to_owned());
+            }
+            Error::Rejected { code, .. } if code == "not_text" => {
+                self.incomplete.push(name.to_owned())
+            }
+            _ => return Err(resumable(read_failure(error), self.args)),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn write_failure(&self, error: &io::Error) -> Result<ControlFlow<()>, Failure> {
+        if error.kind() == ErrorKind::BrokenPipe {
+            return Ok(ControlFlow::Break(()));
+        }
+        let name = self.args.file.as_deref().map_or("stdout".into(), Path::to_string_lossy);
+        Err(failed(&format!("cannot write {name}: {error}"), "name another --file"))
+    }
+}
+
+/// Runs blocking I/O on a thread of its own. Unlike tokio's blocking pool, that thread does not
+/// keep the process from exiting when a pipe stalls.
+pub(super) async fn detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (sender, result) = oneshot::channel();
+    std::thread::spawn(move || sender.send(work()).is_ok());
+    result.await.expect("the work does not panic")
+}
+
 /// The collections that were asked for, or all.
-async fn names(contact: &Contact, asked: &[String]) -> Result<BTreeSet<String>, Failure> {
-    let all = BTreeSet::from_iter(contact.client.list_collections().await.map_err(read_failure)?);
+async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, Failure> {
+    let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_failure)?);
     if let Some(name) = asked.iter().find(|name| !all.contains(*name)) {
         return Err(Failure {
             exit: Exit::NotFound,
@@ -79,18 +190,29 @@ async fn names(contact: &Contact, asked: &[String]) -> Result<BTreeSet<String>, 
     Ok(if asked.is_empty() { all } else { asked.iter().cloned().collect() })
 }
 
-/// The file to append to, and its last row.
-fn open(path: &Path, format: Format, resume: bool) -> io::Result<(File, Option<Record>)> {
-    if !resume {
-        return Ok((File::create(path)?, None));
+/// Opens the output and writes its header. When resuming, also returns the file's last row.
+fn open(
+    path: Option<PathBuf>,
+    format: Format,
+    resume: bool,
+) -> io::Result<(Box<dyn Write + Send>, Option<Record>)> {
+    let (mut to, (length, last)): (Box<dyn Write + Send>, _) = match path {
+        None => (Box::new(io::stdout()), (0, None)),
+        Some(path) if !resume => (Box::new(File::create(path)?), (0, None)),
+        Some(path) => {
+            let file = File::options().read(true).append(true).create(true).open(path)?;
+            let end = format.last(BufReader::new(&file))?;
+            file.set_len(end.0)?;
+            (Box::new(file), end)
+        }
+    };
+    if length == 0 {
+        to.write_all(format.header().as_bytes())?;
     }
-    let file = File::options().read(true).append(true).create(true).open(path)?;
-    let (length, last) = format.last(BufReader::new(&file))?;
-    file.set_len(length)?;
-    Ok((file, last))
+    Ok((to, last))
 }
 
 fn resumable(failure: Failure, args: &Export) -> Failure {
-    let more = if args.file.is_some() { "; the same with --resume goes on" } else { "" };
+    let more = if args.file.is_some() { "; the same command with --resume continues" } else { "" };
     Failure { hint: format!("{}{more}", failure.hint), ..failure }
 }
