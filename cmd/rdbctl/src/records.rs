@@ -1,39 +1,56 @@
-//! Records: rows in files, for `import` and `export`. Knows no cluster.
+//! Reads and writes rows in files, for `import` and `export`. Does not talk to a cluster.
 //!
-//! The form of a file is found from its content: `json` reads our lines and the dumps of etcd
-//! and Consul, `table` reads CSV.
+//! A row is read exactly as its author meant it, or reading fails with the line and the cause.
+//! `text` decompresses and decodes the input, `json` and `table` parse it, and [`Sink`] validates
+//! each row. Memory use does not depend on the size of the input.
 
 mod json;
+mod options;
 mod table;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::borrow::Cow;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, Read};
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::ValueEnum;
-use encoding_rs::Encoding;
-use encoding_rs_io::DecodeReaderBytesBuilder;
 
-/// So much of a file tells its form.
-const SAMPLE_BYTES: u64 = 64 << 10;
+pub use options::{CsvOptions, InputFormat, Options};
+use text::Sample;
+
+/// The longest row in a file, without JSON escapes: the largest value in base64, and some room.
+const ROW_BYTES_MAX: usize = VALUE_BYTES_HARD_MAX / 2 * 3;
+
+/// The longest row with JSON escapes, which take up to six bytes for one.
+const ESCAPED_ROW_BYTES_MAX: usize = ROW_BYTES_MAX + 5 * VALUE_BYTES_HARD_MAX;
+
+/// Further notes about one input are dropped.
+const NOTES_MAX: usize = 12;
+
+const NOT_UTF8: &str =
+    "the text is not UTF-8: name its character set, as in --charset windows-1252";
 
 /// One row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its collection's name.
+    /// The collection that it goes into.
     pub collection: String,
     /// Its key.
     pub key: Bytes,
     /// Its value.
     pub value: Bytes,
+    /// The line of the input on which it starts.
+    pub line: u64,
+    /// Whether the input names a collection for it.
+    pub names_collection: bool,
 }
 
-/// How `export` writes.
+/// The formats that `export` writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// One JSON object per line.
@@ -43,67 +60,64 @@ pub enum Format {
     Csv,
 }
 
-/// Takes the rows of a file.
+/// Reads the rows of one input, validates them and passes them on.
 pub struct Sink<'s> {
-    /// The collection of rows that name none.
-    pub collection: Option<&'s str>,
-    /// Is given each row, and may say why it takes no more.
-    pub take: &'s mut dyn FnMut(Record) -> Result<(), String>,
-    /// What the file has that rows do not.
+    options: &'s Options,
+    take: &'s mut dyn FnMut(Record) -> Result<(), String>,
+    /// The first collection that a row named.
+    first_named: Option<String>,
+    /// The format of the input, once it is known.
+    pub format: Option<InputFormat>,
+    /// What the user should know about the input, such as fields that were left out.
     pub notes: Vec<String>,
 }
 
-impl Sink<'_> {
-    /// Reads a whole file. A byte order mark counts before `charset`, and the default is UTF-8.
-    pub fn read(
-        &mut self,
-        from: impl Read,
-        charset: Option<&'static Encoding>,
-    ) -> Result<(), String> {
-        let mut decoder = DecodeReaderBytesBuilder::new();
-        decoder.encoding(charset).utf8_passthru(true).strip_bom(true).bom_override(true);
-        let (mut from, mut sample) = (decoder.build(from), Vec::new());
-        (&mut from)
-            .take(SAMPLE_BYTES)
-            .read_to_end(&mut sample)
-            .map_err(|error| error.to_string())?;
-        let whole = Cursor::new(sample.clone()).chain(from);
-        match sample.trim_ascii_start() {
-            [] => Ok(()),
-            [0x1f, 0x8b, ..] => {
-                Err("it is compressed: unpack it, or restore it if it is a backup".into())
-            }
-            [b'P', b'K', 3, 4, ..] => Err("it is a workbook or an archive: save it as CSV".into()),
-            // A table's title may begin with a bracket too.
-            [b'{' | b'[', rest @ ..]
-                if matches!(rest.trim_ascii_start(), [] | [b'"' | b'{' | b'}' | b']', ..]) =>
-            {
-                json::read(BufReader::new(whole), self)
-            }
-            _ => table::read(&sample, whole, self),
-        }
+impl<'s> Sink<'s> {
+    /// `take` receives each row. An error from it ends the reading.
+    pub fn new(
+        options: &'s Options,
+        take: &'s mut dyn FnMut(Record) -> Result<(), String>,
+    ) -> Self {
+        Self { options, take, first_named: None, format: None, notes: Vec::new() }
     }
 
-    /// Checks a row, whose key and value are in `encoding`, and passes it on.
-    fn row(
-        &mut self,
-        collection: &str,
-        [key, value]: [&str; 2],
-        encoding: &str,
-    ) -> Result<(), String> {
-        let decode = |text: &str, what| match encoding.trim().to_lowercase().as_str() {
-            "" | "text" => Ok(Bytes::copy_from_slice(text.as_bytes())),
-            "base64" => STANDARD
-                .decode(text)
-                .map(Bytes::from)
-                .map_err(|_| format!("the {what} is no base64")),
-            other => Err(format!("encoding {other:.40?} is neither text nor base64")),
+    /// Reads the whole input. An error names the line and the cause.
+    pub fn read(&mut self, from: impl Read) -> Result<(), String> {
+        let mut sample = Sample::of(from, self.options.charset)?;
+        if sample.is_complete() && sample.bytes().trim_ascii().is_empty() {
+            self.note("the input is empty");
+            return Ok(());
+        }
+        let format = match self.options.format {
+            Some(format) => format,
+            None if json::starts(sample.bytes()) => json::detect(&mut sample)?,
+            None => InputFormat::Csv,
         };
-        let (key, value) = (decode(key, "key")?, decode(value, "value")?);
-        let collection = Some(collection).filter(|name| !name.is_empty()).or(self.collection);
-        let collection = collection.ok_or("it names no collection: give one with --collection")?;
+        if format == InputFormat::Csv {
+            return table::read(sample, self);
+        }
+        self.format = Some(format);
+        if self.options.csv != CsvOptions::default() {
+            return Err("the flags for columns and quotes only apply to CSV".to_owned());
+        }
+        json::read(sample.into_reader(), format, self)
+    }
+
+    /// Validates a row and passes it on. `named` is its collection in the input, or empty.
+    fn row(&mut self, line: u64, named: &str, key: Bytes, value: Bytes) -> Result<(), String> {
+        let Options { collection, into, .. } = self.options;
+        let names_collection = !named.is_empty();
+        if into.is_some() && names_collection {
+            self.note_merge(named);
+        }
+        let collection = into
+            .as_deref()
+            .or(names_collection.then_some(named))
+            .or(collection.as_deref())
+            .or(self.format.and_then(InputFormat::default_collection))
+            .ok_or("the row names no collection: give one with --collection")?;
         for (what, bytes, allowed) in [
-            ("collection's name", collection.len(), 1..=COLLECTION_NAME_BYTES_MAX),
+            ("collection name", collection.len(), 1..=COLLECTION_NAME_BYTES_MAX),
             ("key", key.len(), 1..=KEY_BYTES_MAX),
             ("value", value.len(), 0..=VALUE_BYTES_HARD_MAX),
         ] {
@@ -112,14 +126,42 @@ impl Sink<'_> {
                 return Err(format!("the {what} has {bytes} bytes, not {least} to {most}"));
             }
         }
-        (self.take)(Record { collection: collection.to_owned(), key, value })
+        let collection = collection.to_owned();
+        (self.take)(Record { collection, key, value, line, names_collection })
     }
 
-    fn note(&mut self, note: String) {
-        if !self.notes.contains(&note) {
-            self.notes.push(note);
+    fn note_merge(&mut self, named: &str) {
+        if self.first_named.get_or_insert_with(|| named.to_owned()) != named {
+            self.note("--into merges several collections; the last row of a key wins");
         }
     }
+
+    fn note(&mut self, note: &str) {
+        if self.notes.len() < NOTES_MAX && !self.notes.iter().any(|known| known == note) {
+            self.notes.push(note.to_owned());
+        }
+    }
+}
+
+/// Decodes a key or a value as the row's `encoding` says.
+fn decode(text: &str, encoding: &str, what: &str) -> Result<Bytes, String> {
+    match encoding.trim().to_lowercase().as_str() {
+        "" | "text" => Ok(Bytes::copy_from_slice(text.as_bytes())),
+        "base64" => {
+            STANDARD.decode(text).map(Bytes::from).map_err(|_| format!("the {what} is not base64"))
+        }
+        other => Err(format!("the encoding {} is neither text nor base64", quoted(other))),
+    }
+}
+
+/// Formats text from the input for a message: shortened, with control characters escaped.
+fn quoted(text: &str) -> String {
+    let (start, rest) = text.split_at(text.floor_char_boundary(60));
+    format!("{start:?}{}", if rest.is_empty() { "" } else { "..." })
+}
+
+fn at_line(line: u64, cause: impl std::fmt::Display) -> String {
+    format!("line {line}: {cause}")
 }
 
 impl Format {
@@ -134,10 +176,7 @@ impl Format {
 
     /// Appends one row with its line end.
     pub fn write(self, to: &mut Vec<u8>, collection: &str, key: &[u8], value: &[u8]) {
-        // Spreadsheets lose other control characters, and make a line feed of a carriage return.
-        let is_kept = |text: &&str| {
-            self == Self::Jsonl || !text.contains(|c: char| c.is_control() && !"\n\t".contains(c))
-        };
+        let is_kept = |text: &&str| self == Self::Jsonl || table::is_safe(text);
         let text = |bytes| str::from_utf8(bytes).ok().filter(is_kept).map(Cow::Borrowed);
         let (key, value, encoding) = match text(key).zip(text(value)) {
             Some((key, value)) => (key, value, "text"),
@@ -149,15 +188,19 @@ impl Format {
         }
     }
 
-    /// Of an export that was broken off: how many of its bytes are whole lines, and the last row.
+    /// Reads an interrupted export. Returns the length of its complete rows, and the last one.
     pub fn last(self, mut from: impl BufRead) -> io::Result<(u64, Option<Record>)> {
-        let foreign = || io::Error::other("it is no export in this format");
+        let foreign = || io::Error::other("it is not an export in this format");
         let start = if self == Self::Csv { table::HEADER } else { json::START };
         if !from.fill_buf()?.iter().zip(start.as_bytes()).all(|(byte, its)| byte == its) {
             return Err(foreign());
         }
         let (mut length, mut last, mut line, mut is_quoted) = (0, Vec::new(), Vec::new(), false);
-        while let bytes @ 1.. = from.read_until(b'\n', &mut line)? {
+        let most = ESCAPED_ROW_BYTES_MAX as u64;
+        while let bytes @ 1.. = (&mut from).take(most).read_until(b'\n', &mut line)? {
+            if line.len() >= ESCAPED_ROW_BYTES_MAX {
+                return Err(foreign());
+            }
             let quotes = line.iter().rev().take(bytes).filter(|byte| **byte == b'"').count();
             is_quoted ^= self == Self::Csv && quotes % 2 == 1;
             if line.ends_with(b"\n") && !is_quoted {
@@ -171,9 +214,7 @@ impl Format {
             Ok(())
         };
         let whole = self.header().as_bytes().chain(&last[..]);
-        Sink { collection: None, take, notes: Vec::new() }
-            .read(whole, None)
-            .map_err(|_| foreign())?;
+        Sink::new(&Options::default(), take).read(whole).map_err(|_| foreign())?;
         Ok((length, found))
     }
 }

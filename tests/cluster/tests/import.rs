@@ -1,4 +1,4 @@
-//! Import: does `rdbctl import` put back what `export` took out, also after a break?
+//! `rdbctl import` restores what `export` wrote, also after either was interrupted.
 
 use std::fs;
 
@@ -40,6 +40,11 @@ async fn any_row_survives_both_formats_and_a_break_of_either_verb() {
     let broken = r"printf 'key,value\na,1\n,2\n' >broken.csv; rdbctl import broken.csv -c new";
     cluster.shell(broken).fails(2, "line 3");
     cluster.shell("rdbctl export new").fails(3, "no collection");
+    let odd = r"printf 'collection,key,value\n.,a,\n.,b,2\nst\till,c,3\n' | gzip | rdbctl import";
+    assert_eq!(cluster.shell(odd).ok(), "imported 3 rows\n");
+    let exported = cluster.shell("rdbctl export").ok();
+    assert_eq!(exported.lines().count(), 3_007);
+    assert!(exported.starts_with(r#"{"collection":".","key":"a","value":"","#));
     cluster.node(0).kill();
     let gone = format!("RDBCTL_ENDPOINTS={}", cluster.node(0).client.base());
     let lost = cluster.shell(&format!("{gone} rdbctl import rows.csv --skip 7 --timeout 1s"));

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use encoding_rs::Encoding;
 
-use crate::records::Format;
+use crate::records::{Format, Options};
 
 /// What can be done with files.
 #[derive(Debug, Subcommand)]
@@ -25,17 +24,25 @@ It has every row, and the rights: keep it private. `rdb restore` founds a cluste
   rdbctl export users orders --file rows.csv
   rdbctl export users orders --file rows.csv --resume
 
-Rows that change meanwhile are there once, old or new; `rdbctl backup` takes one instant.")]
+Rows that change meanwhile are there once, old or new; `rdbctl backup` takes one instant.
+Without names, collections that the role may not read are left out with a warning.")]
     Export(Export),
-    /// Put the rows of a file: JSON lines, CSV, or a dump of etcd or Consul.
+    /// Put the rows of a file: JSON, CSV, or a dump of etcd or Consul; also in gzip.
     #[command(after_help = "Examples:
-  rdbctl import all.jsonl
+  rdbctl import all.jsonl.gz
+  rdbctl import users.jsonl --into users-copy
+  rdbctl import settings.json --collection settings
   rdbctl import prices.csv --collection prices
+  rdbctl import items.csv --collection prices --key-column sku --value-column price
+  rdbctl import items.csv --collection items --key-column sku
+  rdbctl import titles.tsv --collection books --no-quotes
   etcdctl get --prefix '' -w json | rdbctl import -
   consul kv export | rdbctl import - --collection settings
 
-A file is checked before its first row is put. Rows replace those with the same key.
-CSV needs a header with the columns key and value; collection and encoding are optional.")]
+A file is validated before the first write, also against the cluster's value limit.
+A pipe is stored up to its first invalid line. Rows replace those with the same key.
+CSV needs a header with the columns key and value; collection and encoding are optional.
+If the content fits two formats, the import fails and --format chooses.")]
     Import(Import),
 }
 
@@ -85,20 +92,13 @@ pub struct Import {
     /// The file, or `-` for stdin.
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// The collection of rows that name none [default for dumps: etcd, consul].
-    #[arg(short, long)]
-    pub collection: Option<String>,
-    /// Leave out so many rows: those that an earlier run has reported as imported.
+    /// How it is read, and where its rows go.
+    #[command(flatten)]
+    pub options: Options,
+    /// Skip this many rows: those that an earlier run has reported as stored.
     #[arg(long, value_name = "ROWS", default_value_t = 0)]
     pub skip: u64,
-    /// The file's character set, if it is not UTF-8 and has no byte order mark.
-    #[arg(long, value_name = "NAME", value_parser = charset)]
-    pub charset: Option<&'static Encoding>,
-    /// Only check the file.
+    /// Only validate the input; needs no cluster.
     #[arg(long)]
     pub dry_run: bool,
-}
-
-fn charset(name: &str) -> Result<&'static Encoding, &'static str> {
-    Encoding::for_label(name.as_bytes()).ok_or("it is no name such as windows-1252 or utf-16le")
 }

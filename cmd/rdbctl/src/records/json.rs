@@ -1,17 +1,26 @@
-//! Json: rows as objects, one after the other or in lists, and the dumps of etcd and Consul.
+//! Reads the JSON formats, and writes JSON lines.
 //!
-//! A dump is one long value, so it is visited and never held.
+//! A list or a dump is one long value, so it is visited row by row and never held in memory.
+//! If the format was detected, a later row that contradicts it is an error.
+
+mod detect;
+mod fields;
+mod meter;
 
 use std::fmt;
 use std::io::BufRead;
 
-use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::Sink;
+use super::InputFormat::{self, Consul, Etcd, Jsonl, Object};
+use super::{NOT_UTF8, Sink, at_line, decode, quoted};
+pub(super) use detect::{detect, starts};
+use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
+use meter::Meter;
 
-/// What our lines begin with.
+/// What the lines of an export begin with.
 pub(super) const START: &str = r#"{"collection":"#;
 
 #[derive(Serialize)]
@@ -22,22 +31,28 @@ struct Line<'l> {
     encoding: &'l str,
 }
 
-/// A row, a list of rows, or etcd's answer around such a list.
-struct Rows<'r, 's> {
+/// The state of reading one input.
+struct Reader<'r, 's> {
     sink: &'r mut Sink<'s>,
-    is_etcd: bool,
+    format: InputFormat,
+    meter: &'r Meter,
+    /// Why a row was rejected. serde would add the position of the row's end to the message.
+    failure: Option<String>,
 }
 
-/// The fields of one object, as their text.
-#[derive(Default)]
-struct Fields {
-    collection: Option<String>,
-    key: Option<String>,
-    value: Option<String>,
-    encoding: Option<String>,
-    /// Only Consul's rows have them.
-    flags: Option<String>,
-    is_answer: bool,
+/// Visits an object, or a list of objects.
+struct Value<'v, 'r, 's> {
+    reader: &'v mut Reader<'r, 's>,
+    place: Place,
+}
+
+/// Where a value is in the input.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Top,
+    List,
+    /// In the field `kvs` of an etcd response.
+    Kvs,
 }
 
 pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4]) {
@@ -46,105 +61,178 @@ pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str;
     to.push(b'\n');
 }
 
-pub(super) fn read(from: impl BufRead, sink: &mut Sink<'_>) -> Result<(), String> {
-    let mut json = serde_json::Deserializer::from_reader(from);
-    loop {
+pub(super) fn read(
+    from: impl BufRead,
+    format: InputFormat,
+    sink: &mut Sink<'_>,
+) -> Result<(), String> {
+    let meter = Meter::new();
+    let mut json = serde_json::Deserializer::from_reader(meter.watch(from));
+    let mut reader = Reader { sink, format, meter: &meter, failure: None };
+    let mut is_first = true;
+    let error = loop {
         match json.end() {
             Ok(()) => return Ok(()),
-            Err(error) if error.is_io() => return Err(error.to_string()),
-            Err(_more) => {}
+            Err(error) if error.is_io() => break error,
+            Err(_) if format == Object && !is_first && reader.is_detected() => {
+                return Err(at_line(meter.line(), ambiguous([Jsonl, Object])));
+            }
+            Err(_) => is_first = false,
         }
-        Rows { sink, is_etcd: false }.deserialize(&mut json).map_err(|error| error.to_string())?;
-    }
+        if let Err(error) =
+            (Value { reader: &mut reader, place: Place::Top }).deserialize(&mut json)
+        {
+            break error;
+        }
+    };
+    Err(reader.failure.unwrap_or_else(|| match error.is_io() {
+        true => at_line(meter.line(), std::io::Error::from(error)),
+        false => syntax_error(&error),
+    }))
 }
 
-impl<'de> DeserializeSeed<'de> for Rows<'_, '_> {
+fn syntax_error(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
+    let cause = if cause == "invalid unicode code point" { NOT_UTF8 } else { cause };
+    format!("line {}, column {}: {cause:.200}", error.line(), error.column())
+}
+
+fn ambiguous([one, other]: [InputFormat; 2]) -> String {
+    format!(
+        "this could be {} or {}: choose with --format {} or --format {}",
+        one.description(),
+        other.description(),
+        one.name(),
+        other.name(),
+    )
+}
+
+impl<'de> DeserializeSeed<'de> for Value<'_, '_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        self.reader.meter.start_row();
         json.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Rows<'_, '_> {
+impl<'de> Visitor<'de> for Value<'_, '_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with key and value")
+        f.write_str("an object")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        let Self { sink, is_etcd } = self;
-        while list.next_element_seed(Rows { sink, is_etcd })?.is_some() {}
+        let Self { reader, place } = self;
+        let place = if place == Place::Kvs { place } else { Place::List };
+        while list.next_element_seed(Value { reader, place })?.is_some() {}
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
-        let (Self { sink, is_etcd }, mut fields) = (self, Fields::default());
+        let Self { reader, place } = self;
+        let (line, mut fields) = (reader.meter.line(), Fields::default());
         while let Some(name) = object.next_key::<String>()? {
-            let name = name.to_lowercase();
-            let field = match name.as_str() {
-                "collection" => &mut fields.collection,
-                "key" => &mut fields.key,
-                "value" => &mut fields.value,
-                "encoding" => &mut fields.encoding,
-                "flags" => &mut fields.flags,
-                "kvs" => {
-                    fields.is_answer = true;
-                    object.next_value_seed(Rows { sink, is_etcd: true })?;
-                    continue;
-                }
-                other => {
-                    fields.is_answer |= other == "header";
-                    sink.notes_on(other);
-                    object.next_value::<IgnoredAny>()?;
-                    continue;
-                }
-            };
-            // What is no string is stored as it is written, so that numbers stay exact.
-            let raw: Box<RawValue> = object.next_value()?;
-            *field = Some(match raw.get() {
-                "null" => continue,
-                text if text.starts_with('"') => {
-                    serde_json::from_str(text).map_err(Error::custom)?
-                }
-                text => text.to_owned(),
-            });
-        }
-        fields.give(sink, is_etcd).map_err(Error::custom)
-    }
-}
-
-impl Sink<'_> {
-    /// Says what is lost with a field that is passed over.
-    fn notes_on(&mut self, field: &str) {
-        let note = match field {
-            "lease" => "etcd's leases are left out: their rows do not expire".to_owned(),
-            "more" => "etcd had more rows than this dump has: take it without --limit".to_owned(),
-            "header" | "count" | "version" | "create_revision" | "mod_revision" => return,
-            _ if self.notes.len() > 10 => return,
-            _ => format!("the field {field:.40?} is left out"),
-        };
-        self.note(note);
-    }
-}
-
-impl Fields {
-    fn give(self, sink: &mut Sink<'_>, is_etcd: bool) -> Result<(), String> {
-        let Self { collection, key, value, encoding, flags, is_answer } = self;
-        let Some(key) = key else { return is_answer.then_some(()).ok_or("it has no key".into()) };
-        let (text, default) = (value.as_deref().unwrap_or_default(), sink.collection);
-        if is_etcd {
-            return sink.row(default.unwrap_or("etcd"), [&key, text], "base64");
-        }
-        if flags.is_some() && collection.is_none() && encoding.is_none() {
-            if flags.is_some_and(|flags| flags != "0") {
-                sink.note("Consul's flags are left out".to_owned());
+            if reader.format == Object {
+                let (line, value) = (reader.meter.line(), object.next_value::<Box<RawValue>>()?);
+                reader.member(line, name, value.get()).map_err(|it| reader.fail(line, &it))?;
+                reader.meter.start_row();
+            } else if reader.format == Etcd && name == "kvs" {
+                object.next_value_seed(Value { reader, place: Place::Kvs })?;
+                fields.add(&name, Box::default());
+            } else {
+                let value = object.next_value::<Box<RawValue>>()?;
+                reader.note_field(&name, value.get());
+                fields.add(&name, value.into());
             }
-            let key = base64::Engine::encode(&super::STANDARD, key);
-            return sink.row(default.unwrap_or("consul"), [&key, text], "base64");
         }
-        let value = value.ok_or(r#"it has no value; an empty one is "value":"""#)?;
-        sink.row(&collection.unwrap_or_default(), [&key, &value], &encoding.unwrap_or_default())
+        match reader.format {
+            Object => Ok(()),
+            _ => reader.object(line, &fields, place).map_err(|it| reader.fail(line, &it)),
+        }
+    }
+}
+
+impl Reader<'_, '_> {
+    fn is_detected(&self) -> bool {
+        self.sink.options.format.is_none()
+    }
+
+    fn fail<E: Error>(&mut self, line: u64, cause: &str) -> E {
+        E::custom(self.failure.insert(at_line(line, cause)))
+    }
+
+    /// Passes on a member of a plain object.
+    fn member(&mut self, line: u64, key: String, json: &str) -> Result<(), String> {
+        let null = || format!("the value of {} is null; an empty value is \"\"", quoted(&key));
+        let value = fields::text(json)?.ok_or_else(null)?.into_owned();
+        self.sink.row(line, "", key.into(), value.into())
+    }
+
+    /// Passes on an object that is a row.
+    fn object(&mut self, line: u64, fields: &Fields, place: Place) -> Result<(), String> {
+        if let Some(name) = fields.duplicate {
+            return Err(format!("the row has the field {name:?} twice"));
+        }
+        let is_response = fields.has("header") || fields.has("kvs");
+        if self.format == Etcd && is_response && fields.count_except(&ETCD_RESPONSE) == 0 {
+            return Ok(());
+        }
+        if self.is_detected() {
+            self.confirm_format(fields.shape(), place)?;
+        }
+        let key = fields.text("key")?.ok_or("the object has no field \"key\"")?;
+        let value = fields.text("value")?;
+        let (collection, encoding) = (fields.text("collection")?, fields.text("encoding")?);
+        let encoding = encoding.as_deref().unwrap_or_default();
+        // The dumps leave out empty values.
+        let (encodings, value) = match self.format {
+            Etcd => (["base64"; 2], value.unwrap_or_default()),
+            Consul => (["text", "base64"], value.unwrap_or_default()),
+            _ => (
+                [encoding; 2],
+                value.ok_or("the row has no value; an empty one is \"value\":\"\"")?,
+            ),
+        };
+        let [key_encoding, value_encoding] = encodings;
+        let (key, value) =
+            (decode(&key, key_encoding, "key")?, decode(&value, value_encoding, "value")?);
+        self.sink.row(line, &collection.unwrap_or_default(), key, value)
+    }
+
+    fn confirm_format(&self, shape: Shape, place: Place) -> Result<(), String> {
+        match (self.format, shape, place) {
+            (Jsonl, Shape::Etcd, _) => Err(ambiguous([Jsonl, Etcd])),
+            (Jsonl, Shape::Consul, Place::List) => Err(ambiguous([Jsonl, Consul])),
+            (Jsonl, ..)
+            | (Etcd, _, Place::Kvs)
+            | (Consul, Shape::Consul | Shape::MaybeConsul, Place::List) => Ok(()),
+            (format, ..) => Err(format!(
+                "the input began as {}, but this object does not belong in one; \
+                 --format chooses how all of it is read",
+                format.description(),
+            )),
+        }
+    }
+
+    /// Notes what is lost with a field.
+    fn note_field(&mut self, name: &str, json: &str) {
+        let lower = name.to_ascii_lowercase();
+        let note = match (self.format, lower.as_str()) {
+            (_, name) if ROW.contains(&name) => return,
+            (Etcd, "lease") if json != "0" => {
+                "etcd's leases are left out: their rows do not expire"
+            }
+            (Etcd, "more") if json == "true" => {
+                "etcd had more rows than this dump has: take it without --limit"
+            }
+            (Consul, "flags") if json != "0" => "Consul's flags are left out",
+            (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => return,
+            (Consul, name) if name == "flags" || CONSUL_API.contains(&name) => return,
+            _ => &format!("the field {} is left out", quoted(name)),
+        };
+        self.sink.note(note);
     }
 }

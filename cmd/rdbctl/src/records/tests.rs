@@ -1,22 +1,59 @@
-//! Tests: are files read as their authors meant them?
+//! Tests that an input is read as its author meant it, or rejected with line and cause.
 
+use std::io::Write;
+
+use clap::Parser;
+use flate2::write::GzEncoder;
 use fuzz::{Taken, Target};
 
 use super::*;
 
-fn records(file: &[u8]) -> Result<Vec<Record>, String> {
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    options: Options,
+}
+
+/// Everything that came of reading an input.
+struct Outcome {
+    records: Vec<Record>,
+    format: Option<InputFormat>,
+    notes: String,
+    result: Result<(), String>,
+}
+
+fn read_with(file: impl Read, options: &Options) -> Outcome {
     let mut records = Vec::new();
     let take = &mut |record| {
         records.push(record);
         Ok(())
     };
-    Sink { collection: Some("c"), take, notes: Vec::new() }.read(file, None)?;
-    Ok(records)
+    let mut sink = Sink::new(options, take);
+    let (result, format, notes) = (sink.read(file), sink.format, sink.notes.join("\n"));
+    Outcome { records, format, notes, result }
 }
 
-fn rows(file: impl AsRef<[u8]>) -> Vec<String> {
+fn read(file: impl Read, flags: &str) -> Outcome {
+    let flags =
+        Flags::parse_from(["import", "-c", "c"].into_iter().chain(flags.split_whitespace()));
+    read_with(file, &flags.options)
+}
+
+#[track_caller]
+fn rows(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
+    let Outcome { records, result, .. } = read(file.as_ref(), flags);
+    result.unwrap();
     let shown = |it: Record| String::from_utf8([it.key, "=".into(), it.value].concat()).unwrap();
-    records(file.as_ref()).unwrap().into_iter().map(shown).collect()
+    records.into_iter().map(shown).collect()
+}
+
+/// Asserts the words in the error, and returns the number of rows before it.
+#[track_caller]
+fn fails(file: impl AsRef<[u8]>, flags: &str, words: &str) -> usize {
+    let Outcome { records, result, .. } = read(file.as_ref(), flags);
+    let cause = result.unwrap_err();
+    assert!(cause.contains(words), "{cause}");
+    records.len()
 }
 
 fn exported(format: Format, key: &[u8], value: &[u8]) -> Vec<u8> {
@@ -25,77 +62,262 @@ fn exported(format: Format, key: &[u8], value: &[u8]) -> Vec<u8> {
     file
 }
 
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
+}
+
 #[test]
 fn tables_are_read_however_they_were_saved() {
     for file in [
         "key,value\na,1\nb,ü",
         "\u{feff}Key;VALUE\r\na;1\r\n;\r\n\r\nb;ü\r\n",
         "[draft] Prices, as of May\n\nnote\tvalue\tkey\nx\t1\ta\ny\tü\tb\n",
+        "\"Prices\" as of May\n\"draft\nkey,value\na,1\nb,ü",
         "sep=|\n\"key\"|\"value\"\r\"a\"|1\rb|ü\r",
         "key, value\na, 1\nb, ü\n",
+        "\u{feff}key,value\na,1\n\u{feff}key,value\nb,ü\n",
     ] {
-        assert_eq!(rows(file), ["a=1", "b=ü"], "{file:?}");
+        assert_eq!(rows(file, ""), ["a=1", "b=ü"], "{file:?}");
     }
     let wide = "\u{feff}key\tvalue\na\tü\n".encode_utf16().flat_map(u16::to_le_bytes);
-    assert_eq!(rows(Vec::from_iter(wide)), ["a=ü"]);
+    assert_eq!(rows(Vec::from_iter(wide), "--charset latin1"), ["a=ü"]);
+    assert_eq!(rows(b"key,value\na,\xfc", "--charset latin1"), ["a=ü"]);
+}
+
+#[test]
+fn quoted_cells_are_kept_exactly() {
+    assert_eq!(
+        rows("key,value\na,\"x,\"\"y\"\"\r\nz\"\nb,5\" disk", ""),
+        ["a=x,\"y\"\r\nz", "b=5\" disk"]
+    );
+    assert_eq!(rows("key,value\n\" \",\" \"\n", ""), [" = "]);
+    assert_eq!(rows("key, value\n\" a \", 1\n", ""), [" a =1"]);
+}
+
+#[test]
+fn malformed_quoting_fails_at_its_line_and_can_be_read_literally() {
+    for (cell, cause) in [
+        ("\"Hi\nc,\"x\"", "line 3: text follows the cell's closing quote on line 4"),
+        ("\"Emma\" by Austen", "line 3: text follows the cell's closing quote;"),
+        ("\"Hi\nc,3", "line 3: a quote is never closed"),
+        (" \"x\"", "line 3: a space precedes an opening quote"),
+    ] {
+        let file = format!("key,value\r\na,1\r\nb,{cell}\r\n");
+        assert_eq!([fails(&file, "", cause), fails(&file, "", "--no-quotes")], [1, 1]);
+        assert_eq!(rows(&file, "--no-quotes")[1], format!("b={}", cell.lines().next().unwrap()));
+    }
+}
+
+#[test]
+fn what_is_left_out_or_suspicious_is_noted() {
+    for (file, note) in [
+        ("key,value\na,\"1\nb,2\"\n", "line 2: a quoted cell spans several lines"),
+        ("\n", "the input is empty"),
+        ("x,y\nkey,value\n", "the header is on line 2"),
+        ("key,value,age\n", "the column \"age\" is left out"),
+        (",key,value\n0,a,1\n", "a column without a name"),
+        ("key,value\nkey,value\n", "repeats the header is stored as a row"),
+        (r#"{"key":"a","value":"1","TTL":5}"#, "the field \"TTL\" is left out"),
+    ] {
+        let Outcome { notes, result, .. } = read(file.as_bytes(), "");
+        assert!(result.is_ok() && notes.contains(note), "{file}: {result:?}, {notes}");
+    }
+}
+
+#[test]
+fn columns_with_other_names_are_chosen_by_flags() {
+    let file = "Name;SKU;Collection\n\"5\"\" disk\";007;old\n";
+    fails(file, "", "--key-column");
+    assert_eq!(rows(file, "--key-column sku --value-column NAME"), ["007=5\" disk"]);
+    let whole = r#"007={"Name":"5\" disk","SKU":"007","Collection":"old"}"#;
+    assert_eq!(rows(file, "--key-column sku"), [whole]);
+    for flags in ["--key-column sku", "--key-column sku --value-column collection"] {
+        assert_eq!(read(file.as_bytes(), flags).records[0].collection, "c");
+    }
+    fails("id,value\na,1", "--key-column id", "--value-column value or --whole-row");
+    assert_eq!(
+        rows("id,value\na,1", "--key-column id --whole-row"),
+        [r#"a={"id":"a","value":"1"}"#]
+    );
+    fails("id,x,x\na,1,2", "--key-column id", "line 1: the header has the column \"x\" twice");
+    fails("id,x,y\na,1", "--key-column id", "line 2: the row has no cell for the column \"y\"");
+    fails(r#"{"a":"1"}"#, "--key-column a", "only apply to CSV");
 }
 
 #[test]
 fn a_formula_is_escaped_and_only_such_a_header_unescapes() {
     let file = exported(Format::Csv, b"=1+1", b"'x");
     assert!(file.ends_with(b"\"c\",\"'=1+1\",\"''x\",\"text\"\n"));
-    assert_eq!(rows(file), ["=1+1='x"]);
-    assert_eq!(rows("key,value\n'=1,'x\n"), ["'=1='x"]);
+    assert_eq!(rows(file, ""), ["=1+1='x"]);
+    assert_eq!(rows("key,value\n'=1,'x\n", ""), ["'=1='x"]);
 }
 
 #[test]
-fn dumps_of_etcd_and_consul_are_read_as_they_are() {
+fn no_separator_makes_a_formula_of_an_exported_row() {
+    let texts = ["x;=1", "x\t+1", "x|@a", "x\n-1", "x,=1", "x; =1", "x;\"=1", "x;", "\"=1", "=1"];
+    for (key, value) in texts.into_iter().flat_map(|key| texts.map(|value| (key, value))) {
+        let file = exported(Format::Csv, key.as_bytes(), value.as_bytes());
+        assert_eq!(rows(&file, ""), [format!("{key}={value}")]);
+        for separator in *b",;\t|" {
+            let mut reader = csv::ReaderBuilder::new();
+            for row in reader.delimiter(separator).flexible(true).from_reader(&file[..]).records() {
+                let row = row.unwrap();
+                assert!(
+                    !row.iter().any(|it| it.trim().starts_with(['=', '+', '-', '@'])),
+                    "{row:?}"
+                );
+            }
+        }
+    }
+    assert!(exported(Format::Csv, b"a;b", b"[1,-2]\nx").ends_with(b"\"text\"\n"));
+}
+
+#[test]
+fn the_json_formats_are_told_apart() {
+    use InputFormat::{Consul, Etcd, Jsonl, Object};
     let etcd = r#"{"header":{"revision":3},"kvs":[{"key":"YQ==","version":1,"value":"MQ=="},
         {"key":"Yg==","mod_revision":3}],"count":2}"#;
     let consul = "[\n\t{\"key\": \"a\", \"flags\": 0, \"value\": \"MQ==\"},
         {\"key\": \"b\", \"flags\": 0, \"value\": \"\"}\n]\n";
-    assert_eq!([rows(etcd), rows(consul)], [["a=1", "b="]; 2]);
-    assert!(rows(r#"{"header":{"revision":1}}"#).is_empty() && rows("[]").is_empty());
+    for (file, format, expected) in [
+        (etcd, Etcd, &["a=1", "b="][..]),
+        (r#"{"header":{"revision":1}}"#, Etcd, &[]),
+        (consul, Consul, &["a=1", "b="]),
+        (r#"[{"Key":"a","Value":null,"Flags":0,"ModifyIndex":7}]"#, Consul, &["a="]),
+        ("[]", Jsonl, &[]),
+        (
+            "{\"key\":7,\"value\":1.10}\r\n\n{\"key\":\"o\",\"value\":{}}",
+            Jsonl,
+            &["7=1.10", "o={}"],
+        ),
+        (r#"{"key":"a","flags":0,"value":"test"}"#, Jsonl, &["a=test"]),
+        (r#"[{"key":"a","flags":"rw","value":"test"}]"#, Jsonl, &["a=test"]),
+        (r#"[{"key":"a","flags":0,"value":"test","owner":1}]"#, Jsonl, &["a=test"]),
+        (r#"{"key":"a","value":"b","kvs":[{"key":"YQ=="}],"header":{}}"#, Jsonl, &["a=b"]),
+        (r#"{"A":"x","a":1.10,"o":{"key": []}}"#, Object, &["A=x", "a=1.10", "o={\"key\": []}"]),
+        (r#"{"header":"top","count":2}"#, Object, &["header=top", "count=2"]),
+    ] {
+        assert_eq!(read(file.as_bytes(), "").format, Some(format), "{file}");
+        assert_eq!(rows(file, ""), expected);
+    }
+    assert_eq!(rows(exported(Format::Jsonl, b"k", b"a;key;value;b"), ""), ["k=a;key;value;b"]);
+}
+
+#[test]
+fn two_plausible_formats_fail_before_any_row_and_a_flag_chooses() {
+    let flags = r#"[{"key":"a","value":"MQ==","flags":0}]"#;
+    let mixed = r#"[{"key":"a","flags":0,"value":"test"},{"key":"b","flags":0,"value":"!"}]"#;
+    for (file, format, first) in [
+        (flags, "consul", "a=1"),
+        (flags, "jsonl", "a=MQ=="),
+        (mixed, "jsonl", "a=test"),
+        (r#"{"key":"YQ==","mod_revision":2,"value":"MQ=="}"#, "etcd", "a=1"),
+        (r#"{"kvs":[{"key":"YQ==","value":"MQ=="}]}"#, "etcd", "a=1"),
+        (r#"{"host":"h","key":"k"}"#, "object", "host=h"),
+        ("{\n\"host\":\"h\",\n\"key\":\"k\",\n\"value\":\"v\"\n}", "jsonl", "k=v"),
+        (r#"{"n":1,"rows":[{"key":"a","value":"1"}]}"#, "object", "n=1"),
+    ] {
+        assert_eq!(fails(file, "", &format!("--format {format}")), 0);
+        assert_eq!(rows(file, &format!("--format {format}"))[0], first);
+    }
+}
+
+#[test]
+fn detection_looks_past_a_long_first_field() {
+    let long = "x".repeat(100_000);
+    assert_eq!(rows(format!(r#"{{"blob":"{long}","key":"a","value":"1"}}"#), ""), ["a=1"]);
+    assert_eq!(rows(format!(r#"{{"blob":"{long}","a":"1"}}"#), "")[1], "a=1");
     assert_eq!(
-        rows("{\"key\":7,\"value\":1.10}\r\n\n{\"key\":\"o\",\"value\":{}}"),
-        ["7=1.10", "o={}"]
+        fails(
+            format!("{{\"a\":\"{long}\"}}\n{{\"a\":2}}"),
+            "",
+            "line 1: the object has no field \"key\""
+        ),
+        0
     );
 }
 
 #[test]
-fn json_that_holds_the_header_of_a_table_is_json() {
-    assert_eq!(rows(exported(Format::Jsonl, b"k", b"a;key;value;b")), ["k=a;key;value;b"]);
+fn a_row_that_contradicts_the_detected_format_fails() {
+    let (row, consul) =
+        (r#"{"key":"mode","value":"test"}"#, r#"[{"key":"a","flags":0,"value":"MQ=="}]"#);
+    fails(format!("{consul}\n{row}"), "", "line 2: the input began as a Consul dump");
+    fails(
+        format!("{{\"header\":{{\"revision\":1}}}}\n{row}"),
+        "",
+        "line 2: the input began as an etcd",
+    );
+    fails(format!("{row}\n{consul}"), "", "line 2: this could be JSON lines or a Consul dump");
+    fails(format!("{row}\n{{\"header\":1}}"), "", "line 2: the object has no field \"key\"");
+}
+
+#[test]
+fn gzip_is_decompressed_and_a_truncated_row_is_not_passed_on() {
+    assert_eq!(rows([gzip("key,value\na,1\n"), gzip("b,2\n")].concat(), ""), ["a=1", "b=2"]);
+    let file = gzip("key,value\na,1\nb,2");
+    assert_eq!(fails(&file[..file.len() - 4], "", "line 3: "), 1);
+    fails(gzip("rdb-backup\x01"), "", "rdb restore");
+}
+
+#[test]
+fn an_endless_row_fails_after_a_bounded_read() {
+    for (start, filler, cause) in [
+        ("key,value\na,\"", b'x', "line 2: the row is longer"),
+        ("key,value\na,", b'x', "line 2: the row is longer"),
+        ("key,value\na", b',', "line 2: the row has more than"),
+        (
+            "{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"value\":\"",
+            b'x',
+            "line 2: the row is longer",
+        ),
+    ] {
+        let mut file = start.as_bytes().chain(io::repeat(filler)).take(20 << 20);
+        let error = read(&mut file, "").result.unwrap_err();
+        assert!(error.contains(cause) && file.limit() > 0, "{error}");
+    }
 }
 
 #[test]
 fn what_cannot_be_read_says_why_and_where() {
-    for (file, words) in [
-        (&b"name,price\na,1"[..], "columns `key` and `value`"),
+    for (file, flags, words) in [
+        (&b"name,price\na,1"[..], "", "columns \"key\" and \"value\""),
+        (b"key,value\na,\"1\n\"\n\nb,1,5\n", "", "line 5: a cell has no column"),
+        (b"key,value\na,\xfc\n", "", "line 2: the text is not UTF-8"),
+        (b"key,value\na,\xfc\n", "--charset utf-8", "line 2: the text is not UTF-8"),
         (
-            b"key,value\na,1\nb,1,5\n",
-            "no column: put quotes around text with a separator, in the row at or after line 3",
+            b"key,value\na,1\nb,\x81 \n",
+            "--charset shift_jis",
+            "line 3: the text is not valid Shift_JIS",
         ),
-        (b"key,value\na,\"1\nb,2\n", "a quote is never closed"),
-        (b"key,value\na,\xfc\n", "--charset"),
-        (b"{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\"}", "line 2"),
-        (b"{\"key\":\"!\",\"value\":\"\",\"encoding\":\"base64\"}", "the key is no base64"),
+        (b"key (escaped),value,encoding\n\"YQ==\",\"YQ==\"", "", "line 2: the row has no cell"),
+        (b"{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\"}", "", "line 2: the row has no value"),
+        (
+            b"{\"key\":\"a\",\"value\":1,\"Value\":2}",
+            "",
+            "line 1: the row has the field \"value\" twice",
+        ),
+        (b"{\"key\":\"!\",\"value\":\"\",\"encoding\":\"base64\"}", "", "the key is not base64"),
+        (b"{\"a\":1,\n\"b\":null}", "", "line 2: the value of \"b\" is null"),
+        (b"{\"a\":1,\n\"b\" 2}", "", "line 2, column 5: expected `:`"),
+        (b"{\"a\":\"\xfc\"}", "", "--charset"),
     ] {
-        let why = records(file).unwrap_err();
-        assert!(why.contains(words), "{why}");
+        fails(file, flags, words);
     }
 }
 
 #[test]
 fn fuzz_files_of_rows() {
+    let options = Options { collection: Some("c".to_owned()), ..Options::default() };
     let seeds = [Format::Csv, Format::Jsonl].map(|format| exported(format, b"=k", b"\"v\",\n"));
     Target::new("files of rows", seeds).memory(|bytes| (1 << 20) + 512 * bytes).run(|input| {
         // As a value, any bytes come back from either format.
         for format in [Format::Csv, Format::Jsonl] {
-            assert_eq!(
-                records(&exported(format, b"k", input.bytes)).unwrap()[0].value,
-                input.bytes
-            );
+            let file = exported(format, b"k", input.bytes);
+            assert_eq!(read_with(&file[..], &options).records[0].value, input.bytes);
         }
-        input.decode(records).map_or_else(Taken::refused, |_| Taken::Read)
+        let result = input.decode(|file| read_with(file, &options).result);
+        result.map_or_else(Taken::refused, |()| Taken::Read)
     });
 }

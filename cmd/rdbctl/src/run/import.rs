@@ -1,145 +1,141 @@
-//! Import: puts the rows of a file over one stream, a batch at a time.
+//! `rdbctl import`: validates an input against the cluster's limits, and stores its rows.
 //!
-//! A batch begins when the last one is acknowledged. So the last row of a key wins, and a count
-//! of rows says where to go on. A put that is repeated then writes the same value again.
+//! A file is validated completely before the first write. A pipe is stored up to its first invalid
+//! row. A failure says how many leading rows are stored, which is where `--skip` continues.
 
-use std::collections::BTreeMap;
-use std::io::Read;
-use std::path::Path;
+mod source;
+mod writer;
 
-use client::stream::Stream;
-use futures::future::join_all;
+use api::limits::VALUE_BYTES_HARD_MAX;
 use serde_json::json;
-use tokio::sync::mpsc;
 
 use crate::cli::bulk::Import;
 use crate::cli::{Form, Target};
-use crate::connect::{self, usage};
+use crate::connect::{self, connect, usage};
 use crate::exit::Exit;
-use crate::failure::{Asked, Failure};
-use crate::input::{self, STDIN};
+use crate::failure::Failure;
 use crate::output::Progress;
-use crate::records::{Record, Sink};
-use crate::run::Done;
+use crate::records::InputFormat;
 use crate::run::order::interrupt;
-use crate::sheet::visible;
+use crate::run::{Done, read_failure};
+use source::{Source, Summary};
+use writer::Writer;
 
-/// A batch ends at so many rows, or bytes. Either is within a principal's share of the queues.
-const BATCH_ROWS: usize = 2_048;
-const BATCH_BYTES: usize = 2 << 20;
-
-/// A file, and how to read it.
-#[derive(Clone)]
-struct Source {
-    name: String,
-    collection: Option<String>,
-    charset: Option<&'static encoding_rs::Encoding>,
+/// One run of the command.
+struct Job<'j> {
+    target: &'j Target,
+    args: &'j Import,
+    progress: Progress,
+    /// The number of leading rows that are stored or skipped.
+    stored: u64,
+    /// Rows after those were sent, and may be stored too.
+    has_sent_more: bool,
 }
 
 pub(super) async fn run(target: &Target, args: &Import) -> Result<Done, Failure> {
-    let is_stdin = args.file == Path::new(STDIN);
-    let name = if is_stdin { "stdin".to_owned() } else { args.file.display().to_string() };
-    let source = Source { name, collection: args.collection.clone(), charset: args.charset };
-    let mut progress = Progress::new(target.verbosity());
-    let (mut all, mut notes, mut done) = (None, Vec::new(), args.skip);
-    if args.dry_run || !is_stdin && args.file.is_file() {
-        let rows = all.insert(0_u64);
-        notes = source.read(input::open(&args.file)?, &mut |_| {
-            *rows += 1;
-            progress.count(|| format!("checked {rows} rows"));
-            Ok(())
-        })?;
+    let progress = Progress::new(target.verbosity());
+    let mut job = Job { target, args, progress, stored: args.skip, has_sent_more: false };
+    let result = tokio::select! {
+        biased;
+        () = interrupt() => Err(Failure { exit: Exit::Unknown, ..usage("interrupted".into(), "") }),
+        result = job.run() => result,
+    };
+    let Summary { name, rows, format, notes } = result.map_err(|failure| job.explain(failure))?;
+    if let Some(format) = format {
+        job.progress.note(&format!("read {name} as {}", format.description()));
     }
-    if !args.dry_run {
-        let stream = connect::stream(target)?;
-        let (sender, mut batches) = mpsc::channel(1);
-        let (from, skip) = (input::open(&args.file)?, args.skip);
-        let reader = std::thread::spawn(move || source.batches(from, skip, &sender));
-        let of = all.map(|all| format!(" of {all}")).unwrap_or_default();
-        let put = async {
-            while let Some(batch) = batches.recv().await {
-                put(&stream, &batch).await?;
-                done += batch.len() as u64;
-                progress.count(|| format!("imported {done}{of} rows"));
-            }
-            reader.join().expect("reading does not panic")
-        };
-        let interrupted = Failure { exit: Exit::Unknown, ..usage("interrupted".into(), "") };
-        let put = tokio::select! {
-            put = put => put,
-            () = interrupt() => Err(interrupted),
-        };
-        notes = put.map_err(|failure| resumable(failure, done))?;
-    }
-    notes.iter().for_each(|note| progress.note(&format!("note: {note}")));
-    let rows = if args.dry_run { all.unwrap_or(0) } else { done - args.skip };
+    notes.iter().for_each(|note| job.progress.note(&format!("note: {note}")));
     Ok(Done::from(match target.output {
         Some(Form::Json | Form::Ndjson) => {
-            format!("{}\n", json!({"rows": rows, "dry_run": args.dry_run}))
+            let format = format.map(InputFormat::name);
+            format!("{}\n", json!({"rows": rows, "dry_run": args.dry_run, "format": format}))
         }
         _ if args.dry_run => format!("dry run: would import {rows} rows\n"),
         _ => format!("imported {rows} rows\n"),
     }))
 }
 
-async fn put(stream: &Stream, batch: &[Record]) -> Result<(), Failure> {
-    let rows = BTreeMap::from_iter(batch.iter().map(|it| ((&it.collection, &it.key), &it.value)));
-    let put = async |((collection, key), value): ((&String, &bytes::Bytes), &bytes::Bytes)| {
-        let put = stream.put(collection, key.clone(), value.clone()).await;
-        put.map(drop).map_err(|error| {
-            let failure = Failure::of(&error, Asked::Read);
-            let row = visible(&format!("{collection}/{}", String::from_utf8_lossy(key)));
-            Failure { message: format!("row {row}: {}", failure.message), ..failure }
-        })
-    };
-    join_all(rows.into_iter().map(put)).await.into_iter().collect()
-}
-
-fn resumable(failure: Failure, done: u64) -> Failure {
-    let hint = format!("{done} rows are in, and perhaps some more; go on with --skip {done}");
-    let hint =
-        if failure.hint.is_empty() { hint } else { format!("{}\nhint: {hint}", failure.hint) };
-    Failure { hint, ..failure }
-}
-
-impl Source {
-    /// Returns what there is to say about the file.
-    fn read(
-        &self,
-        from: impl Read,
-        take: &mut dyn FnMut(Record) -> Result<(), String>,
-    ) -> Result<Vec<String>, Failure> {
-        let mut sink = Sink { collection: self.collection.as_deref(), take, notes: Vec::new() };
-        sink.read(from, self.charset).map_err(|why| {
-            usage(format!("{}: {why}", self.name), "`rdbctl import --help` shows the forms")
-        })?;
-        Ok(sink.notes)
+impl Job<'_> {
+    async fn run(&mut self) -> Result<Summary, Failure> {
+        let source = Source::open(self.args).await?;
+        // An invalid file is reported, and a dry run works, even if there is no cluster.
+        let client = connect(self.target).map(|client| client.wait_when_throttled());
+        let known = match &client {
+            Ok(client) => client.try_limits().await,
+            Err(_) => None,
+        };
+        let assumed = known.map_or(VALUE_BYTES_HARD_MAX, |limits| limits.value_bytes_max);
+        if self.args.dry_run {
+            let mut summary = self.validate(&source, assumed).await?;
+            if known.is_none() {
+                let limit = format!("values were checked against {assumed} bytes");
+                summary.notes.push(format!("no node reported its value limit, so {limit}"));
+            }
+            return Ok(summary);
+        }
+        let mut total = None;
+        if source.is_file() {
+            total = Some(self.args.skip + self.validate(&source, assumed).await?.rows);
+        }
+        let limit = match known {
+            Some(limits) => limits.value_bytes_max,
+            None => client?.limits().await.map_err(read_failure)?.value_bytes_max,
+        };
+        if source.is_file() && limit < assumed {
+            self.validate(&source, limit).await?;
+        }
+        self.store(&source, limit, total).await
     }
 
-    fn batches(
-        &self,
-        from: impl Read,
-        mut skip: u64,
-        to: &mpsc::Sender<Vec<Record>>,
-    ) -> Result<Vec<String>, Failure> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        let notes = self.read(from, &mut |record| {
-            if let Some(left) = skip.checked_sub(1) {
-                skip = left;
-                return Ok(());
-            }
-            bytes += record.key.len() + record.value.len();
-            batch.push(record);
-            if batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
-                bytes = 0;
-                to.blocking_send(std::mem::take(&mut batch)).map_err(|_| "it has ended")?;
-            }
-            Ok(())
-        })?;
-        let _ended = to.blocking_send(batch);
-        match skip {
-            0 => Ok(notes),
-            _ => Err(usage(format!("{} has {skip} rows fewer than --skip", self.name), "")),
+    async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, Failure> {
+        let (mut scan, mut rows) = (source.scan(limit), 0);
+        while let Some(batch) = scan.next().await {
+            rows += batch.len();
+            self.progress.count(|| format!("checked {rows} rows"));
         }
+        scan.finish()
+    }
+
+    /// A batch starts when the previous one is acknowledged, so the last row of a key wins.
+    async fn store(
+        &mut self,
+        source: &Source,
+        limit: usize,
+        total: Option<u64>,
+    ) -> Result<Summary, Failure> {
+        let mut writer = Writer::new(&connect::stream(self.target)?);
+        let of = total.map(|total| format!(" of {total}")).unwrap_or_default();
+        let mut scan = source.scan(limit);
+        while let Some(batch) = scan.next().await {
+            let before = self.stored;
+            self.has_sent_more = true;
+            let report = |rows: usize, is_throttled: bool| {
+                self.stored = before + rows as u64;
+                let pace = if is_throttled { ", slowed down by the role's limits" } else { "" };
+                self.progress.count(|| format!("imported {}{of} rows{pace}", self.stored));
+            };
+            writer.put(&batch, report).await?;
+            self.has_sent_more = false;
+        }
+        scan.finish()
+    }
+
+    /// Adds what is stored, and how to continue.
+    fn explain(&self, failure: Failure) -> Failure {
+        let stored = self.stored;
+        let next = if failure.hint.is_empty() { "" } else { "fix the cause and " };
+        let next = format!("{next}go on with --skip {stored}");
+        let state = match (stored - self.args.skip, self.has_sent_more) {
+            _ if self.args.dry_run => "nothing was written".to_owned(),
+            (_, true) => format!("{stored} rows are stored, and perhaps some more; {next}"),
+            (0, false) if stored == 0 => "0 rows are stored".to_owned(),
+            (0, false) => format!("this run stored 0 rows; {next}"),
+            (_, false) => format!("{stored} rows are stored; {next}"),
+        };
+        let hint = match failure.hint.as_str() {
+            "" => state,
+            hint => format!("{hint}\nhint: {state}"),
+        };
+        Failure { hint, ..failure }
     }
 }

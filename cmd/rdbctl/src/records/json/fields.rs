@@ -1,0 +1,109 @@
+//! The fields of one JSON object that matter for an import, and what they say about its origin.
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+/// The fields of our own rows.
+pub(super) const ROW: [&str; 4] = ["collection", "key", "value", "encoding"];
+
+/// The fields of `consul kv export`, in the order in which it writes them.
+const CONSUL_EXPORT: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
+
+/// The fields that Consul's HTTP API adds.
+pub(super) const CONSUL_API: [&str; 4] = ["lockindex", "createindex", "modifyindex", "session"];
+
+/// The fields of etcd's range response.
+pub(super) const ETCD_RESPONSE: [&str; 4] = ["header", "kvs", "count", "more"];
+
+/// The fields of etcd's rows beside key and value.
+pub(super) const ETCD_ROW: [&str; 4] = ["create_revision", "mod_revision", "version", "lease"];
+
+/// What an object in a list or on a line looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// A row with a plain key and value.
+    Row,
+    /// Exactly what Consul writes.
+    Consul,
+    /// Consul's fields with a value that is valid base64, but not in Consul's order.
+    MaybeConsul,
+    /// A row out of an etcd response.
+    Etcd,
+}
+
+/// The fields with a known name, in any letter case. Other fields are only counted.
+#[derive(Debug, Default)]
+pub(super) struct Fields {
+    /// Names and JSON text, in the order of the input.
+    known: Vec<(&'static str, Box<str>)>,
+    count: usize,
+    /// A field of [`ROW`] that occurs twice.
+    pub(super) duplicate: Option<&'static str>,
+}
+
+/// The text of a JSON value. What is not a string is kept as written, so that numbers stay exact.
+pub(super) fn text(json: &str) -> Result<Option<Cow<'_, str>>, String> {
+    match json {
+        "null" => Ok(None),
+        _ if json.starts_with('"') => serde_json::from_str::<String>(json)
+            .map(|text| Some(text.into()))
+            .map_err(|_| "a string has a \\u escape that is not a character".to_owned()),
+        _ => Ok(Some(json.into())),
+    }
+}
+
+impl Fields {
+    pub(super) fn add(&mut self, name: &str, json: Box<str>) {
+        self.count += 1;
+        let mut known =
+            [ROW, CONSUL_API, ETCD_RESPONSE, ETCD_ROW].into_iter().flatten().chain(CONSUL_EXPORT);
+        match known.find(|known| known.eq_ignore_ascii_case(name)) {
+            Some(name) if self.json(name).is_none() => self.known.push((name, json)),
+            Some(name) if ROW.contains(&name) => self.duplicate = Some(name),
+            _ => {}
+        }
+    }
+
+    /// A field as it is written.
+    pub(super) fn json(&self, name: &str) -> Option<&str> {
+        self.known.iter().find(|(known, _)| *known == name).map(|(_, json)| &**json)
+    }
+
+    /// A field's text, unless it is absent or null.
+    pub(super) fn text(&self, name: &str) -> Result<Option<Cow<'_, str>>, String> {
+        self.json(name).map_or(Ok(None), text)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.json(name).is_some()
+    }
+
+    /// The number of fields that have none of these names.
+    pub(super) fn count_except(&self, names: &[&str]) -> usize {
+        self.count - self.known.iter().filter(|(name, _)| names.contains(name)).count()
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        let is_base64 = |name| match self.json(name) {
+            Some(json) if json.starts_with('"') => {
+                text(json).is_ok_and(|text| STANDARD.decode(&*text.unwrap_or_default()).is_ok())
+            }
+            json => json == Some("null"),
+        };
+        if self.has("mod_revision") && !self.has("encoding") && is_base64("key") {
+            return Shape::Etcd;
+        }
+        let has_flags = self.json("flags").is_some_and(|flags| flags.parse::<u64>().is_ok());
+        let has_others = || self.count_except(&[&CONSUL_EXPORT[..], &CONSUL_API].concat()) > 0;
+        if !has_flags || has_others() || !is_base64("value") {
+            return Shape::Row;
+        }
+        let names = self.known.iter().map(|(name, _)| *name);
+        match names.take(3).eq(CONSUL_EXPORT.into_iter().take(3)) || self.has("modifyindex") {
+            true => Shape::Consul,
+            false => Shape::MaybeConsul,
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Turns an input into UTF-8 text, and keeps its beginning for format detection.
+//!
+//! gzip is decompressed. A byte order mark overrides `--charset`. Bytes that are invalid in the
+//! character set are an error, never a replacement character.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use flate2::read::MultiGzDecoder;
+
+use super::at_line;
+
+/// The size of the first sample. A CSV header must lie within it.
+const SAMPLE_BYTES: usize = 64 << 10;
+
+/// The size up to which a sample grows when it does not show the format yet.
+const SAMPLE_BYTES_MAX: usize = 16 << 20;
+
+const GZIP: &[u8] = b"\x1f\x8b";
+
+/// Formats that cannot be imported, by their first bytes.
+const UNSUPPORTED: [(&[u8], &str); 7] = [
+    (b"rdb-backup\x01", "this is a backup: use `rdb restore`"),
+    (b"PK\x03\x04", "this is a workbook or a zip archive: save it as CSV, or unpack it"),
+    (b"\xd0\xcf\x11\xe0", "this is a workbook: save it as CSV"),
+    (GZIP, "this is compressed twice: unpack it"),
+    (b"\x28\xb5\x2f\xfd", "this is compressed with zstd: unpack it"),
+    (b"\xfd7zXZ\0", "this is compressed with xz: unpack it"),
+    (b"BZh91AY", "this is compressed with bzip2: unpack it"),
+];
+
+/// Where a tar archive has its magic number.
+const TAR_MAGIC: (usize, &[u8]) = (257, b"ustar");
+
+type Reader<'r> = Box<dyn Read + 'r>;
+
+/// The beginning of a text, and a reader for the rest.
+pub(super) struct Sample<'r> {
+    bytes: Vec<u8>,
+    rest: Reader<'r>,
+    is_complete: bool,
+    /// A read error at the end of the sample. It is reported after the rows before it.
+    error: Option<String>,
+}
+
+/// Decodes another character set to UTF-8.
+struct Transcoder<R> {
+    from: R,
+    decoder: Decoder,
+    decoded: Cursor<Vec<u8>>,
+    /// The result of the last step, once the input has ended or was invalid.
+    end: Option<DecoderResult>,
+}
+
+/// A reader that fails.
+struct Broken(String);
+
+impl<'r> Sample<'r> {
+    pub(super) fn of(
+        from: impl Read + 'r,
+        charset: Option<&'static Encoding>,
+    ) -> Result<Self, String> {
+        let mut raw = Self::read(Box::new(from));
+        if raw.bytes.starts_with(GZIP) {
+            raw = Self::read(Box::new(MultiGzDecoder::new(raw.into_reader())));
+        }
+        if let Some((_, cause)) = UNSUPPORTED.iter().find(|it| raw.bytes.starts_with(it.0)) {
+            return Err((*cause).to_owned());
+        }
+        let (head, tail) = raw.bytes.split_at_checked(TAR_MAGIC.0).unwrap_or_default();
+        if head.ends_with(b"\0") && tail.starts_with(TAR_MAGIC.1) {
+            return Err("this is a tar archive: unpack it".to_owned());
+        }
+        let (charset, mark) =
+            Encoding::for_bom(&raw.bytes).unwrap_or((charset.unwrap_or(UTF_8), 0));
+        raw.bytes.drain(..mark);
+        // The parsers validate UTF-8 in the fields that they use.
+        if charset == UTF_8 {
+            return Ok(raw);
+        }
+        let (from, decoder) = (raw.into_reader(), charset.new_decoder_without_bom_handling());
+        Ok(Self::read(Box::new(Transcoder {
+            from,
+            decoder,
+            decoded: Cursor::default(),
+            end: None,
+        })))
+    }
+
+    fn read(rest: Reader<'r>) -> Self {
+        let mut sample = Self { bytes: Vec::new(), rest, is_complete: false, error: None };
+        sample.grow();
+        sample
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Whether the sample is the whole text.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// The read error that cut the sample short, with its line.
+    pub(super) fn error(&self) -> Option<String> {
+        let lines = self.bytes.iter().filter(|byte| **byte == b'\n');
+        self.error.as_ref().map(|error| at_line(lines.count() as u64 + 1, error))
+    }
+
+    /// Reads more of the text. Returns false if that is not possible.
+    pub(super) fn grow(&mut self) -> bool {
+        let size = (4 * self.bytes.len()).clamp(SAMPLE_BYTES, SAMPLE_BYTES_MAX);
+        let wanted = size.saturating_sub(self.bytes.len());
+        if wanted == 0 || self.is_complete || self.error.is_some() {
+            return false;
+        }
+        match (&mut self.rest).take(wanted as u64).read_to_end(&mut self.bytes) {
+            Ok(read) => self.is_complete = read < wanted,
+            Err(error) => self.error = Some(error.to_string()),
+        }
+        true
+    }
+
+    /// The whole text, from its beginning.
+    pub(super) fn into_reader(self) -> impl BufRead + 'r {
+        let rest: Reader<'r> = match self.error {
+            Some(error) => Box::new(Broken(error)),
+            // A terminal would wait for more input after its end.
+            None if self.is_complete => Box::new(io::empty()),
+            None => self.rest,
+        };
+        BufReader::new(Cursor::new(self.bytes).chain(rest))
+    }
+}
+
+impl<R: BufRead> Read for Transcoder<R> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        while self.decoded.fill_buf()?.is_empty() {
+            match self.end {
+                None => self.step()?,
+                Some(DecoderResult::InputEmpty) => break,
+                Some(_) => {
+                    let charset = self.decoder.encoding().name();
+                    return Err(io::Error::other(format!("the text is not valid {charset}")));
+                }
+            }
+        }
+        self.decoded.read(to)
+    }
+}
+
+impl<R: BufRead> Transcoder<R> {
+    fn step(&mut self) -> io::Result<()> {
+        let bytes = self.from.fill_buf()?;
+        let is_last = bytes.is_empty();
+        let size = self.decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+        let mut text = String::with_capacity(size.expect("a buffer is far from overflowing"));
+        let (result, read) =
+            self.decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
+        self.from.consume(read);
+        self.decoded = Cursor::new(text.into_bytes());
+        self.end = (is_last || result != DecoderResult::InputEmpty).then_some(result);
+        Ok(())
+    }
+}
+
+impl Read for Broken {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::Error::other(self.0.clone()))
+    }
+}
