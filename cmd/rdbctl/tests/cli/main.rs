@@ -14,6 +14,7 @@ mod cluster;
 mod dev;
 mod doors;
 mod grammar;
+mod import;
 mod process;
 mod sharding;
 mod snapshot;
