@@ -116,7 +116,7 @@ impl Group {
         store: Store,
         clock: Arc<ClusterClock>,
     ) -> Arc<Self> {
-        let Network { group: gid, cluster, log, space } = network;
+        let Network { group: gid, cluster, log, space, .. } = network;
         let leader_changes = Arc::<LeaderChanges>::default();
         let changes = Arc::clone(&leader_changes);
         let leadership = watch_leadership(gid, &handle, Arc::clone(&cluster), changes);

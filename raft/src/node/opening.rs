@@ -159,8 +159,9 @@ impl Node {
         let store = store.map_err(|error| OpenError::State { group: gid, error })?;
         let config = Arc::new(config(&self.options, cluster.id, gid));
         let space = Arc::clone(&self.space);
+        let (log_reader, timers) = (log.reader(), self.options.timers);
         let network =
-            Network { group: gid, cluster: Arc::clone(cluster), log: log.reader(), space };
+            Network { group: gid, cluster: Arc::clone(cluster), log: log_reader, space, timers };
         let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;

@@ -2,7 +2,7 @@
 //!
 //! openraft asks its runtime for random numbers, to choose when to stand for
 //! election. It is tokio's runtime here, with a generator that the simulation of a whole
-//! cluster, which is one thread, can seed.
+//! cluster, which is one thread, can seed, and with a lower bound on timeouts.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -15,6 +15,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng, TryRng};
 
 type Tokio = TokioRuntime;
+
+/// openraft cancels a heartbeat after one heartbeat interval, which may be less than a round trip,
+/// and has no setting for that. So its timeouts are only a backstop, and each request to a peer
+/// enforces its own (`transport::network`). The one other timeout that it asks for is this long.
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
@@ -92,7 +97,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration, future)
+        Tokio::timeout(duration.max(TIMEOUT_MIN), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -25,17 +25,21 @@ impl<Q, A> Exchange<Q, A> {
         question: Q,
         open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
     ) -> Result<A, Status> {
+        let ended = || Status::unavailable("it ended the stream of questions");
         // Out of its place until the answer is here, and lost if nobody waits for it (R4).
         let mut exchange = match last.take().filter(|exchange| !exchange.questions.is_closed()) {
-            Some(exchange) => exchange,
+            Some(exchange) => {
+                exchange.questions.send(question).await.map_err(|_| ended())?;
+                exchange
+            }
             None => {
+                // Queued before the stream opens, which saves a round trip.
                 let (questions, asked) = mpsc::channel(1);
+                questions.try_send(question).map_err(|_| ended())?;
                 let answers = open(ReceiverStream::new(asked)).await?.into_inner();
                 Self { questions, answers }
             }
         };
-        let ended = || Status::unavailable("it ended the stream of questions");
-        exchange.questions.send(question).await.map_err(|_| ended())?;
         let answer = exchange.answers.message().await?.ok_or_else(ended)?;
         *last = Some(exchange);
         Ok(answer)

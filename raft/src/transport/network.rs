@@ -31,7 +31,7 @@ use crate::replication::AppendResults;
 use crate::replication::heartbeat;
 use crate::transport::exchange::Exchange;
 use crate::transport::peers::Peer;
-use crate::{campaign, replication, snapshot};
+use crate::{Timers, campaign, replication, snapshot};
 
 /// How long openraft waits before it calls an unreachable member again.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -43,6 +43,7 @@ pub struct Network {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) log: LogReader,
     pub(crate) space: Arc<Space>,
+    pub(crate) timers: Timers,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -119,11 +120,13 @@ impl NetStreamAppend<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let ttl = option.hard_ttl();
         if self.heartbeat {
+            // A follower gets its next heartbeat after this long at the latest, so before it
+            // could start an election. openraft's own limit may be less than a round trip.
+            let ttl = self.network.timers.election_min;
             Box::pin(heartbeat::send(self, requests, ttl))
         } else {
-            Box::pin(replication::send_stream(self, requests, ttl))
+            Box::pin(replication::send_stream(self, requests, option.hard_ttl()))
         }
     }
 }
