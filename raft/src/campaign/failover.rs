@@ -27,16 +27,16 @@ use crate::node::group::{Group, Leadership};
 use crate::node::space::Space;
 use crate::transport::peers::Peer;
 
-/// How long a peer that hung up may take to let this node in again. One that is busier
-/// than this and hangs up on a majority leads nobody.
+/// How long a peer that hung up may take to let this node in again, plus the round trips of TCP
+/// and TLS. One that is busier than this and hangs up on a majority leads nobody.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 
 /// How often a member stands in its turn: voters refuse until they, too, have noticed that
 /// the leader is gone.
 const CHANCES: u32 = 4;
 
-/// Follows one peer. `turn` is how long one member may take to be elected before the next one
-/// stands.
+/// Follows one peer. `turn` is how long one member may take to be elected on a local network
+/// before the next one stands.
 pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: Duration) {
     loop {
         peer.hung_up().await;
@@ -45,8 +45,10 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
             continue;
         };
         let led = view.led_by(*id);
-        if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN).await {
+        if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN + 2 * peer.round_trip()).await {
             tracing::info!(leader = peer.name, groups = led.len(), "the leader's process ended");
+            // A distant member notices later, and then needs a pre-vote and a vote.
+            let turn = turn + 3 * cluster.round_trip();
             join_all(led.iter().map(|group| elect(group, cluster, space, *id, turn))).await;
         }
     }

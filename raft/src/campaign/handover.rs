@@ -18,7 +18,7 @@ use crate::node::binding::Types;
 use crate::node::group::Group;
 use crate::node::space::Space;
 
-/// How long a stopping node waits for another to take over a group.
+/// How long a node waits for another to take over a group, on a local network.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How often a node looks whether its disk is nearly full and others should lead.
@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// leads meanwhile.
 const LACKS_MAX: u64 = 16;
 
-/// A member keeps up if it gets within this time what the leader had before.
+/// A member keeps up if it gets within this time and two round trips what the leader had before.
 const NEAR: Duration = Duration::from_secs(1);
 
 /// A disk is slow if a majority has had an entry for so long, and it has not.
@@ -43,6 +43,11 @@ const SLOW_LOOKS: u32 = 3;
 
 /// For so long after that, the node is given no group to lead.
 const SLOW_KEPT: Duration = Duration::from_secs(600);
+
+/// The transfer, the vote and the first heartbeat take two round trips, and so may asking for them.
+fn handover_timeout(cluster: &Cluster) -> Duration {
+    HANDOVER_PATIENCE + 4 * cluster.round_trip()
+}
 
 /// Asks a group's `leader` to hand over, and waits for that, but not for long.
 pub(crate) async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
@@ -56,7 +61,7 @@ pub(crate) async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: Nod
             to_voter(&group, cluster, to).await;
         }
     };
-    let _late = tokio::time::timeout(HANDOVER_PATIENCE, asked).await;
+    let _late = tokio::time::timeout(handover_timeout(cluster), asked).await;
 }
 
 /// Has that node lead the group, if it votes and keeps up.
@@ -79,7 +84,8 @@ pub(crate) async fn near(
         matched.map(|at| at.index) >= last
     };
     let all_have_it = |metrics: &_| members.iter().all(|id| has_it(metrics, id));
-    let _late = group.handle.0.wait(Some(NEAR)).metrics(all_have_it, "members keep up").await;
+    let within = NEAR + 2 * cluster.round_trip();
+    let _late = group.handle.0.wait(Some(within)).metrics(all_have_it, "members keep up").await;
     let metrics = group.handle.metrics();
     members.retain(|id| has_it(&metrics, id));
     members
@@ -91,7 +97,8 @@ pub(crate) async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTr
     let turn = group.gid.0 as usize % candidates.len().max(1);
     if let Some(candidate) = candidates.iter().nth(turn) {
         tell(group, cluster, *candidate).await;
-        let _late = tokio::time::timeout(HANDOVER_PATIENCE, taken_over(group, cluster.me)).await;
+        let _late =
+            tokio::time::timeout(handover_timeout(cluster), taken_over(group, cluster.me)).await;
     }
 }
 
@@ -117,7 +124,7 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
         }
     }
     let handed_over = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
-    if tokio::time::timeout(HANDOVER_PATIENCE, handed_over).await.is_err() {
+    if tokio::time::timeout(handover_timeout(cluster), handed_over).await.is_err() {
         tracing::warn!("nobody took over some groups in time; they will elect a leader");
     }
 }

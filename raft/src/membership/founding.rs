@@ -33,7 +33,7 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::hello_response::State;
 use api::{ClusterId, Incarnation, Member, NodeId, majority};
 
-use crate::membership::hello::{Answers, HELLO_TIMEOUT};
+use crate::membership::hello::{Answers, hello_timeout};
 use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::membership::joining;
 use crate::node::Node;
@@ -237,7 +237,7 @@ pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
         restoring: named(adopted.topology().restoring),
     };
     let mut client = FoundingClient::new(peer.control.clone());
-    let answer = tokio::time::timeout(HELLO_TIMEOUT, client.adopt(request)).await;
+    let answer = tokio::time::timeout(hello_timeout(peer), client.adopt(request)).await;
     match answer {
         Ok(Ok(answer)) if answer.get_ref().adopted => {}
         Ok(Ok(answer)) => {

@@ -2,7 +2,8 @@
 //!
 //! A hello carries the clock, the free space, the level that a build reads and the generation
 //! of a directory. Its answer carries the topology if the caller's is older, so that a node
-//! learns of new nodes, and of its own removal, without the meta group.
+//! learns of new nodes, and of its own removal, without the meta group. Its timing gives the
+//! round trip to the peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,8 +32,13 @@ use crate::transport::latency::Latency;
 use crate::transport::peers::Peer;
 use crate::transport::switchboard::peer_name;
 
-/// How long a hello may take.
-pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a hello may take on a local network.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a hello to this peer may take. It may have to connect first.
+pub(super) fn hello_timeout(peer: &Peer) -> Duration {
+    HELLO_TIMEOUT + 3 * peer.round_trip()
+}
 
 /// What other nodes answered, by name.
 pub type Answers = BTreeMap<String, Option<peer::HelloResponse>>;
@@ -66,6 +72,8 @@ impl Founding for Greeting {
             node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
         hello.restoring = founding::named(restoring);
         hello.slow_disk = node.has_slow_disk();
+        let round_trip = node.peers.round_trips().own;
+        hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
         hello.machine.clone_from(&node.machine);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.rights.version());
@@ -198,7 +206,9 @@ impl Node {
         });
         drop(view);
         let greet = |peer: Arc<Peer>| async move { (peer.name.clone(), self.greet(&peer).await) };
-        futures::future::join_all(peers.into_iter().map(greet)).await.into_iter().collect()
+        let responses = futures::future::join_all(peers.iter().cloned().map(greet)).await;
+        self.peers.update_round_trips(&peers);
+        responses.into_iter().collect()
     }
 
     /// Says hello to one node, and notes what it answers. An answer in another name is none.
@@ -218,7 +228,7 @@ impl Node {
             level: LEVEL,
         };
         let mut client = FoundingClient::new(peer.control.clone());
-        let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
+        let answer = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
         let hello = answer.ok().and_then(Result::ok).map(Response::into_inner);
         let hello = hello.filter(|hello| hello.name == peer.name);
         if let Some(hello) = &hello {

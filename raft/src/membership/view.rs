@@ -122,6 +122,12 @@ impl Cluster {
         self.peer(id).filter(|_| self.is_reachable(id))?.contact.latency()
     }
 
+    /// The longest round trip between reachable nodes; zero on a local network. A timeout adds it
+    /// once for each round trip that its operation may take.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.peers.round_trips().cluster
+    }
+
     /// The nodes that keep the cluster below this level: whoever answers under their names has not
     /// said that it reads it.
     pub(crate) fn outdated(&self, level: u32) -> Vec<String> {

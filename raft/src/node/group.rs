@@ -32,7 +32,7 @@ use crate::sharding::outbound::Outbound;
 use crate::transport::BoxFuture;
 use crate::transport::network::Network;
 
-/// How long a majority may take to confirm a leader.
+/// How long a majority may take to confirm a leader, plus a round trip.
 const CONFIRMED_MAX: Duration = Duration::from_secs(1);
 
 /// How long a stale read waits for this replica to apply what it has: several times what
@@ -463,6 +463,7 @@ impl Confirm for Path {
             Ok(Target::Here) => {
                 let (handle, confirmations) =
                     (self.handle.clone(), Arc::clone(&self.confirmations));
+                let limit = CONFIRMED_MAX + self.round_trip();
                 Box::pin(async move {
                     let no_leader = || Refusal::NoLeader { group };
                     if InjectedBug::ReadWithoutQuorum.is_active() {
@@ -473,8 +474,7 @@ impl Confirm for Path {
                             .ok_or_else(no_leader);
                     }
                     let confirmed = async {
-                        let confirmed =
-                            timeout(CONFIRMED_MAX, confirmations.confirm(&handle)).await;
+                        let confirmed = timeout(limit, confirmations.confirm(&handle)).await;
                         confirmed.ok().flatten().ok_or_else(no_leader)
                     };
                     let named = handle.read_index(group, !may_forward);
@@ -489,6 +489,10 @@ impl Confirm for Path {
                 self.leadership.clone(),
             )),
         }
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.cluster.round_trip()
     }
 }
 

@@ -33,7 +33,8 @@ const API_QUEUE: u64 = 4096;
 /// membership itself: the first one usually has by then.
 const INITIALIZE_AFTER: Duration = Duration::from_secs(2);
 
-/// About how long the first members of an added group take to hear of it and open it.
+/// About how long the first members of an added group take to hear of it and open it, plus a
+/// round trip.
 const OPENED_AFTER: Duration = Duration::from_millis(100);
 
 /// Why the data cannot be opened.
@@ -318,7 +319,7 @@ pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopt
     let (members, first) =
         if placement.life == Life::Forming && placement.voters.contains(&cluster.me) {
             // Until the others have opened it. The meta leader comes first, if it is one of them.
-            tokio::time::sleep(OPENED_AFTER).await;
+            tokio::time::sleep(OPENED_AFTER + cluster.round_trip()).await;
             let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
             (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))
         } else if !adopted.founded && is_first_stay {
@@ -328,7 +329,8 @@ pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopt
         };
     let order = |id| (Some(id) != first, id);
     let rank = members.keys().filter(|id| order(**id) < order(cluster.me)).count();
-    tokio::time::sleep(INITIALIZE_AFTER * u32::try_from(rank).unwrap_or(u32::MAX)).await;
+    let turn = INITIALIZE_AFTER + 3 * cluster.round_trip();
+    tokio::time::sleep(turn * u32::try_from(rank).unwrap_or(u32::MAX)).await;
     if !matches!(group.handle.is_initialized().await, Ok(false)) {
         return;
     }

@@ -21,9 +21,11 @@ use super::{LOOK_EVERY, OWN_CALL};
 use crate::membership::view::Cluster;
 use crate::node::group::Group;
 use crate::node::opening::OpenError;
+use crate::request::reader::ROUND_TRIPS;
 use crate::request::router::Router;
 
-/// A replica has caught up when it gets within this time what was committed before.
+/// A replica has caught up when it gets within this time, plus the round trips of a read, what
+/// was committed before.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// How long a group without a leader may keep the node from copying another.
@@ -101,8 +103,9 @@ impl Keeper<'_> {
         while self.replica() == Some(replica) && has_turn(led_at) {
             let mut leadership = group.leadership.clone();
             leadership.mark_unchanged();
-            if let Ok(read) = group.reader.read_index(false, GAP_MAX).await {
-                if group.wait_applied(read, Instant::now() + GAP_MAX).await.is_ok() {
+            let gap = GAP_MAX + ROUND_TRIPS * self.cluster.round_trip();
+            if let Ok(read) = group.reader.read_index(false, gap).await {
+                if group.wait_applied(read, Instant::now() + gap).await.is_ok() {
                     group.set_caught_up();
                     tracing::info!(group = %self.gid, "a new replica has caught up");
                     CrashPoint::ReplicaCaughtUp.reached();

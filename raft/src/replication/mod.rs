@@ -69,7 +69,10 @@ where
         false => holding_commits(while_leading(requests, leads)).right_stream(),
     };
     let requests = stream::once(ready(first)).chain(requests);
-    let mut client = ReplicationClient::new(link.peer()?.bulk.clone())
+    let peer = link.peer()?;
+    // It may have to connect first.
+    let ttl = ttl.max(OPEN_TIMEOUT_MIN) + 3 * peer.round_trip();
+    let mut client = ReplicationClient::new(peer.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let route = link.route();
@@ -79,7 +82,7 @@ where
         }
         message::append(route.clone(), &request)
     });
-    let opened = tokio::time::timeout(ttl.max(OPEN_TIMEOUT_MIN), client.append(messages)).await;
+    let opened = tokio::time::timeout(ttl, client.append(messages)).await;
     let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
     Ok(Box::pin(responses.map(move |response| match response {
         Ok(response) => reversion::check_append(

@@ -22,9 +22,10 @@ use crate::membership::view::Cluster;
 use crate::node::group::Leadership;
 use crate::request::query::{self, Query, Reply};
 use crate::request::read_index::ReadIndex;
+use crate::request::reader::ROUND_TRIPS;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
-/// How long one read round may take on the leader before a reader asks again.
+/// How long one read round may take on the leader before a reader asks again, plus its round trips.
 const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Has the leader propose the commands.
@@ -70,12 +71,13 @@ pub async fn read_index(
     let no_leader = Refusal::NoLeader { group };
     let Some(peer) = cluster.peer(leader) else { return Err(no_leader) };
     let mut client = RequestClient::new(peer.control.clone());
+    let timeout = READ_ROUND_TIMEOUT + ROUND_TRIPS * cluster.round_trip();
     let request = peer::ReadIndexRequest {
         route: Some(cluster.route(group, leader)),
-        timeout_ms: millis(READ_ROUND_TIMEOUT),
+        timeout_ms: millis(timeout),
     };
     let call = client.read_index(request);
-    let response = attempt(group, leader, leadership, READ_ROUND_TIMEOUT, call).await;
+    let response = attempt(group, leader, leadership, timeout, call).await;
     let Ok(response) = response else { return Err(no_leader) };
     let entry = response.entry.as_ref().map(decode_log_id);
     match response.result {

@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// A round that takes longer asks everybody. Several times what one takes between nodes
-/// that are near each other, and far less than an election.
+/// that are near each other, and far less than an election. A distant majority is always late,
+/// which costs messages and no time.
 const LATE: Duration = Duration::from_millis(10);
 
 /// How long the same followers are taken for the quickest.

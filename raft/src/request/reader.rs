@@ -38,11 +38,18 @@ const LINGER_FROM: usize = 4;
 /// How long a round may take: longer than any part of it does. Its readers then try again.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 
+/// The round trips that a follower's round may take: one to the leader, and two each for the
+/// leader's round in flight and its next, which may wait for a heartbeat in flight.
+pub(crate) const ROUND_TRIPS: u32 = 5;
+
 /// What a round asks.
 pub trait Confirm: Send + Sync + 'static {
     /// The read index: asked of openraft here, or of the leader. `may_forward`
     /// is false if another node asks.
     fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Refusal>>;
+
+    /// What a timeout must allow for each round trip.
+    fn round_trip(&self) -> Duration;
 }
 
 /// One group's read rounds on one node.
@@ -120,7 +127,8 @@ impl Reader {
             };
             let started = Instant::now();
             let round = self.confirmer.confirm(!for_peer);
-            let result = match tokio::time::timeout(ROUND_MAX, round).await {
+            let limit = ROUND_MAX + ROUND_TRIPS * self.confirmer.round_trip();
+            let result = match tokio::time::timeout(limit, round).await {
                 Ok(result) => result,
                 Err(_) => Err(Refusal::NoLeader { group: self.group }),
             };

@@ -35,7 +35,8 @@ const TELL_EVERY: Duration = Duration::from_secs(1);
 /// How soon a voter that does not answer is asked again.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// How long a stale read waits for one voter before it asks the next.
+/// How long a stale read waits for one voter before it asks the next, plus the round trips of
+/// connecting and reading.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A group elsewhere.
@@ -149,8 +150,9 @@ impl Remote {
         if query.stale {
             let mut voters = Vec::from_iter(cluster.view().holders(group));
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
+            let limit = STALE_PATIENCE + 3 * cluster.round_trip();
             for voter in voters {
-                let read = forward::read(cluster, group, voter, query, left().min(STALE_PATIENCE));
+                let read = forward::read(cluster, group, voter, query, left().min(limit));
                 if let Ok(reply) = read.await {
                     return Ok(reply);
                 }

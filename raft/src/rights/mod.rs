@@ -24,6 +24,7 @@ use api::{GroupId, MetaOperation};
 use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::placement::OWN_CALL;
+use crate::request::reader::ROUND_TRIPS;
 use crate::request::router::Router;
 
 /// How often a node makes sure of the meta group, and reports the tokens that it has seen.
@@ -89,16 +90,17 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
         sleep(LOOK_EVERY).await;
         let (asked, is_on) = (Instant::now(), cluster.topology().has_rights);
         let contact = *upkeep.contact.lock();
+        let travel = ROUND_TRIPS * cluster.round_trip();
         let is_fresh = match (contact, cluster.group(GroupId::META)) {
             // Rights that are switched on come from the meta group at that moment.
             (Contact::Since(_), _) if !is_on => true,
-            (_, Ok(meta)) if is_on => meta.catch_up(LOOK_EVERY).await.is_ok(),
+            (_, Ok(meta)) if is_on => meta.catch_up(LOOK_EVERY + travel).await.is_ok(),
             _ => false,
         };
         if is_fresh {
             upkeep.caught_up(asked);
             report_use(router, cluster).await;
-        } else if started.elapsed() >= START_PATIENCE {
+        } else if started.elapsed() >= START_PATIENCE + travel {
             let mut contact = upkeep.contact.lock();
             if matches!(*contact, Contact::Starting) {
                 *contact = Contact::Never;

@@ -14,7 +14,7 @@ use api::{MetaOperation, NodeId, Verdict};
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
 
-/// How long a change waits for the nodes to say that they have it.
+/// How long a change waits for the nodes to say that they have it, plus three round trips.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
 /// Between two questions to a node that lacks it.
@@ -35,7 +35,8 @@ impl Router {
         if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
             return Err(change.refusal(outcome.verdict));
         }
-        let (version, end) = (outcome.version, end.min(Instant::now() + SPREAD_MAX));
+        let spread = SPREAD_MAX + 3 * cluster.round_trip();
+        let (version, end) = (outcome.version, end.min(Instant::now() + spread));
         let nodes = cluster.view().nodes.clone();
         let asked = nodes.keys().map(|id| timeout_at(end, self.has_rights(&cluster, *id, version)));
         let answers = nodes.values().zip(join_all(asked).await);

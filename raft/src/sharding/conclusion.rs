@@ -31,6 +31,9 @@ const FROZEN_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a source that still serves them waits.
 const SENDING_PATIENCE: Duration = Duration::from_secs(10);
 
+/// Both grow by the round trips from a pull until the source hears of the commit.
+const COMMIT_TRIPS: u32 = 6;
+
 /// Rows that one step deletes.
 const CLEARED_ROWS: u32 = 2_000;
 
@@ -84,7 +87,7 @@ impl Mover<'_> {
             group.outbound.set_frozen(it.shards);
             patience = FROZEN_PATIENCE;
         }
-        if group.outbound.progress(id, 0) < patience {
+        if group.outbound.progress(id, 0) < patience + COMMIT_TRIPS * self.cluster.round_trip() {
             return Ok(false);
         }
         // In time to renew the refusal, although the meta group may have no majority.

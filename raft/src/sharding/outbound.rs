@@ -12,11 +12,16 @@ use tokio::time::Instant;
 use api::codec::Reader;
 use api::{Answer, Epoch, Header, MoveId, Rejection, ShardSet};
 
+use super::target::PART_TRIPS;
+
 /// A refusal ends by itself, so that a node that leads again does not go by an old one.
 pub(super) const FROZEN_FOR: Duration = Duration::from_secs(1);
 
-/// Writers that outrun a copy are refused for so long, and then served for so long.
-const THROTTLE: (Duration, Duration) = (Duration::from_millis(40), Duration::from_millis(10));
+/// Writers that outrun a copy are served for so long plus a round trip, which a batch takes.
+const SERVED_FOR: Duration = Duration::from_millis(10);
+
+/// And then refused for so many times as long.
+const REFUSED_TIMES: u32 = 4;
 
 /// For so long after each pull that asks for it, which is longer than a slow target takes.
 const THROTTLED_FOR: Duration = Duration::from_secs(2);
@@ -25,8 +30,8 @@ const THROTTLED_FOR: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct Outbound {
     refused: Mutex<Option<(ShardSet, Instant)>>,
-    /// Until when the refusal is repeated.
-    throttled: Mutex<Option<Instant>>,
+    /// Until when the refusal is repeated, and for how long writers are served in between.
+    throttled: Mutex<Option<(Instant, Duration)>>,
     /// The move, the parts that its target has, and since when.
     progress: Mutex<Option<(MoveId, u64, Instant)>>,
 }
@@ -41,9 +46,10 @@ impl Outbound {
     }
 
     /// Slows the writers of these shards down, for as long as it is called.
-    pub(super) fn throttle(&self, shards: ShardSet) {
+    pub(super) fn throttle(&self, shards: ShardSet, round_trip: Duration) {
         self.refused.lock().get_or_insert((shards, Instant::now())).0 = shards;
-        *self.throttled.lock() = Some(Instant::now() + THROTTLED_FOR);
+        let end = Instant::now() + THROTTLED_FOR + PART_TRIPS * round_trip;
+        *self.throttled.lock() = Some((end, SERVED_FOR + round_trip));
     }
 
     /// Notes that the target has at least so many parts. Returns for how long it has had no more.
@@ -74,8 +80,9 @@ impl Outbound {
         if now < *until {
             return Some(*shards);
         }
-        if now >= *until + THROTTLE.1 && self.throttled.lock().is_some_and(|end| now < end) {
-            *until = now + THROTTLE.0;
+        let (end, served) = (*self.throttled.lock())?;
+        if now >= *until + served && now < end {
+            *until = now + REFUSED_TIMES * served;
         }
         None
     }

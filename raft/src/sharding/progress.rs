@@ -22,7 +22,7 @@ use crate::placement::health::Health;
 use crate::request::access::Access;
 use crate::request::router::Router;
 
-/// How long a group may take to tell its sizes.
+/// How long a group may take to tell its sizes, plus the round trips of connecting and asking.
 const SIZES_PATIENCE: Duration = Duration::from_secs(2);
 
 /// After so many aborts in a row, their cause is taken to last.
@@ -73,7 +73,7 @@ impl Router {
         }
         let permit = self.node.scans.try_acquire();
         let _permit = permit.map_err(|_| Refusal::Busy { group: GroupId::META })?;
-        let patience = SIZES_PATIENCE.min(call.timeout / 2);
+        let patience = (SIZES_PATIENCE + 3 * cluster.round_trip()).min(call.timeout / 2);
         let ask = |gid| async move {
             Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
         };

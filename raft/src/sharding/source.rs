@@ -26,7 +26,7 @@ use crate::transport::peers::MESSAGE_BYTES_MAX;
 /// The size of a part. Clients of the target wait while one is applied.
 const PART_BYTES: usize = 256 << 10;
 
-/// How long the source may take to hear of a move that its target knows.
+/// How long the source may take to hear of a move that its target knows, plus a round trip.
 const NEWS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What the target asks for.
@@ -73,7 +73,7 @@ impl Pull {
     /// `None`: the move is decided, or the group does not serve its shards yet.
     async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Refusal> {
         let (id, cluster) = (self.id, node.switchboard.cluster().ok_or(Refusal::Stopping)?);
-        let meta = cluster.meta_from(id.0, NEWS_PATIENCE).await?;
+        let meta = cluster.meta_from(id.0, NEWS_PATIENCE + cluster.round_trip()).await?;
         let found = meta.sharding.undecided().find(|(its, it)| *its == id && it.from == group.gid);
         let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
         group.outbound.progress(id, self.cursor.parts);
@@ -89,7 +89,7 @@ impl Pull {
                     group.outbound.set_frozen(shards);
                 }
             }
-            Mode::Throttle => group.outbound.throttle(shards),
+            Mode::Throttle => group.outbound.throttle(shards, cluster.round_trip()),
             Mode::Freeze | Mode::Serve => {}
         }
         // What is applied and not visible would have to be copied while the shards are frozen.

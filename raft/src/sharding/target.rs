@@ -22,6 +22,10 @@ use super::{Mover, Pause, REST_PERCENT, is_taken, lifecycle};
 use crate::node::duty;
 use crate::placement::OWN_CALL;
 
+/// The round trips of one part: the pull, and the entry that imports it. The limits below are
+/// for a local network, and grow by the round trips of the parts that they must leave time for.
+pub(super) const PART_TRIPS: u32 = 2;
+
 /// How long the source may give no part: several elections.
 const SOURCE_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -94,9 +98,10 @@ impl Mover<'_> {
         let (mut closest, mut closest_at, mut meta_at) =
             (u64::MAX, Instant::now(), None::<Instant>);
         loop {
-            let begun = Instant::now();
+            let (begun, travel) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
+            let source_timeout = SOURCE_PATIENCE + 3 * travel;
             let Ok(Export { part, behind }) =
-                timeout(SOURCE_PATIENCE, self.pull(source, &pull)).await
+                timeout(source_timeout, self.pull(source, &pull)).await
             else {
                 return Ok(Copied::Failed(format!("group {source} did not answer")));
             };
@@ -111,14 +116,14 @@ impl Mover<'_> {
             match behind {
                 _ if pull.mode == Mode::Freeze => {}
                 // One pass over the remembered requests takes far less.
-                None if closest_at.elapsed() < SOURCE_PATIENCE => {
+                None if closest_at.elapsed() < SOURCE_PATIENCE + 20 * travel => {
                     duty::rest(begun, REST_PERCENT).await
                 }
                 Some(0)
-                    if begun.elapsed() > QUICK
+                    if begun.elapsed() > QUICK + travel
                         && closest_at.elapsed() < QUICK_PATIENCE
                         && meta_at.is_some() => {}
-                Some(0) if meta_at.is_some_and(|at| at.elapsed() < SOURCE_PATIENCE) => {
+                Some(0) if meta_at.is_some_and(|at| at.elapsed() < source_timeout) => {
                     pull.mode = Mode::Freeze;
                     *pause.lock() = Some((pull.id, Instant::now()));
                 }
@@ -128,10 +133,12 @@ impl Mover<'_> {
                     self.router.catch_up_with_meta(self.cluster, OWN_CALL).await?;
                     meta_at = Some(Instant::now());
                 }
-                _ if closest_at.elapsed() > OUTRUN_AFTER => {
+                _ if closest_at.elapsed() > OUTRUN_AFTER + 200 * travel => {
                     return Ok(Copied::Failed("writers outran the copy".to_owned()));
                 }
-                _ if closest_at.elapsed() > THROTTLE_AFTER => pull.mode = Mode::Throttle,
+                _ if closest_at.elapsed() > THROTTLE_AFTER + 2 * travel => {
+                    pull.mode = Mode::Throttle
+                }
                 _ => {}
             }
         }

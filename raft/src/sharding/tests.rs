@@ -349,11 +349,25 @@ async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time(
     assert_eq!(proposed(), 1);
     let mut served = 0;
     for _ in 0..500 {
-        outbound.throttle(ShardSet::ALL);
+        outbound.throttle(ShardSet::ALL, Duration::ZERO);
         served += proposed();
         advance(Duration::from_millis(1)).await;
     }
     assert_eq!(served, 110, "100 ms, and the batch that begins each of ten refusals");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttle_slows_down_writers_whose_batches_take_a_round_trip() {
+    let (outbound, round_trip) = (Outbound::default(), Duration::from_millis(150));
+    let mut served = 0;
+    for _ in 0..100 {
+        outbound.throttle(ShardSet::ALL, round_trip);
+        let mut batch = vec![command(0)];
+        outbound.filter(&mut batch);
+        served += batch.len();
+        advance(round_trip).await;
+    }
+    assert!((20..40).contains(&served), "{served} of 100 batches were served");
 }
 
 #[tokio::test(start_paused = true)]

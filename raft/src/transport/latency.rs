@@ -9,6 +9,17 @@ use std::time::Duration;
 /// How many hellos count. There is one per second, so a change shows within as many seconds.
 const WINDOW: usize = 5;
 
+/// Every fixed timeout has room for round trips below this.
+const NEGLIGIBLE: Duration = Duration::from_millis(5);
+
+/// The longest supported round trip. It bounds what an overloaded peer can add to timeouts.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+
+/// What timeouts allow for each round trip, where `measured` is the estimate.
+pub(super) fn allowance(measured: Duration) -> Duration {
+    if measured < NEGLIGIBLE { Duration::ZERO } else { measured.min(ROUND_TRIP_MAX) }
+}
+
 /// How far away a peer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
@@ -58,6 +69,12 @@ mod tests {
             let measured = Latency::of_hello(10_000, Duration::from_millis(150), peer_ms);
             assert_eq!(measured, sample(150, offset_ms));
         }
+    }
+
+    #[test]
+    fn timeouts_ignore_a_local_network_and_have_a_bound() {
+        let allowed = [1, 150, 900].map(|ms| allowance(Duration::from_millis(ms)).as_millis());
+        assert_eq!(allowed, [0, 150, 500]);
     }
 
     #[test]

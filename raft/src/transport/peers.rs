@@ -19,7 +19,7 @@ use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
 
 use crate::request::upgrade::Upgrade;
 use crate::transport::contact::Contact;
-use crate::transport::{BoxStream, Transport, is_refusal};
+use crate::transport::{BoxStream, Transport, is_refusal, latency};
 
 /// The largest message a node takes from a peer: a full append message whose
 /// last entry is as large as one may be.
@@ -97,6 +97,11 @@ impl Peer {
         self.dialer.addresses.lock().registered = Some(address.to_owned());
     }
 
+    /// What a timeout must allow for each round trip to it; zero on a local network.
+    pub(crate) fn round_trip(&self) -> Duration {
+        latency::allowance(self.contact.latency().map_or(Duration::ZERO, |it| it.round_trip))
+    }
+
     /// A connection that it had made to this node has ended.
     pub(crate) fn note_hung_up(&self) {
         self.hung_up.notify_one();
@@ -171,8 +176,19 @@ pub struct Peers {
     me: String,
     known: Mutex<BTreeMap<String, Arc<Peer>>>,
     seeds: Mutex<BTreeMap<String, String>>,
+    /// Written after each round of hellos, so that requests need not visit every peer.
+    longest: Mutex<RoundTrips>,
     /// Whether one of them runs an older release.
     pub(crate) upgrade: Arc<Upgrade>,
+}
+
+/// The longest round trips, as timeouts must allow for them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RoundTrips {
+    /// From this node to a reachable peer.
+    pub(crate) own: Duration,
+    /// The same from any reachable node: a leader's followers may be far from it and near here.
+    pub(crate) cluster: Duration,
 }
 
 impl Peers {
@@ -180,8 +196,8 @@ impl Peers {
     #[must_use]
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
         let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
-        let peers =
-            Self { transport, me, known: Mutex::default(), seeds: Mutex::default(), upgrade };
+        let (known, longest) = (Mutex::default(), Mutex::default());
+        let peers = Self { transport, me, known, seeds: Mutex::default(), longest, upgrade };
         peers.set_seeds(seeds);
         peers
     }
@@ -196,6 +212,23 @@ impl Peers {
             self.register(name).dialer.addresses.lock().configured = Some(address.clone());
         }
         *self.seeds.lock() = seeds;
+    }
+
+    /// The longest round trips as of the last round of hellos.
+    pub(crate) fn round_trips(&self) -> RoundTrips {
+        *self.longest.lock()
+    }
+
+    /// Updates them from the peers that were just greeted.
+    pub(crate) fn update_round_trips(&self, greeted: &[Arc<Peer>]) {
+        let mut longest = RoundTrips::default();
+        for peer in greeted {
+            let Some(hello) = peer.contact.answer() else { continue };
+            let reported = latency::allowance(Duration::from_millis(hello.round_trip_ms.into()));
+            longest.own = longest.own.max(peer.round_trip());
+            longest.cluster = longest.cluster.max(longest.own).max(reported);
+        }
+        *self.longest.lock() = longest;
     }
 
     /// This node's name.

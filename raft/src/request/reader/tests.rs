@@ -28,6 +28,10 @@ impl Confirm for Leader {
             Ok(in_round(round))
         })
     }
+
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 fn in_round(index: u64) -> ReadIndex {
