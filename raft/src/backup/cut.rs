@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use api::backup::{BackupId, Cut, Spool};
-use api::limits::SHARDS;
+use api::limits::{BACKUP_HOLD_MAX, SHARDS};
 use api::service::{Call, Failure};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
@@ -28,13 +28,41 @@ use api::{GroupId, NodeId, ShardSet};
 
 use super::{client, leader, spool, unavailable};
 use crate::membership::view::Cluster;
+use crate::node::Node;
 use crate::request::router::Router;
 
-/// Between two attempts, so that writes are held back for a small part of the time.
-const PAUSE: Duration = Duration::from_millis(300);
+/// The round trips for which a leader may have to hold its proposals: two until all leaders hold,
+/// up to seven to read the meta group behind other rounds, and three to confirm. Six are usual.
+const HOLD_TRIPS: u32 = 12;
 
-/// How long a node may take for a step, or for frames.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The time limits of a cut, which grow with the distance between nodes.
+pub(super) struct Timeouts {
+    /// How long a leader waits for the proposals in flight.
+    pub(super) drain: Duration,
+    /// How long it then holds the next ones back, unless it is asked to confirm sooner.
+    pub(super) hold: Duration,
+    /// How long a step waits for the group, and a view for its next step.
+    pub(super) step: Duration,
+    /// How long a node may take for a step, or for frames.
+    response: Duration,
+    /// Between two attempts, so that writes get through.
+    pause: Duration,
+}
+
+impl Timeouts {
+    pub(super) fn of(node: &Node) -> Self {
+        let (round_trip, ms) = (node.peers.round_trips().cluster, Duration::from_millis);
+        // A view also waits while the others confirm, and for the request to copy it.
+        let step = ms(2_000) + (HOLD_TRIPS + 2) * round_trip;
+        Self {
+            drain: ms(200) + 2 * round_trip,
+            hold: BACKUP_HOLD_MAX + HOLD_TRIPS * round_trip,
+            step,
+            response: step + ms(1_000),
+            pause: ms(300) + 2 * round_trip,
+        }
+    }
+}
 
 /// One attempt.
 struct Attempt<'a> {
@@ -65,7 +93,8 @@ impl Router {
                 Ok(Err(last)) => failure = last,
                 Err(_) => break,
             }
-            sleep(PAUSE.min(deadline.saturating_duration_since(Instant::now()))).await;
+            let pause = Timeouts::of(&self.node).pause;
+            sleep(pause.min(deadline.saturating_duration_since(Instant::now()))).await;
         }
         Err(failure)
     }
@@ -84,7 +113,8 @@ impl Router {
         attempt.all(Step::CatchUp, bare).await?;
         let read = async {
             attempt.all(Step::Hold, bare).await?;
-            self.catch_up_with_meta(cluster, Call::within(ANSWER_MAX)).await?;
+            let call = Call::within(Timeouts::of(&self.node).response);
+            self.catch_up_with_meta(cluster, call).await?;
             Ok::<_, Failure>(cluster.meta()?)
         };
         let read = read.await;
@@ -126,7 +156,7 @@ impl Router {
             let mut client = client(&cluster, node, |peer| &peer.bulk)?;
             Ok(client.fetch(request).await?.into_inner().frames)
         };
-        in_time(fetch).await.map_err(|status| Failure::BackupFailed {
+        in_time(&self.node, fetch).await.map_err(|status| Failure::BackupFailed {
             why: format!("group {group} on {}: {}", cluster.name(node), status.message()),
             retryable: status.code() != Code::NotFound,
         })
@@ -151,15 +181,19 @@ impl Attempt<'_> {
                 }
                 client(cluster, leader, |peer| &peer.read)?.cut(request).await.map(drop)
             };
-            async move { in_time(taken).await.map_err(|status| of_group(gid, &status)) }
+            async move { in_time(&router.node, taken).await.map_err(|status| of_group(gid, &status)) }
         };
         let steps = Vec::from_iter(leaders.iter().map(take));
         join_all(steps).await.into_iter().collect()
     }
 }
 
-async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    timeout(ANSWER_MAX, call).await.unwrap_or_else(|_| Err(unavailable("it did not answer")))
+async fn in_time<T>(
+    node: &Node,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let limit = Timeouts::of(node).response;
+    timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("it did not answer")))
 }
 
 fn of_group(gid: GroupId, status: &Status) -> Failure {
