@@ -49,7 +49,7 @@ fn begin(stand: &mut Stand<'_>, planned: &Planned) {
         Fault::Hold(one, others) => stand.links(&[*one], others, |sim, a, b| sim.hold(a, b)),
         Fault::CutOff(n) => stand.client_links(*n, |sim, a, b| sim.partition(a, b)),
         Fault::Loss(rate) => stand.sim.set_fail_rate(*rate),
-        Fault::Delay(most) => stand.sim.set_max_message_latency(*most),
+        Fault::Delay(most) => stand.set_delay(Some(*most)),
         Fault::SlowDisk(n, sync) => stand.with(*n, |node| node.disk.set_sync(*sync)),
         Fault::BrokenLog(n, batch, failure) => {
             stand.with(*n, |node| node.disk.break_log_at(*batch, *failure));
@@ -91,7 +91,7 @@ fn end(stand: &mut Stand<'_>, fault: &Fault) -> bool {
         Fault::Hold(one, others) => stand.links(&[*one], others, |sim, a, b| sim.release(a, b)),
         Fault::CutOff(n) => stand.client_links(*n, |sim, a, b| sim.repair(a, b)),
         Fault::Loss(_) => stand.sim.set_fail_rate(0.0),
-        Fault::Delay(_) => stand.sim.set_max_message_latency(stand.plan.latency.1),
+        Fault::Delay(_) => stand.set_delay(None),
         Fault::SlowDisk(n, _) => {
             let sync = stand.plan.syncs.get(*n).copied().unwrap_or_default();
             stand.with(*n, |node| node.disk.set_sync(sync));

@@ -7,6 +7,7 @@
 //! TLS there is a small door ([`door`]).
 //!
 //! * [`plan`] turns a seed into everything that is chosen; [`faults`] into what breaks.
+//!   [`distance`] puts nodes far apart.
 //! * [`run`] carries a plan out on a [`stand`]; [`breaking`] breaks it; [`client`] keeps
 //!   it busy; [`watch`] looks at every tick, [`replicas`] at what is left in the end.
 //! * [`changes`] of nodes, groups and pins happen meanwhile, by [`order`]s; in the end the
@@ -21,6 +22,7 @@ pub mod changes;
 pub mod clerk;
 pub mod client;
 pub mod disk;
+pub mod distance;
 pub mod door;
 pub mod faults;
 pub mod many;

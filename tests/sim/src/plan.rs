@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::changes::{self, Change};
 use crate::client::Load;
+use crate::distance::{DEFAULTS_UP_TO, Distance};
 use crate::faults::{self, Planned};
 use crate::node::{MAP_BYTES, Settings};
 
@@ -18,6 +19,10 @@ pub const NODES: usize = 5;
 const CHANGING_EVERY: u64 = 4;
 /// The groups change in those that are multiples of this.
 const RESHARDING_EVERY: u64 = 3;
+/// Nodes are distant in those that are one more than a multiple of this,
+const DISTANT_EVERY: u64 = 5;
+/// but not in the first seeds, which must catch the injected bugs and need many requests for that.
+const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
@@ -42,6 +47,8 @@ pub struct Plan {
     pub clients: usize,
     /// How long messages take, least and most.
     pub latency: (Duration, Duration),
+    /// Which nodes are far from the others instead.
+    pub distance: Distance,
     /// How long each node's log takes to sync; there are as many nodes.
     pub syncs: Vec<Duration>,
     /// How many of them found the cluster; the others start when they are added.
@@ -99,6 +106,7 @@ impl Plan {
             load,
             clients: dice.random_range(3..=8),
             latency: (least, least + ms(dice.random_range(1..=10))),
+            distance: Distance::NONE,
             syncs: (0..NODES).map(|_| ms(dice.random_range(0..=8))).collect(),
             faults: faults::plan(&mut dice, NODES, FOUNDING.min(run)..run),
             skews_ms: faults::skews(&mut dice, NODES, 2),
@@ -110,7 +118,21 @@ impl Plan {
         if seed.is_multiple_of(RESHARDING_EVERY) && run > FOUNDING {
             plan.changes.extend(changes::plan_groups(&mut dice, FOUNDING..run));
         }
+        if seed > NEAR_UP_TO && seed % DISTANT_EVERY == 1 {
+            plan.add_distance(&mut dice);
+        }
         plan
+    }
+
+    /// One node, two or all are distant, with the default timers.
+    fn add_distance(&mut self, dice: &mut SmallRng) {
+        let nodes = if dice.random() { self.syncs.len() } else { dice.random_range(1..=2) };
+        let round_trip = DEFAULTS_UP_TO * dice.random_range(1..=5) / 5;
+        self.distance = Distance { nodes, round_trip };
+        self.settings.timers = self.distance.timers();
+        self.load.timeout += 4 * round_trip;
+        // Each client waits for its last response.
+        self.ops_min = OPS_MIN / 5;
     }
 
     /// Three replicas, a sixth node, and nodes that go.

@@ -22,6 +22,8 @@ use crate::{replicas, rest};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
+/// The round trips that changes may take on top of that: some forty moves, one after the other.
+const CHANGING_TRIPS: u32 = 800;
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 20;
 /// How long the last reads may take.
@@ -103,7 +105,7 @@ fn come_to_rest(stand: &mut Stand<'_>) {
 
 /// Steps until `check` misses nothing; too late is a violation.
 pub fn poll(stand: &mut Stand<'_>, mut check: impl FnMut(&mut Stand<'_>) -> Result<(), String>) {
-    let deadline = stand.sim.elapsed() + HEALING;
+    let deadline = stand.sim.elapsed() + HEALING + CHANGING_TRIPS * stand.plan.distance.round_trip;
     while check(stand).is_err_and(|missing| !is_over(stand, deadline, &missing)) {
         stand.step();
         while !stand.is_time_to_poll() && !stand.ended {

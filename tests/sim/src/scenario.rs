@@ -13,6 +13,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::client::Load;
+use crate::distance::Distance;
 use crate::node::Settings;
 use crate::plan::Plan;
 use crate::run::{self, Ran};
@@ -43,6 +44,8 @@ pub struct Scenario {
     pub snapshots: bool,
     /// How many machines its nodes are on.
     pub machines: usize,
+    /// Which of them are far from the others.
+    pub distance: Distance,
     /// Whether it begins with empty nodes.
     pub unfounded: bool,
     /// What happens, and what must hold.
@@ -76,6 +79,7 @@ impl Scenario {
             groups: 1,
             snapshots: false,
             machines: 1,
+            distance: Distance::NONE,
             unfounded: false,
             play,
         }
@@ -123,6 +127,12 @@ impl Scenario {
         Self { machines, ..self }
     }
 
+    /// One whose first `nodes` are a round trip away from all others.
+    #[must_use]
+    pub const fn with_distance(self, nodes: usize, round_trip: Duration) -> Self {
+        Self { distance: Distance { nodes, round_trip }, ..self }
+    }
+
     /// One that begins before the cluster is founded and has served a write.
     #[must_use]
     pub const fn unfounded(self) -> Self {
@@ -157,10 +167,11 @@ impl Scenario {
         let mut dice = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let snapshot_log_bytes = if self.snapshots { SNAPSHOT_LOG_BYTES } else { 1 << 40 };
+        let local = Timers { heartbeat: ms(100), election_min: ms(300), election_max: ms(600) };
         let settings = Settings {
             groups: self.groups,
             cluster: cluster::Settings { replicas: Some(self.replicas), replace_after_ms: None },
-            timers: Timers { heartbeat: ms(100), election_min: ms(300), election_max: ms(600) },
+            timers: if self.distance == Distance::NONE { local } else { self.distance.timers() },
             snapshot_log_bytes,
             // Logs stay as short as that, however large the state is.
             snapshot_log_bytes_max: snapshot_log_bytes * u64::from(self.groups + 1),
@@ -169,7 +180,8 @@ impl Scenario {
             disk_floor_bytes: 0,
         };
         // What clerks ask, scenarios say.
-        let load = Load { keys: 1, key_requests: 1, pause: Duration::ZERO, timeout: TURN };
+        let timeout = TURN + 4 * self.distance.round_trip;
+        let load = Load { keys: 1, key_requests: 1, pause: Duration::ZERO, timeout };
         let least = Duration::from_micros(dice.random_range(50..=500));
         Plan {
             seed,
@@ -178,6 +190,7 @@ impl Scenario {
             load,
             clients: 0,
             latency: (least, least + ms(dice.random_range(1..=3))),
+            distance: self.distance,
             syncs: (0..self.nodes + self.joiners).map(|_| ms(dice.random_range(0..=4))).collect(),
             founders: self.nodes,
             machines: self.machines,

@@ -10,6 +10,7 @@ pub mod clocks;
 pub mod collections;
 pub mod crashes;
 pub mod disks;
+pub mod distances;
 pub mod elections;
 pub mod groups;
 pub mod joins;
@@ -28,7 +29,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All of them, by what they are about.
-pub static ALL: [&[Scenario]; 21] = [
+pub static ALL: [&[Scenario]; 22] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -50,4 +51,5 @@ pub static ALL: [&[Scenario]; 21] = [
     &moves::ALL,
     &reshuffles::ALL,
     &strikes::ALL,
+    &distances::ALL,
 ];

@@ -95,7 +95,7 @@ impl<'a> Stand<'a> {
             let client = Client::new(Arc::clone(&stage), dice.random());
             sim.client(client_name(n), client.run());
         }
-        Self {
+        let stand = Self {
             plan,
             data: data.display().to_string(),
             sim,
@@ -107,6 +107,21 @@ impl<'a> Stand<'a> {
             watch: Watch::default(),
             down: BTreeMap::new(),
             absent: (plan.founders..plan.syncs.len()).collect(),
+        };
+        stand.distant_links(|sim, a, b| sim.set_link_latency(a, b, plan.distance.round_trip / 2));
+        stand
+    }
+
+    /// Messages take up to this much longer than the distance asks for; `None`: as planned.
+    pub fn set_delay(&self, most: Option<Duration>) {
+        self.sim.set_max_message_latency(most.unwrap_or(self.plan.latency.1));
+        let far = self.plan.distance.round_trip / 2 + most.unwrap_or_default();
+        self.distant_links(|sim, a, b| sim.set_link_max_message_latency(a, b, far));
+    }
+
+    fn distant_links(&self, change: impl Fn(&Sim<'a>, &str, &str)) {
+        for far in 0..self.plan.distance.nodes {
+            self.links(&[far], &Vec::from_iter(far + 1..self.nodes.len()), &change);
         }
     }
 

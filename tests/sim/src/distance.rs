@@ -1,0 +1,31 @@
+//! Distance: constant latency between some or all nodes, for a whole run.
+
+use std::time::Duration;
+
+use raft::Timers;
+
+/// The longest round trip that the default settings are for.
+pub const DEFAULTS_UP_TO: Duration = Duration::from_millis(150);
+
+/// Which nodes are far from all others, and how far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Distance {
+    /// Nodes with a lower number are distant.
+    pub nodes: usize,
+    /// The round trip between a distant node and any other.
+    pub round_trip: Duration,
+}
+
+impl Distance {
+    /// All nodes are near each other.
+    pub const NONE: Self = Self { nodes: 0, round_trip: Duration::ZERO };
+
+    /// The settings that the manual gives for it.
+    #[must_use]
+    pub fn timers(self) -> Timers {
+        let ms = Duration::from_millis;
+        let election_min =
+            if self.round_trip <= DEFAULTS_UP_TO { ms(400) } else { 3 * self.round_trip };
+        Timers { heartbeat: ms(100), election_min, election_max: 2 * election_min }
+    }
+}

@@ -1,0 +1,171 @@
+//! Distances: a cluster with long round trips keeps its leaders, serves, and pauses no longer than
+//! the manual says.
+
+use std::time::Duration;
+
+use api::service::{Call, Service};
+use api::{Condition, GroupId};
+
+use crate::distance::DEFAULTS_UP_TO;
+use crate::door::COLLECTION;
+use crate::scenario::Scenario;
+use crate::scenarios::moves::WAIT_MAX;
+use crate::scene::calls::{PATIENT, put};
+use crate::scene::group::GROUP;
+use crate::scene::moves::{At, moving_row, moving_rows};
+use crate::scene::writing::COMMIT_MAX;
+use crate::scene::{Held, Scene, ensure, same};
+
+/// Clusters with distant nodes.
+pub const ALL: [Scenario; 9] = [
+    Scenario::pair("distant_idle", idle).with_distance(3, DEFAULTS_UP_TO),
+    Scenario::pair("distant_leader_idle", idle).with_distance(1, DEFAULTS_UP_TO),
+    Scenario::new("distant_failover", 5, failover).with_distance(5, DEFAULTS_UP_TO),
+    Scenario::pair("distant_move", move_shard).with_distance(3, DEFAULTS_UP_TO),
+    Scenario::pair("distant_writers_outrun", writers_outrun).with_distance(3, DEFAULTS_UP_TO),
+    Scenario::new("distant_wipe", 3, |scene| scene.under_load(wipe))
+        .with_snapshots()
+        .with_distance(3, DEFAULTS_UP_TO),
+    Scenario::pair("distant_backup", backup).with_distance(3, DEFAULTS_UP_TO),
+    Scenario::pair("distant_leader_backup", backup).with_distance(1, DEFAULTS_UP_TO),
+    Scenario::pair("very_distant", very_distant).with_distance(3, Duration::from_millis(400)),
+];
+
+/// Long enough for several leases to expire.
+const IDLE_FOR: Duration = Duration::from_secs(6);
+
+/// The round trips that a request at a follower may take, behind others, if nothing pauses.
+const REQUEST_TRIPS: u32 = 4;
+
+/// What a pause that is short on a local network may take with so many round trips.
+fn limit(scene: &Scene<'_, '_>, trips: u32) -> Duration {
+    WAIT_MAX + trips * scene.stand.plan.distance.round_trip
+}
+
+/// Idle groups keep their leaders, and every node measures its distance and a wrong clock.
+fn idle(scene: &mut Scene<'_, '_>) -> Held {
+    const SKEW_MS: i64 = -3_000;
+    let groups = [GroupId::META, GroupId(1), GroupId(2)];
+    scene.seat(&[(GroupId::META, 0), (GroupId(1), 0), (GroupId(2), 1)])?;
+    scene.stand.node(0).set_skew_ms(SKEW_MS);
+    let leaders = |scene: &Scene<'_, '_>| {
+        groups.map(|gid| {
+            Some(*scene.stand.node(scene.newest_leader(gid)?).replica(gid)?.leadership.borrow())
+        })
+    };
+    let before = leaders(scene);
+    scene.pass(IDLE_FOR)?;
+    same("the leaders", leaders(scene), before)?;
+    let cluster = scene.stand.node(1).running().and_then(|node| node.cluster().ok());
+    let measured = cluster.zip(scene.id(0)).and_then(|(cluster, id)| cluster.latency(id));
+    let measured = measured.ok_or("node 0 was not measured")?;
+    let error = measured.round_trip.abs_diff(scene.stand.plan.distance.round_trip);
+    let is_right = error.as_millis() < 10 && measured.clock_offset_ms.abs_diff(SKEW_MS) < 10;
+    ensure(is_right, || format!("node 0 was measured as {measured:?}"))?;
+    scene.stand.node(0).set_skew_ms(0);
+    (0..scene.size()).try_for_each(|n| scene.serves(n))
+}
+
+/// A crashed leader is replaced in one election, without waiting for its lease.
+fn failover(scene: &mut Scene<'_, '_>) -> Held {
+    for _ in 0..2 {
+        let old = scene.leader_of(GROUP)?;
+        let term = scene.term(old);
+        scene.crash(old);
+        let has_leader = |scene: &Scene<'_, '_>| scene.newest_leader(GROUP).is_some();
+        let took = scene.until(limit(scene, 4), "another node leads", has_leader)?;
+        tracing::info!(?took, "the failover");
+        scene.agree_all()?;
+        let new = scene.leader_of(GROUP)?;
+        same("the term", scene.term(new), term + 1)?;
+    }
+    Ok(())
+}
+
+/// A busy shard of several parts moves, and no request fails.
+fn move_shard(scene: &mut Scene<'_, '_>) -> Held {
+    scene.fill(COLLECTION, &moving_rows(COLLECTION, "big", 40), 16 << 10)?;
+    let trip = scene.next_trip()?;
+    let staying = scene.probe(0, scene.staying_row(trip.from)?);
+    let moving = scene.probe(0, moving_row());
+    scene.move_to(trip.to)?;
+    let staying = staying.end(scene, limit(scene, REQUEST_TRIPS))?;
+    let moving = moving.end(scene, limit(scene, REQUEST_TRIPS + 6))?;
+    tracing::info!(?staying, ?moving, "the longest waits");
+    Ok(())
+}
+
+/// Writers that change more in a round trip than a part holds are slowed down until it has moved.
+fn writers_outrun(scene: &mut Scene<'_, '_>) -> Held {
+    let trip = scene.next_trip()?;
+    let mut rows = moving_rows(COLLECTION, "big", 32).into_iter().cycle();
+    let writer = scene.repeat(1, async move |it| {
+        let (row, value) = (rows.next().unwrap_or_default(), "x".repeat(160 << 10));
+        Ok(it.write(PATIENT, put(COLLECTION, &row, &value, Condition::Always)).await.map(drop)?)
+    });
+    scene.pass(Duration::from_secs(1))?;
+    scene.travel(trip, At::Activate)?;
+    writer.end(scene, COMMIT_MAX).map(drop)
+}
+
+/// A wiped leader gets a new id and its replicas back.
+fn wipe(scene: &mut Scene<'_, '_>) -> Held {
+    let wiped = scene.leader_of(GROUP)?;
+    scene.stand.wipe(wiped);
+    scene.rest()?;
+    same("its id", scene.id(wiped).map(|id| id.0), Some(4))?;
+    scene.serves(wiped)
+}
+
+/// Every node takes a cut while both groups are written to without a pause.
+fn backup(scene: &mut Scene<'_, '_>) -> Held {
+    let trip = scene.next_trip()?;
+    scene.seat(&[(GroupId::META, 2), (trip.from, 0), (trip.to, 1)])?;
+    let mut writers = Vec::new();
+    for (n, gid) in [(0, trip.from), (1, trip.to), (2, trip.from)] {
+        let write = put(COLLECTION, &scene.staying_row(gid)?, "x", Condition::Always);
+        let call = client_call(scene);
+        writers.push(
+            scene.repeat(n, async move |it| {
+                Ok(it.write(call.clone(), write.clone()).await.map(drop)?)
+            }),
+        );
+    }
+    for n in 0..scene.size() {
+        scene.pass(Duration::from_secs(1))?;
+        let call = client_call(scene);
+        let cut = scene.call(n, async move |it| it.cut(call).await)??;
+        // A spool that was read to its end no longer counts as a running backup.
+        for spool in cut.spools {
+            let (id, mut offset) = (cut.manifest.id, 0);
+            loop {
+                let frames =
+                    scene.call(n, async move |it| it.frames(id, spool, offset).await)??;
+                offset += frames.len() as u64;
+                if frames.ends_with(&api::backup::LAST_FRAME) {
+                    break;
+                }
+            }
+        }
+    }
+    for writer in writers {
+        let waited = writer.end(scene, limit(scene, REQUEST_TRIPS + 6))?;
+        tracing::info!(?waited, "the longest write");
+    }
+    Ok(())
+}
+
+/// A call with the `limits.request_timeout` that the manual gives for the distance.
+fn client_call(scene: &Scene<'_, '_>) -> Call {
+    match scene.stand.plan.distance.round_trip <= DEFAULTS_UP_TO {
+        true => PATIENT,
+        false => Call::within(api::limits::REQUEST_TIMEOUT_MAX),
+    }
+}
+
+/// The manual's settings work beyond the reach of the defaults.
+fn very_distant(scene: &mut Scene<'_, '_>) -> Held {
+    idle(scene)?;
+    backup(scene)?;
+    move_shard(scene)
+}
