@@ -51,6 +51,8 @@ pub enum Kind {
     ThinLine,
     /// Packets to a node come later.
     Delay,
+    /// All nodes are far apart, for long enough to measure it.
+    Distance,
     /// Packets to a node come in another order.
     Reorder,
     /// A leader's disk takes long to sync.
@@ -124,7 +126,7 @@ use Need::{Cgroups, Disks, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
 
 impl Kind {
     /// All, with what they are called in histories and what they need.
-    pub const ALL: [(Self, &'static str, Need); 47] = [
+    pub const ALL: [(Self, &'static str, Need); 48] = [
         (Self::KillLeader, "kill-leader", Nothing),
         (Self::KillFollower, "kill-follower", Nothing),
         (Self::KillTwo, "kill-two", Nothing),
@@ -149,6 +151,7 @@ impl Kind {
         (Self::Loss, "loss", Namespaces),
         (Self::ThinLine, "thin-line", Namespaces),
         (Self::Delay, "delay", Queue),
+        (Self::Distance, "distance", Queue),
         (Self::Reorder, "reorder", Queue),
         (Self::SlowDisk, "slow-disk", Tracer),
         (Self::BrokenDisk, "broken-disk", Tracer),

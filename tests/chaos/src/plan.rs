@@ -29,7 +29,10 @@ const OVERHEAD: Duration = Duration::from_secs(3);
 
 /// The same for a change of nodes, which moves replicas there and back.
 const CHANGE_OVERHEAD: Duration = Duration::from_secs(5);
-/// Every change of nodes is among the first so many faults, which always fit into 300 s.
+/// Added to the time of [`Kind::Distance`]: nodes take so long to measure a longer round trip.
+const MEASURING: Duration = Duration::from_secs(5);
+/// Every change of nodes and [`Kind::Distance`] are among the first so many faults, which always
+/// fit into 300 s.
 const CHANGES_WITHIN: usize = 22;
 
 /// A run that is shorter need not show outcomes besides the ordinary one.
@@ -157,6 +160,7 @@ fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
         for kind in deck(dice, kinds) {
             let mut ms = |from, to| Duration::from_millis(dice.random_range(from..to));
             let (calm, hold) = (ms(500, 3_000), ms(1_500, 5_000));
+            let hold = if kind == Kind::Distance { hold + MEASURING } else { hold };
             let overhead = if kind.is_change() { CHANGE_OVERHEAD } else { OVERHEAD };
             let Some(rest) = left.checked_sub(calm + hold + overhead) else { continue };
             let due = run - left;
@@ -174,11 +178,11 @@ fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     }
 }
 
-/// The kinds in an order of chance, with the changes of nodes early.
+/// The kinds in an order of chance, with the changes of nodes and the distance early.
 fn deck(dice: &mut SmallRng, kinds: &[Kind]) -> Vec<Kind> {
     let mut deck = kinds.to_vec();
     deck.shuffle(dice);
-    deck.sort_by_key(|kind| !kind.is_change());
+    deck.sort_by_key(|kind| !kind.is_change() && *kind != Kind::Distance);
     let (early, _) = deck.split_at_mut(CHANGES_WITHIN.min(kinds.len()));
     early.shuffle(dice);
     deck
@@ -219,6 +223,13 @@ mod tests {
             assert_eq!(kinds.len(), 5, "{seed}");
             let upsets: BTreeSet<_> = changes.iter().map(|planned| planned.beside).collect();
             assert_eq!(upsets, [Some(Kind::KillLeader), Some(Kind::PauseLeader)].into(), "{seed}");
+        }
+    }
+
+    #[test]
+    fn five_minutes_have_a_period_of_constant_latency() {
+        for seed in 0..200 {
+            assert!(plan(seed, 300).faults.iter().any(|it| it.kind == Kind::Distance), "{seed}");
         }
     }
 

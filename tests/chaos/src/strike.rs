@@ -94,6 +94,7 @@ impl Stand {
             Kind::Loss => self.lose(dice, hold).await,
             Kind::ThinLine => self.thin(dice, hold).await,
             Kind::Delay => self.delay(dice, hold).await,
+            Kind::Distance => self.distance(dice, hold).await,
             Kind::Reorder => self.reorder(dice, hold).await,
             Kind::SlowDisk => self.slow_disk(dice, hold).await,
             Kind::BrokenDisk => self.break_disk(dice).await,

@@ -159,24 +159,25 @@ impl Stand {
     /// All by the same time, about: their order stays.
     pub(super) async fn delay(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let by = Duration::from_millis(dice.random_range(20..150));
-        self.keep_back(dice, (by, by), hold).await
+        self.keep_back(&[self.one(dice)], (by, by), hold).await
+    }
+
+    /// The same at every node, for round trips of 50 to 150 ms between all of them.
+    pub(super) async fn distance(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
+        let by = Duration::from_millis(dice.random_range(25..=75));
+        self.keep_back(&Vec::from_iter(0..NODES), (by, by), hold).await
     }
 
     /// Each by a time of its own.
     pub(super) async fn reorder(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let most = Duration::from_millis(dice.random_range(10..100));
-        self.keep_back(dice, (Duration::ZERO, most), hold).await
+        self.keep_back(&[self.one(dice)], (Duration::ZERO, most), hold).await
     }
 
-    async fn keep_back(
-        &self,
-        dice: &mut SmallRng,
-        by: (Duration, Duration),
-        hold: Duration,
-    ) -> Struck {
-        let n = self.one(dice);
-        let door = self.member(n).node.client.base();
-        let mut holder = Holder::begin(&self.ground, n, by)?;
+    async fn keep_back(&self, nodes: &[usize], by: (Duration, Duration), hold: Duration) -> Struck {
+        let door = self.member(*nodes.first().ok_or("no node")?).node.client.base();
+        let holders = nodes.iter().map(|&n| Holder::begin(&self.ground, n, by));
+        let mut holders = holders.collect::<Result<Vec<_>, _>>()?;
         sleep(hold / 2).await;
         // The first packet of a connection comes that much later.
         let start = Instant::now();
@@ -184,8 +185,9 @@ impl Stand {
         let took = start.elapsed();
         sleep(hold / 2).await;
         let (least, most) = by;
-        match holder.holds() && reached.is_ok_and(|met| met.is_ok()) && took >= least {
-            true => Ok(format!("{} {least:?} to {most:?}", self.names(&[n]))),
+        let all_hold = holders.iter_mut().all(Holder::holds);
+        match all_hold && reached.is_ok_and(|met| met.is_ok()) && took >= least {
+            true => Ok(format!("{} {least:?} to {most:?}", self.names(nodes))),
             false => Err(format!("packets come in {took:?}, or nothing holds them")),
         }
     }
