@@ -21,6 +21,7 @@
 //! * [`shard`]: which shard a key is in.
 //! * [`snapshot`]: what a node answers when it is asked to take snapshots.
 //! * [`status`]: what a node knows of the cluster, as `/v1/status` shows it.
+//! * [`terminal`]: escapes text that would control a terminal.
 //! * [`throttle`]: one log line a second, however often something happens.
 //! * [`topology`]: the nodes, where each group's replicas are, and how that may change.
 //! * [`wire`]: generated peer messages and the only conversions to and from them.
@@ -52,6 +53,7 @@ pub mod service;
 pub mod shard;
 pub mod snapshot;
 pub mod status;
+pub mod terminal;
 pub mod throttle;
 pub mod topology;
 pub mod wire;

@@ -17,6 +17,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use api::exit::Exit;
+use api::terminal::{Text, escape};
 
 /// Why a command failed, and the exit code that says so.
 #[derive(Debug)]
@@ -48,5 +49,5 @@ pub fn end(result: Result<(), Failure>) -> ExitCode {
 }
 
 fn say(line: impl Display) {
-    let _closed = writeln!(io::stderr(), "{line}");
+    let _closed = writeln!(io::stderr(), "{}", escape(&line.to_string(), Text::Lines));
 }

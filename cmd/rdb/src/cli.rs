@@ -187,9 +187,13 @@ struct RebuildArgs {
 pub fn run() -> Exit {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => {
-            let _closed = error.print();
-            return if error.use_stderr() { Exit::Usage } else { Exit::Success };
+        Err(error) if error.use_stderr() => {
+            output::diagnostic(error.render());
+            return Exit::Usage;
+        }
+        Err(help) => {
+            let _closed = help.print();
+            return Exit::Success;
         }
     };
     execute(cli.verb).unwrap_or_else(|failure| {

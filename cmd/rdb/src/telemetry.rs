@@ -1,13 +1,13 @@
 //! Telemetry: where do log lines and panics go? To stderr, as text or JSON.
 
 use std::backtrace::Backtrace;
-use std::io;
 use std::panic::{self, PanicHookInfo};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt;
 
 use crate::config::{Log, LogFormat};
+use crate::output::LogWriter;
 
 /// Sends log lines to stderr from here on, and makes a panic on any thread end
 /// the process: a node that lost a task is worth less than one that restarts.
@@ -17,7 +17,7 @@ use crate::config::{Log, LogFormat};
 /// If it is called twice, or with a level that the check of the config refuses.
 pub fn start(log: &Log) {
     let filter = EnvFilter::builder().parse(&log.level).expect("the config is checked");
-    let lines = fmt().with_env_filter(filter).with_writer(io::stderr);
+    let lines = fmt().with_env_filter(filter).with_writer(|| LogWriter);
     match log.format {
         LogFormat::Text => lines.with_ansi(false).init(),
         LogFormat::Json => lines.json().flatten_event(true).init(),

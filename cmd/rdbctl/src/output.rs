@@ -1,9 +1,13 @@
 //! Output: the one place that prints. Data goes to stdout, everything else to stderr.
+//!
+//! Control characters are escaped here, except in raw data that goes to a pipe or file.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
+
+use api::terminal::{Text, escape};
 
 use crate::cli::Verbosity;
 
@@ -16,16 +20,37 @@ const CLEAR_LINE: &str = "\r\u{1b}[K";
 /// The longest progress line: a line that wraps cannot be overwritten.
 const PROGRESS_CHARS_MAX: usize = 79;
 
-/// Prints text to stdout as it stands. `Break`: nobody reads any more
+/// Stdout for data that a pipe or file must get byte for byte. A terminal gets it escaped, so
+/// each write must have whole characters.
+#[derive(Debug)]
+pub(crate) struct RawStdout;
+
+impl Write for RawStdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut stdout = io::stdout();
+        if stdout.is_terminal() {
+            stdout.write_all(escaped(String::from_utf8_lossy(bytes)).as_bytes())?;
+        } else {
+            stdout.write_all(bytes)?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush()
+    }
+}
+
+/// Prints text to stdout. `Break`: nobody reads any more
 /// (`rdbctl scan c | head`), which is the reader's choice. Any other error
 /// loses data, so the caller must report it.
 pub(crate) fn text(text: &str) -> io::Result<ControlFlow<()>> {
-    let mut stdout = io::stdout();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Ok(()) => Ok(ControlFlow::Continue(())),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
-        Err(error) => Err(error),
-    }
+    print(io::stdout(), &escaped(text))
+}
+
+/// The same for a value or file name that scripts read.
+pub(crate) fn raw(text: &str) -> io::Result<ControlFlow<()>> {
+    print(RawStdout, text)
 }
 
 /// Prints text in place of what the terminal shows; without a terminal, after an empty line.
@@ -35,18 +60,34 @@ pub(crate) fn screen(shown: &str, first: bool) -> io::Result<ControlFlow<()>> {
         (false, true) => "",
         (false, false) => "\n",
     };
-    text(&format!("{before}{shown}"))
+    print(io::stdout(), &format!("{before}{}", escaped(shown)))
 }
 
 /// Says on stderr what there is to know beside the data.
 pub(crate) fn note(line: impl Display) {
-    let _closed = writeln!(io::stderr(), "{line}");
+    prompt(format_args!("{line}\n"));
 }
 
 /// Asks on stderr, without a line's end.
 pub(crate) fn prompt(question: impl Display) {
-    let mut stderr = io::stderr();
-    let _closed = write!(stderr, "{question}").and_then(|()| stderr.flush());
+    let _closed = print(io::stderr(), &escaped(question));
+}
+
+/// Prints to stderr in place of the terminal's current line.
+fn overwrite(text: impl Display) {
+    let _closed = print(io::stderr(), &format!("{CLEAR_LINE}{}", escaped(text)));
+}
+
+fn escaped(text: impl Display) -> String {
+    escape(&text.to_string(), Text::Lines)
+}
+
+fn print(mut to: impl Write, text: &str) -> io::Result<ControlFlow<()>> {
+    match to.write_all(text.as_bytes()).and_then(|()| to.flush()) {
+        Ok(()) => Ok(ControlFlow::Continue(())),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
+        Err(error) => Err(error),
+    }
 }
 
 /// How far something is, on stderr: one line that is replaced at a terminal,
@@ -86,7 +127,7 @@ impl Progress {
         match self.mode {
             Mode::Quiet => {}
             Mode::Replace => {
-                note(format_args!("{CLEAR_LINE}{line}"));
+                overwrite(format_args!("{line}\n"));
                 self.last.clear();
             }
             Mode::Lines => note(line),
@@ -109,8 +150,7 @@ impl Progress {
         match self.mode {
             Mode::Quiet => {}
             Mode::Replace => {
-                let line: String = line.chars().take(PROGRESS_CHARS_MAX).collect();
-                prompt(format_args!("{CLEAR_LINE}{line}"));
+                overwrite(String::from_iter(escaped(line).chars().take(PROGRESS_CHARS_MAX)));
             }
             Mode::Lines => note(line),
         }
@@ -120,7 +160,7 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         if self.replaces_lines() && !self.last.is_empty() {
-            prompt(CLEAR_LINE);
+            overwrite("");
         }
     }
 }

@@ -39,6 +39,8 @@ struct Contact {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Done {
     text: String,
+    /// Whether a pipe or file must get `text` byte for byte.
+    is_raw: bool,
     note: Option<String>,
     exit: Exit,
 }
@@ -46,6 +48,13 @@ struct Done {
 impl From<String> for Done {
     fn from(text: String) -> Self {
         Self { text, ..Self::default() }
+    }
+}
+
+impl Done {
+    /// Text whose plain form is a bare value or file name.
+    fn raw_if_plain(text: String, form: Form) -> Self {
+        Self { is_raw: form == Form::Plain, ..text.into() }
     }
 }
 
@@ -58,10 +67,11 @@ pub fn run() -> Exit {
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => {
-            let _closed = error.print();
             if !error.use_stderr() {
+                let _closed = error.print();
                 return Exit::Success;
             }
+            output::prompt(error.render());
             output::note("hint: `rdbctl --help`, and --help of every verb, has examples");
             return Exit::Usage;
         }
@@ -77,7 +87,8 @@ pub fn run() -> Exit {
 }
 
 fn tell(done: Done, verbosity: Verbosity) -> Result<Exit, Failure> {
-    let _read_or_not = deliver(&done.text)?;
+    let print = if done.is_raw { output::raw } else { output::text };
+    let _read_or_not = print(&done.text).map_err(undelivered)?;
     if let Some(note) = done.note.filter(|_| verbosity != Verbosity::Quiet) {
         output::note(note);
     }

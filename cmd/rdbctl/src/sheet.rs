@@ -3,6 +3,7 @@
 //! Cells come from clients' data, so whatever would break a line or move a
 //! terminal's cursor is shown as an escape.
 
+use api::terminal::{Text, escape};
 use serde_json::Value;
 
 use crate::cli::Form;
@@ -94,15 +95,7 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
 /// The text on one line: backslashes and control characters as escapes.
 #[must_use]
 pub fn visible(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c == '\\' || c.is_control() {
-            shown.extend(c.escape_default());
-        } else {
-            shown.push(c);
-        }
-    }
-    shown
+    escape(text, Text::Field)
 }
 
 fn cut(cell: String) -> String {

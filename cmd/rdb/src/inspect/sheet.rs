@@ -1,5 +1,6 @@
 //! Sheet: rows under named columns, for people and for programs.
 
+use api::terminal::{Text, escape};
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
@@ -105,7 +106,9 @@ impl Findings {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        // Keys in descriptions of entries are escaped already, and keep their single backslashes.
+        Value::String(text) if !text.contains(char::is_control) => escape(text, Text::Lines),
+        Value::String(text) => escape(text, Text::Field),
         other => other.to_string(),
     }
 }

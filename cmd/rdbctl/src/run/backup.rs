@@ -57,7 +57,7 @@ async fn save(contact: &Contact, to: &Path) -> Result<Done, Failure> {
     let time = time_text(summary.taken_ms).replace([':', '-'], "");
     let file = if is_folder { to.join(format!("rdb-{time}.backup")) } else { to.to_owned() };
     draft.keep_as(&file).map_err(unwritten)?;
-    Ok(shown(&summary, &file, form).into())
+    Ok(Done::raw_if_plain(shown(&summary, &file, form), form))
 }
 
 async fn fetch(contact: &Contact, to: impl Write, name: &Path) -> Result<Summary, Failure> {
@@ -85,7 +85,8 @@ pub(super) fn verify(target: &Target, file: &Path) -> Result<Done, Failure> {
     let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
         failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
     })?;
-    Ok(shown(&summary, file, target.output.unwrap_or(Form::Table)).into())
+    let form = target.output.unwrap_or(Form::Table);
+    Ok(Done::raw_if_plain(shown(&summary, file, form), form))
 }
 
 fn shown(summary: &Summary, file: &Path, form: Form) -> String {

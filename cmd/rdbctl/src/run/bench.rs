@@ -47,7 +47,7 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
         return Err(read_failure(error.clone()));
     }
     let exit = if tally.failed() == 0 { Exit::Success } else { Exit::Unhealthy };
-    Ok(Done { text: report::render(bench, &ran, form), note, exit })
+    Ok(Done { note, exit, ..report::render(bench, &ran, form).into() })
 }
 
 /// Asks until the time is over, or Ctrl-C.

@@ -154,7 +154,7 @@ async fn health(contact: &Contact, args: &Health, form: Form) -> Result<Done, Fa
         return Ok(text.into());
     }
     let note = Some("hint: `rdbctl status` shows what is wrong".to_owned());
-    Ok(Done { text, note, exit: Exit::Unhealthy })
+    Ok(Done { note, exit: Exit::Unhealthy, ..text.into() })
 }
 
 async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failure> {

@@ -93,7 +93,7 @@ impl Writer {
         };
         let row = self.judge(done)?.ok_or_else(Failure::not_found)?;
         let note = row.value.is_none().then(|| "note: removed; its value is not shown".to_owned());
-        Ok(Done { note, ..rows::one(&row, form).into() })
+        Ok(Done { note, ..Done::raw_if_plain(rows::one(&row, form), form) })
     }
 }
 
@@ -112,10 +112,8 @@ async fn get(client: &Client, args: &Get, form: Form) -> Result<Done, Failure> {
             hint: "read it by the interface that wrote it".to_owned(),
         });
     };
-    if args.no_newline && form == Form::Plain {
-        return Ok(value.clone().into());
-    }
-    Ok(rows::one(&row, form).into())
+    let is_bare = args.no_newline && form == Form::Plain;
+    Ok(Done::raw_if_plain(if is_bare { value.clone() } else { rows::one(&row, form) }, form))
 }
 
 async fn scan(client: &Client, args: &Scan, form: Form) -> Result<Done, Failure> {
