@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,10 @@ use crate::rights::{Binding, Role, Switch, Token};
 /// What a restore adds to the last version of each shard: more than the old cluster can have
 /// given out after the backup.
 pub const VERSION_JUMP: u64 = 1 << 40;
+
+/// A backup that is not read for so long gives its slot to one that waits: its client may have
+/// been killed. Half of the default timeout, within which the waiting one retries.
+pub const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
 /// The frame that ends a sequence.
 pub const LAST_FRAME: [u8; 4] = [0; 4];

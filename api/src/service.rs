@@ -112,6 +112,9 @@ pub trait Service: Send + Sync + 'static {
         offset: u64,
     ) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 
+    /// Ends a backup: frees its slot and spools on the nodes that can be reached.
+    fn release(&self, id: BackupId) -> impl Future<Output = ()> + Send;
+
     /// Whether the cluster has a data group, as far as this node knows.
     fn has_groups(&self) -> bool;
 

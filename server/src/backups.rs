@@ -1,4 +1,5 @@
-//! Backups: `POST /v1/backups` takes the cut, and `GET /v1/backups/{id}` reads its spools.
+//! Backups: `POST /v1/backups` takes the cut, `GET /v1/backups/{id}` reads its spools, and
+//! `DELETE` releases them.
 //!
 //! Every answer is short and may be asked for again at any node, so that a backup passes the
 //! proxy and survives the node that began it. The client makes the file.
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use api::backup::{BackupId, Spool};
 use api::service::Service;
 use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 
 use crate::auth::{Guard, Need};
 use crate::body::RequestBody;
@@ -16,25 +18,33 @@ use crate::query::Query;
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// Takes a cut or, with an id, reads on.
+/// What a request asks for.
+enum Action {
+    Cut,
+    Read(BackupId, Spool, u64),
+    Release(BackupId),
+}
+
+/// Takes a cut or, with an id, reads or releases its spools.
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, _): (&Caller, &Parts, RequestBody),
     id: Option<String>,
 ) -> Result<Reply, Refused> {
-    let place = id.map(|id| place(&id, head)).transpose()?;
-    if place.is_none() {
-        Query::parse(head.uri.query(), &[])?;
-    }
+    let action = action(id.as_deref(), head)?;
     let door = &guard.door;
     let call = guard.authorize(door.call(caller, &head.headers)?, Need::KnownAdmin)?;
     let (service, timeout) = (Arc::clone(&door.service), call.timeout);
     let read = async move {
-        let read = match place {
-            None => service.cut(call).await.map(|cut| Reply::json(&cut)),
-            Some((id, spool, offset)) => {
+        let read = match action {
+            Action::Cut => service.cut(call).await.map(|cut| Reply::json(&cut)),
+            Action::Read(id, spool, offset) => {
                 let frames = service.frames(id, spool, offset).await;
                 frames.map(|frames| Reply::of("application/octet-stream", frames))
+            }
+            Action::Release(id) => {
+                service.release(id).await;
+                Ok(Reply::bare(StatusCode::NO_CONTENT))
             }
         };
         read.map_err(|failure| Refused::by_service(&failure, false))
@@ -43,12 +53,18 @@ pub(crate) async fn answer<S: Service>(
     reply.private().held(guard.answers(), false)
 }
 
-fn place(id: &str, head: &Parts) -> Result<(BackupId, Spool, u64), Refused> {
+fn action(id: Option<&str>, head: &Parts) -> Result<Action, Refused> {
+    let Some(id) = id else { return Query::parse(head.uri.query(), &[]).map(|_| Action::Cut) };
+    if head.method == Method::DELETE {
+        Query::parse(head.uri.query(), &[])?;
+        let invalid = |_| Refused::bad_request("give the id that POST /v1/backups returned");
+        return id.parse().map(Action::Release).map_err(invalid);
+    }
     let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
     let group = query.number("group")?.and_then(|group| group.try_into().ok());
     match (id.parse(), group, query.number("node")?) {
         (Ok(id), Some(group), Some(node)) => {
-            Ok((id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
+            Ok(Action::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
         }
         _ => Err(Refused::bad_request("give id, group and node as POST /v1/backups answered them")),
     }

@@ -9,10 +9,14 @@ pub mod restore;
 pub(crate) mod spool;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join_all;
+use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+use api::backup::BackupId;
 use api::wire::peer;
 use api::wire::peer::backup_client::BackupClient;
 use api::wire::peer::backup_server::Backup;
@@ -20,7 +24,11 @@ use api::{GroupId, NodeId};
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
+use crate::request::router::Router;
 use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer};
+
+/// How long a release waits for a node. One that misses it lets its spools expire.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Answers other nodes about backups.
 pub(crate) struct Backing(pub(crate) Arc<Node>);
@@ -44,12 +52,37 @@ impl Backup for Backing {
         Ok(Response::new(peer::Frames { frames: spool::read(&self.0, request.get_ref()).await? }))
     }
 
+    async fn release(
+        &self,
+        request: Request<peer::ReleaseRequest>,
+    ) -> Result<Response<peer::Blank>, Status> {
+        self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        spool::release(&self.0, spool::id(&request.get_ref().id)?);
+        Ok(Response::new(peer::Blank {}))
+    }
+
     async fn restore(
         &self,
         request: Request<peer::RestoreRequest>,
     ) -> Result<Response<peer::Restored>, Status> {
         let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
         restore::take_step(&self.0, &group, request.into_inner()).await.map(Response::new)
+    }
+}
+
+impl Router {
+    /// See [`Service::release`](api::service::Service::release).
+    pub(crate) async fn release_spools(&self, id: BackupId) {
+        spool::release(&self.node, id);
+        let Ok(cluster) = &self.node.cluster() else { return };
+        let release = |node| async move {
+            let route = Some(cluster.route(GroupId::META, node));
+            let request = peer::ReleaseRequest { route, id: id.0.to_vec().into() };
+            client(cluster, node, |peer| &peer.read)?.release(request).await
+        };
+        let releases = Vec::from_iter(cluster.view().peers.keys().copied().map(release));
+        // Nodes of release 0.2.0 lack this call.
+        let _best_effort = timeout(RELEASE_TIMEOUT, join_all(releases)).await;
     }
 }
 

@@ -1,8 +1,8 @@
 //! Spool: a group's share of a backup, from its view to a file without a name.
 //!
 //! An open view keeps the state from reusing pages. So it is copied at the disk's pace, not at
-//! the client's. The file goes when nobody reads it or the disk runs short: that ends the
-//! backup, and never the writes.
+//! the client's. The file goes when the client releases it, nobody reads it or the disk runs
+//! short: that ends the backup, and never the writes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use api::backup::{BackupId, LAST_FRAME, frame};
+use api::backup::{ABANDONED_AFTER, BackupId, LAST_FRAME, frame};
 use api::limits::{BACKUP_HOLD_MAX, BACKUP_IDLE_MAX, BACKUPS_MAX};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
@@ -118,10 +118,19 @@ pub(super) async fn take_step(
 fn admit(node: &Node, group: &Group) -> Result<(), Status> {
     let mut files = node.spools.files.lock();
     files.retain(|key, it| key.1 != group.gid || !it.is_read.load(Ordering::Relaxed));
-    if files.keys().filter(|key| key.1 == group.gid).count() >= BACKUPS_MAX {
-        return Err(unavailable(format!("{BACKUPS_MAX} other backups are running")));
-    }
+    let others = files.iter().filter(|(key, _)| key.1 == group.gid);
+    let others = Vec::from_iter(others.map(|(key, it)| (it.read_at.lock().elapsed(), key.0)));
     drop(files);
+    if others.len() >= BACKUPS_MAX {
+        let abandoned = others.iter().max().filter(|(idle, _)| *idle > ABANDONED_AFTER);
+        if let Some(&(_, id)) = abandoned {
+            tracing::warn!(backup = %id, why = "another one needs its slot", "ended a backup");
+            release(node, id);
+        }
+        if others.len() - usize::from(abandoned.is_some()) >= BACKUPS_MAX {
+            return Err(unavailable(format!("{BACKUPS_MAX} other backups are running")));
+        }
+    }
     let bytes = group.store.used_bytes().map_err(unavailable)?;
     let disk = disks::with_margin(node.space.figures());
     if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
@@ -129,6 +138,15 @@ fn admit(node: &Node, group: &Group) -> Result<(), Status> {
         return Err(unavailable(format!("{name} needs {bytes} bytes of disk above its reserve")));
     }
     Ok(())
+}
+
+/// Drops this node's spools of a backup, which stops their copies and frees their slots.
+pub(super) fn release(node: &Node, id: BackupId) {
+    let spools = Vec::from_iter(node.spools.files.lock().extract_if(.., |key, _| key.0 == id));
+    if !spools.is_empty() {
+        // Closing a large file takes long.
+        tokio::spawn(disk::blocking::run(move || drop(spools)));
+    }
 }
 
 /// Lets the proposals that are under way end, holds the next ones back, and takes a view.
@@ -207,11 +225,17 @@ pub(super) async fn read(node: &Node, request: &peer::FetchRequest) -> Result<By
     let (key, offset) = ((id(&request.id)?, GroupId(request.group)), request.offset);
     let spool = node.spools.files.lock().get(&key).cloned().ok_or_else(|| {
         Status::not_found(format!(
-            "its share is gone: it was not read for {BACKUP_IDLE_MAX:?}, or the node restarted \
-             or ran short of disk"
+            "its share is gone: it was released, it was not read for {BACKUP_IDLE_MAX:?} (for \
+             {ABANDONED_AFTER:?} while another backup waited), or the node restarted or ran \
+             short of disk"
         ))
     })?;
-    *spool.read_at.lock() = Instant::now();
+    // A client reads one spool at a time, and still needs the unfinished others.
+    for (other, it) in node.spools.files.lock().iter().filter(|(other, _)| other.0 == key.0) {
+        if *other == key || !it.is_read.load(Ordering::Relaxed) {
+            *it.read_at.lock() = Instant::now();
+        }
+    }
     let mut written = spool.written.clone();
     let more = written.wait_for(|it| !it.as_ref().is_ok_and(|bytes| *bytes <= offset));
     drop(timeout(READ_PATIENCE, more).await);
@@ -239,6 +263,6 @@ impl Spool {
     }
 }
 
-fn id(bytes: &[u8]) -> Result<BackupId, Status> {
+pub(super) fn id(bytes: &[u8]) -> Result<BackupId, Status> {
     BackupId::try_from(bytes).map_err(|_| Status::invalid_argument("no valid id of a backup"))
 }

@@ -207,7 +207,6 @@ async fn backups_that_nobody_reads_hold_up_no_write_and_end_with_their_node() {
     let library = cluster.library();
     let cuts = [library.cut().await.unwrap(), library.cut().await.unwrap()];
     fill(&cluster, 200);
-    cluster.shell("rdbctl backup third --timeout 2s").fails(5, "2 other backups are running");
     cluster.node(0).kill();
     cluster.node(0).start_ready(WAIT_MAX).await;
     let gone = library.frames(cuts[0].manifest.id, cuts[0].spools[0], 0).await.unwrap_err();

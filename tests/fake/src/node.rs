@@ -334,6 +334,8 @@ impl Service for Fake {
         Err(Failure::NoGroups)
     }
 
+    async fn release(&self, _: api::backup::BackupId) {}
+
     async fn frames(
         &self,
         _: api::backup::BackupId,
