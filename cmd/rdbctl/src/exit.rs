@@ -3,7 +3,7 @@
 pub use api::exit::Exit;
 
 /// The codes that this program ends with, and their meanings for `--help`.
-pub const CODES: [(Exit, &str); 11] = [
+pub const CODES: [(Exit, &str); 12] = [
     (Exit::Success, "success"),
     (Exit::Failure, "unexpected failure"),
     (Exit::Usage, "wrong command line or request"),
@@ -15,6 +15,7 @@ pub const CODES: [(Exit, &str); 11] = [
     (Exit::Unknown, "outcome unknown: the write may have taken effect, or the change goes on"),
     (Exit::Limit, "over a limit, certainly not applied"),
     (Exit::Unhealthy, "unhealthy (health, status --check, bench)"),
+    (Exit::Interrupted, "interrupted"),
 ];
 
 #[cfg(test)]
@@ -23,6 +24,6 @@ mod tests {
 
     #[test]
     fn codes_keep_their_meaning() {
-        assert_eq!(CODES.map(|(exit, _)| exit.code()), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+        assert_eq!(CODES.map(|(exit, _)| exit.code()), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 130]);
     }
 }

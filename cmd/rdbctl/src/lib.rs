@@ -5,7 +5,7 @@
 //! * [`cli`] is the command line: verbs, flags, examples.
 //! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
 //! * [`records`] reads and writes rows in files.
-//! * [`run`] makes the calls; with [`mod@bench`] it makes many.
+//! * [`run`] makes the calls; with [`mod@bench`] it makes many. `signals` ends them early.
 //! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
 //!   [`sharding`], [`change`], [`rights`] and [`settings`] turn answers into text, with sheets
 //!   ([`sheet`]) and sizes ([`size`]); [`failure`] turns errors into a message, a hint and a code
@@ -37,6 +37,7 @@ pub mod run;
 pub mod settings;
 pub mod sharding;
 pub mod sheet;
+mod signals;
 pub mod size;
 pub mod snapshot;
 pub mod status;

@@ -25,7 +25,7 @@ use crate::connect::connect;
 use crate::consent::confirm;
 use crate::exit::Exit;
 use crate::failure::{Asked, Failure};
-use crate::{dev, input, manual, output, settings};
+use crate::{dev, input, manual, output, settings, signals};
 
 /// A cluster, and how to answer.
 struct Contact {
@@ -61,6 +61,7 @@ impl Done {
 /// Reads the command line of this process and does what it says.
 #[must_use]
 pub fn run() -> Exit {
+    signals::init();
     let parsed = Cli::command()
         .try_get_matches()
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
@@ -162,7 +163,10 @@ fn block_on(work: impl Future<Output = Result<Done, Failure>>) -> Result<Done, F
         message: format!("start a runtime: {error}"),
         hint: "the system may be out of file descriptors".to_owned(),
     })?;
-    runtime.block_on(work)
+    let done = runtime.block_on(work);
+    // A blocking task may wait for a pipe that nobody reads.
+    runtime.shutdown_background();
+    done
 }
 
 /// Goes on if the user agrees to lose `name`.

@@ -1,82 +1,159 @@
 //! Backup: fetches the spools of a cut into one file, and verifies such a file.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+mod destination;
 
-use api::backup::Cut;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::path::Path;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use api::backup::{BackupId, Cut, Manifest, Spool};
+use api::limits::BACKUP_IDLE_MAX;
 use api::rights::audit::time_text;
 use backup::{Summary, Writer};
+use bytes::Bytes;
+use client::Client;
+use futures::future::join_all;
 use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::cli::{Form, Target};
-use crate::connect::usage;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::input::{self, STDIN};
 use crate::output::Progress;
-use crate::run::order::interrupt;
 use crate::run::{Contact, Done, read_failure};
-use crate::size;
+use crate::signals::interrupt;
+use crate::{input, size};
 
-/// A file under a name of its own, so that no half backup ever has the name of a whole one.
-struct Draft {
-    file: File,
-    path: PathBuf,
-    folder: PathBuf,
+/// How long to wait for a release, and after a signal for the id of the cut to release.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Well within [`api::backup::ABANDONED_AFTER`].
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Frames, and where to report whether they end their spool and how many rows are written.
+type Chunk = (Bytes, oneshot::Sender<(bool, u64)>);
+
+/// The spools of one backup, while they are read.
+struct Download<'a> {
+    client: &'a Client,
+    id: BackupId,
+    /// The unfinished ones with their offsets, the next to read first.
+    open: RefCell<VecDeque<(Spool, u64)>>,
+    written_at: Cell<Instant>,
 }
 
 pub(super) async fn take(contact: &Contact, to: &Path) -> Result<Done, Failure> {
-    tokio::select! {
-        done = save(contact, to) => done,
-        () = interrupt() => Err(failed("interrupted: there is no backup", "take another one")),
-    }
-}
-
-async fn save(contact: &Contact, to: &Path) -> Result<Done, Failure> {
-    let form = contact.form_or(Form::Table);
-    let unwritten = |error: io::Error| written(backup::Error::Io(error), to);
-    let is_stdout = to == Path::new(STDIN);
-    if is_stdout && io::stdout().is_terminal() {
-        return Err(usage("stdout is a terminal".to_owned(), "name a file, or add a pipe"));
-    }
-    let is_folder = to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/");
-    if is_stdout || !is_folder && to.exists() && !to.is_file() {
-        let stream: Box<dyn Write> = match is_stdout {
-            true => Box::new(io::stdout().lock()),
-            false => Box::new(File::options().write(true).open(to).map_err(unwritten)?),
-        };
-        let note = shown(&fetch(contact, stream, to).await?, to, form).trim_end().to_owned();
+    let (client, form) = (&contact.client, contact.form_or(Form::Table));
+    let (stream, draft) = interruptible(destination::open(to)).await?;
+    let mut cutting = pin!(async { client.cut().await.map_err(read_failure) });
+    let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
+        Ok(cut) => cut?,
+        Err(interrupted) => {
+            if let Ok(Ok(cut)) = timeout(RELEASE_TIMEOUT, cutting).await {
+                release(client, cut.manifest.id).await;
+            }
+            return Err(interrupted);
+        }
+    };
+    let id = cut.manifest.id;
+    let summary = interruptible(fetch(contact, cut, stream, to)).await;
+    release(client, id).await;
+    let summary = summary?;
+    let Some(draft) = draft else {
+        let note = shown(&summary, to, form).trim_end().to_owned();
         return Ok(Done { note: Some(note), ..Done::default() });
-    }
-    let folder = if is_folder { to } else { to.parent().unwrap_or(to) };
-    let draft = is_folder.then(|| fs::create_dir_all(to)).transpose();
-    let draft = draft.and_then(|_| Draft::in_folder(folder)).map_err(unwritten)?;
-    let summary = fetch(contact, &draft.file, to).await?;
-    let time = time_text(summary.taken_ms).replace([':', '-'], "");
-    let file = if is_folder { to.join(format!("rdb-{time}.backup")) } else { to.to_owned() };
-    draft.keep_as(&file).map_err(unwritten)?;
+    };
+    let file = interruptible(draft.keep(to, summary.taken_ms)).await?;
     Ok(Done::raw_if_plain(shown(&summary, &file, form), form))
 }
 
-async fn fetch(contact: &Contact, to: impl Write, name: &Path) -> Result<Summary, Failure> {
-    let Cut { manifest, spools } = contact.client.cut().await.map_err(read_failure)?;
-    let mut progress = Progress::new(contact.verbosity);
-    let written = |error| written(error, name);
-    let mut file = Writer::begin(BufWriter::new(to), &manifest).map_err(written)?;
-    // In turn, because a spool that is not read ends.
-    let mut open = std::collections::VecDeque::from_iter(spools.into_iter().map(|it| (it, 0)));
-    while let Some((spool, offset)) = open.pop_front() {
-        let frames =
-            contact.client.frames(manifest.id, spool, offset).await.map_err(read_failure)?;
-        let next = offset + frames.len() as u64;
-        if !file.add(frames).map_err(written)? {
-            open.push_back((spool, next));
-        }
-        progress.count(|| format!("saved {} rows", file.rows()));
+async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    tokio::select! {
+        biased;
+        () = interrupt() => Err(failed("interrupted: there is no backup", "take another one")),
+        done = work => done,
     }
-    file.finish().map_err(written)
+}
+
+async fn release(client: &Client, id: BackupId) {
+    let _else_it_expires = timeout(RELEASE_TIMEOUT, client.release(id)).await;
+}
+
+async fn fetch(
+    contact: &Contact,
+    Cut { manifest, spools }: Cut,
+    to: impl Write + Send + 'static,
+    name: &Path,
+) -> Result<Summary, Failure> {
+    let download = Download {
+        client: &contact.client,
+        id: manifest.id,
+        open: RefCell::new(spools.iter().map(|spool| (*spool, 0)).collect()),
+        written_at: Cell::new(Instant::now()),
+    };
+    let (chunks, received) = mpsc::channel(1);
+    let writer = spawn_blocking(move || write(to, &manifest, spools.len(), received));
+    tokio::select! {
+        read = download.read(chunks, Progress::new(contact.verbosity)) => read?,
+        never = download.keep_alive() => match never {},
+    }
+    writer.await.expect("writing does not panic").map_err(|error| written(error, name))
+}
+
+/// Writes the file. It runs on its own thread, because a pipe may stall.
+fn write(
+    to: impl Write,
+    manifest: &Manifest,
+    mut spools: usize,
+    mut chunks: mpsc::Receiver<Chunk>,
+) -> Result<Summary, backup::Error> {
+    let mut file = Writer::begin(BufWriter::new(to), manifest)?;
+    while spools > 0 {
+        let cancelled = || backup::Error::Io(io::ErrorKind::Interrupted.into());
+        let (frames, reply) = chunks.blocking_recv().ok_or_else(cancelled)?;
+        let is_last = file.add(frames)?;
+        spools -= usize::from(is_last);
+        let _cancelled = reply.send((is_last, file.rows()));
+    }
+    file.finish()
+}
+
+impl Download<'_> {
+    /// Reads the spools in turn, until all are written or the writer has failed.
+    async fn read(&self, to: mpsc::Sender<Chunk>, mut progress: Progress) -> Result<(), Failure> {
+        let next = || self.open.borrow().front().copied();
+        while let Some((spool, offset)) = next() {
+            let frames = self.client.frames(self.id, spool, offset).await.map_err(read_failure)?;
+            let (offset, (reply, replied)) = (offset + frames.len() as u64, oneshot::channel());
+            drop(to.send((frames, reply)).await);
+            let Ok((is_last, rows)) = replied.await else { break };
+            self.written_at.set(Instant::now());
+            self.open.borrow_mut().pop_front();
+            self.open.borrow_mut().extend((!is_last).then_some((spool, offset)));
+            progress.count(|| format!("saved {rows} rows"));
+        }
+        Ok(())
+    }
+
+    /// Keeps the backup's slot while its output is slow, by reading past the end of one spool on
+    /// each node. An output that takes nothing for [`BACKUP_IDLE_MAX`] does not keep it.
+    async fn keep_alive(&self) -> Infallible {
+        loop {
+            sleep(KEEPALIVE_INTERVAL).await;
+            if self.written_at.get().elapsed() < BACKUP_IDLE_MAX {
+                let nodes =
+                    BTreeMap::from_iter(self.open.borrow().iter().map(|it| (it.0.node, it.0)));
+                let reads = nodes.into_values().map(|it| self.client.frames(self.id, it, u64::MAX));
+                let _read_reports_errors = timeout(2 * KEEPALIVE_INTERVAL, join_all(reads)).await;
+            }
+        }
+    }
 }
 
 pub(super) fn verify(target: &Target, file: &Path) -> Result<Done, Failure> {
@@ -121,25 +198,4 @@ fn written(error: backup::Error, to: &Path) -> Failure {
 
 pub(super) fn failed(message: &str, hint: &str) -> Failure {
     Failure { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
-}
-
-impl Draft {
-    fn in_folder(folder: &Path) -> io::Result<Self> {
-        let folder = Path::new(".").join(folder);
-        let path = folder.join(format!(".rdb-{:016x}.partial", rand::random::<u64>()));
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Self { file, path, folder })
-    }
-
-    fn keep_as(self, name: &Path) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.path, name)?;
-        File::open(&self.folder)?.sync_all()
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        let _kept = fs::remove_file(&self.path);
-    }
 }

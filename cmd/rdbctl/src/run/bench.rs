@@ -14,6 +14,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Progress;
 use crate::run::{Contact, Done, consent, read_failure};
+use crate::signals;
 
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,20 +29,16 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
             consent(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
         }
     }
-    for name in &collections {
-        rows::mark(client, name).await.map_err(read_failure)?;
-        if bench.spread == SpreadKind::OneRead {
-            let written = rows::write_first(client, name, bench.value_bytes).await;
-            written.map_err(read_failure)?;
-        }
-    }
-    let target = Rows { client: client.clone(), collections: collections.clone() };
-    let ran = {
-        let mut progress = Progress::new(*verbosity);
-        ask(&target, &bench.plan(), &mut progress).await
+    signals::catch();
+    let mut target = Rows { client: client.clone(), collections: Vec::new() };
+    let ran = async {
+        prepare(&mut target, bench, collections).await?;
+        let ran = ask(&target, &bench.plan(), &mut Progress::new(*verbosity)).await;
+        ran.map_err(|Failed(error)| read_failure(error))
     };
-    let ran = ran.map_err(|Failed(error)| read_failure(error))?;
+    let ran = ran.await;
     let note = if bench.keep { None } else { drop_all(&target).await };
+    let ran = ran?;
     let Ran { tally, .. } = &ran;
     if let (0, Some(Failed(error))) = (tally.ok(), &tally.example) {
         return Err(read_failure(error.clone()));
@@ -50,17 +47,37 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
     Ok(Done { note, exit, ..report::render(bench, &ran, form).into() })
 }
 
-/// Asks until the time is over, or Ctrl-C.
+/// Makes the collections. `target` has those that were made, also after a failure.
+async fn prepare(target: &mut Rows, bench: &Bench, names: Vec<String>) -> Result<(), Failure> {
+    for name in names {
+        if signals::is_interrupted() {
+            return Err(Failure {
+                exit: Exit::Interrupted,
+                message: "interrupted before the load began".to_owned(),
+                hint: "the same command starts over".to_owned(),
+            });
+        }
+        rows::mark(&target.client, &name).await.map_err(read_failure)?;
+        target.collections.push(name.clone());
+        if bench.spread == SpreadKind::OneRead {
+            let written = rows::write_first(&target.client, &name, bench.value_bytes).await;
+            written.map_err(read_failure)?;
+        }
+    }
+    Ok(())
+}
+
+/// Asks until the time is over, or a signal.
 async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
     let mut ran = pin!(load::run(target, plan, &watch));
-    let mut interrupt = pin!(tokio::signal::ctrl_c());
+    let mut interrupt = pin!(signals::interrupt());
     let mut interrupted = false;
     let mut ticks = interval(PROGRESS_INTERVAL);
     loop {
         tokio::select! {
             ran = &mut ran => return ran,
-            _ = &mut interrupt, if !interrupted => {
+            () = &mut interrupt, if !interrupted => {
                 interrupted = true;
                 watch.stop();
             }

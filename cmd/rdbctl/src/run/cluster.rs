@@ -21,7 +21,7 @@ use crate::run::{Contact, Done, bench, change, deliver, order, read_failure, und
 use crate::sheet::visible;
 use crate::snapshot::Round;
 use crate::status::{Report, list, problem, screen};
-use crate::{health, location, sharding, wait};
+use crate::{health, location, sharding, signals, wait};
 
 /// Between two looks at a cluster that is waited for: a fraction of an election.
 pub(super) const WAIT_PAUSE: Duration = Duration::from_millis(200);
@@ -119,15 +119,16 @@ async fn moves(contact: &Contact, args: &Watch, form: Form) -> Result<Done, Fail
     watch(args, async || look().await.unwrap_or_else(silent)).await
 }
 
-/// Shows a screen until Ctrl-C, or until nobody looks. Silence is shown as
+/// Shows a screen until a signal, or until nobody looks. Silence is shown as
 /// well: whoever watches wants to see the cluster come back.
 async fn watch(args: &Watch, look: impl AsyncFn() -> String) -> Result<Done, Failure> {
-    let mut interrupt = pin!(tokio::signal::ctrl_c());
+    let mut interrupt = pin!(signals::interrupt());
     let mut first = true;
     loop {
         let text = tokio::select! {
+            biased;
+            () = &mut interrupt => break,
             text = look() => text,
-            _ = &mut interrupt => break,
         };
         if output::screen(&text, first).map_err(undelivered)? == ControlFlow::Break(()) {
             break;
@@ -135,7 +136,7 @@ async fn watch(args: &Watch, look: impl AsyncFn() -> String) -> Result<Done, Fai
         first = false;
         tokio::select! {
             () = sleep(args.interval) => {}
-            _ = &mut interrupt => break,
+            () = &mut interrupt => break,
         }
     }
     Ok(Done::default())

@@ -1,14 +1,12 @@
 //! Order: gives the cluster an order, and follows the work.
 
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
 use client::Error;
 use client::cluster::{Order, Overview, Plan};
 use client::status::Seen;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::change::{self, obstacles, render, steps_left};
@@ -20,6 +18,7 @@ use crate::output::Progress;
 use crate::run::cluster::WAIT_PAUSE;
 use crate::run::{Contact, Done, deliver};
 use crate::sheet::visible;
+pub(super) use crate::signals::interrupt;
 
 /// How long a wait goes on while no endpoint answers: enough for a node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -76,15 +75,6 @@ pub(super) async fn carry_out(
         done = done => done,
     };
     done.map_err(|failure| broken_off(failure, order, &plan, form))
-}
-
-/// Returns on Ctrl-C or SIGTERM.
-pub(super) async fn interrupt() {
-    tokio::select! {
-        Ok(()) = tokio::signal::ctrl_c() => {}
-        Some(()) = async { signal(SignalKind::terminate()).ok()?.recv().await } => {}
-        else => pending().await,
-    }
 }
 
 /// The answer without waiting for any work.

@@ -1,0 +1,101 @@
+//! Signals: ends a command promptly on SIGINT or SIGTERM.
+//!
+//! Most commands have nothing to clean up, and leave both signals their default action. The others
+//! call [`catch`] or [`interrupt`]. A thread then tells them of a signal, and ends the process if
+//! they are blocked, as on a pipe that nobody reads, or take too long.
+
+use std::path::PathBuf;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{LazyLock, Once, OnceLock};
+use std::time::Duration;
+use std::{fs, io, process, thread};
+
+use futures::FutureExt;
+use tokio::runtime::{Builder, Handle};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::exit::Exit;
+
+/// After a signal, how long the command's thread may be blocked.
+const BLOCKED_MAX: Duration = Duration::from_secs(2);
+
+/// After a signal, how long the command may take to clean up.
+const CLEANUP_MAX: Duration = Duration::from_secs(10);
+
+static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+
+/// The runtime of a command that handles signals itself.
+static COMMAND: OnceLock<Handle> = OnceLock::new();
+
+static TEMPORARY_FILE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Signals have no default action on the first process of a container, so that one catches them.
+pub(crate) fn init() {
+    if process::id() == 1 {
+        start();
+    }
+}
+
+/// From now on the command handles signals itself. Needs its runtime.
+pub(crate) fn catch() {
+    COMMAND.get_or_init(Handle::current);
+    start();
+}
+
+/// Catches signals, and returns once there has been one.
+pub(crate) async fn interrupt() {
+    catch();
+    let _sender_is_static = INTERRUPTED.subscribe().wait_for(|it| *it).await.is_ok();
+}
+
+/// Whether a signal was caught.
+pub(crate) fn is_interrupted() -> bool {
+    *INTERRUPTED.borrow()
+}
+
+/// Has the command's one temporary file removed if the process is ended by force.
+pub(crate) fn remove_if_forced(file: PathBuf) {
+    TEMPORARY_FILE.get_or_init(|| file);
+}
+
+/// Returns when the signals are caught. If they cannot be, they keep their default action.
+fn start() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        let (ready, is_ready) = sync_channel(1);
+        let _thread = thread::Builder::new().name("signals".to_owned()).spawn(move || {
+            Builder::new_current_thread().enable_all().build()?.block_on(supervise(ready))
+        });
+        let _or_failed = is_ready.recv();
+    });
+}
+
+async fn supervise(ready: SyncSender<()>) -> io::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let _received = ready.send(());
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+    INTERRUPTED.send_replace(true);
+    // A second signal does not shorten this: `timeout` always sends two.
+    if let Some(command) = COMMAND.get() {
+        let _late = timeout(CLEANUP_MAX, blocked(command)).await;
+    }
+    let _gone = TEMPORARY_FILE.get().map(fs::remove_file);
+    process::exit(Exit::Interrupted.code().into())
+}
+
+/// Returns when the runtime has run no task for [`BLOCKED_MAX`].
+async fn blocked(command: &Handle) {
+    loop {
+        let probe = command.spawn(async {});
+        sleep(BLOCKED_MAX).await;
+        if !matches!(probe.now_or_never(), Some(Ok(()))) {
+            return;
+        }
+    }
+}
