@@ -1,13 +1,44 @@
 //! Telemetry: where do log lines and panics go? To stderr, as text or JSON.
 
 use std::backtrace::Backtrace;
+use std::fmt::Debug;
 use std::panic::{self, PanicHookInfo};
 
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use crate::config::{Log, LogFormat};
 use crate::output::LogWriter;
+
+/// What openraft logs as errors when a group is stopped with calls in flight. A group that stops
+/// because of a fault logs that fault under other words.
+const ORDERLY_STOP: [&str; 6] = [
+    ": raft stopped",
+    "failed to receive from RaftCore",
+    " to RaftCore; when:",
+    "failed to send apply complete event",
+    "it is closed while execute state machine command",
+    "sm::Worker may have shutdown",
+];
+
+/// Drops those lines: groups are stopped at every shutdown, and whenever a replica moves.
+struct QuietStops;
+
+impl<S: Subscriber> Layer<S> for QuietStops {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let (metadata, mut is_stop) = (event.metadata(), false);
+        if *metadata.level() == Level::ERROR && metadata.target().starts_with("openraft") {
+            event.record(&mut |_: &Field, value: &dyn Debug| {
+                let text = format!("{value:?}");
+                is_stop |= ORDERLY_STOP.iter().any(|words| text.contains(words));
+            });
+        }
+        !is_stop
+    }
+}
 
 /// Sends log lines to stderr from here on, and makes a panic on any thread end
 /// the process: a node that lost a task is worth less than one that restarts.
@@ -19,8 +50,8 @@ pub fn start(log: &Log) {
     let filter = EnvFilter::builder().parse(&log.level).expect("the config is checked");
     let lines = fmt().with_env_filter(filter).with_writer(|| LogWriter);
     match log.format {
-        LogFormat::Text => lines.with_ansi(false).init(),
-        LogFormat::Json => lines.json().flatten_event(true).init(),
+        LogFormat::Text => lines.with_ansi(false).finish().with(QuietStops).init(),
+        LogFormat::Json => lines.json().flatten_event(true).finish().with(QuietStops).init(),
     }
     panic::set_hook(Box::new(end_the_process));
 }
@@ -36,4 +67,26 @@ fn end_the_process(panic: &PanicHookInfo<'_>) {
         "panic: {message}"
     );
     std::process::abort();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn an_orderly_stop_of_a_group_is_no_error_but_a_fault_is() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let lines = fmt().with_writer(Arc::new(log.reopen().unwrap())).finish().with(QuietStops);
+        tracing::subscriber::with_default(lines, || {
+            for why in ["raft stopped", "panicked"] {
+                tracing::error!(target: "openraft::raft::stream_append", "RaftCore stopped: {why}");
+            }
+            tracing::error!(target: "raft::node", "cannot open: raft stopped");
+        });
+        let log = std::fs::read_to_string(log.path()).unwrap();
+        assert_eq!(log.lines().count(), 2, "{log}");
+        assert!(log.contains("stopped: panicked") && log.contains("cannot open"), "{log}");
+    }
 }
