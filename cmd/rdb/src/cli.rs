@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use tokio::signal::unix::SignalKind;
 
 use crate::config::{self, Config, Flags, Problems};
 use crate::dev::add::AddArgs;
@@ -12,7 +13,7 @@ use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
 use crate::inspect::{self, InspectArgs};
 use crate::recover::{self, RecoverArgs};
-use crate::{node, output, rebuild, restore, telemetry};
+use crate::{node, output, rebuild, restore, signals, telemetry};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -120,6 +121,12 @@ Writes that only the lost nodes had are missing. The new cluster is founded as b
         /// The exit code of that node.
         code: u8,
     },
+    /// Remove the copies of this process, in the place of an `rdb recover` that was interrupted.
+    #[command(name = recover::scratch::VERB, hide = true)]
+    CleanUp {
+        /// Its --file.
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -203,6 +210,9 @@ pub fn run() -> Exit {
 }
 
 fn execute(verb: Verb) -> Result<Exit, Failure> {
+    // The nodes of `rdb dev` must not outlive its terminal.
+    let hangup = matches!(verb, Verb::Dev { verb: None, .. }).then(SignalKind::hangup);
+    signals::start(hangup.as_slice())?;
     match verb {
         Verb::Node(flags) => Ok(node::run(configure(flags)?, None)),
         Verb::Dev { args, verb: None } => dev::run(&args),
@@ -236,6 +246,7 @@ fn execute(verb: Verb) -> Result<Exit, Failure> {
         }
         Verb::Man { dir } => man(dir).map_err(Failure::cannot("write manual pages")),
         Verb::Down { code } => node::down::wait(code),
+        Verb::CleanUp { file } => Ok(recover::scratch::clean_up(&file)),
         Verb::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
     }
 }

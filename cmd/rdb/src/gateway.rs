@@ -15,7 +15,8 @@ use crate::config::check::named_address;
 use crate::config::{Log, LogFormat, seeds};
 use crate::exit::{Exit, Failure};
 use crate::node::descriptors;
-use crate::runtime::{self, StopSignals};
+use crate::runtime;
+use crate::signals::StopSignals;
 use crate::telemetry;
 
 /// The protocols offered to nodes (ALPN).
@@ -68,7 +69,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let _limit = descriptors::raise();
     let threads = threads.map_or_else(half_of_the_processors, usize::from);
     runtime::start(threads)?.block_on(async {
-        let mut signals = StopSignals::listen(&[])?;
+        let mut signals = StopSignals::listen();
         let listener = UnixListener::bind(path(&listen));
         let listener = listener.map_err(Failure::cannot(format!("listen on abns@{listen}")))?;
         tracing::info!(listen, "gateway is up");

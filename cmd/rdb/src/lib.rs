@@ -10,6 +10,7 @@
 //! * [`gateway`] keeps requests of the proxy until some node has answered them.
 //! * [`inspect`] shows what is in a data directory.
 //! * `restore` founds a cluster from a backup, and `recover` from the nodes that survive.
+//! * `signals` stops any verb on SIGTERM or SIGINT.
 //! * [`exit`] is the promise to scripts: which code means what.
 //!
 //! # Not here
@@ -28,6 +29,7 @@ pub mod rebuild;
 mod recover;
 mod restore;
 mod runtime;
+mod signals;
 pub mod telemetry;
 
 pub use config::Config;

@@ -23,8 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
-use crate::restore::Restore;
-use crate::runtime::{self, StopSignals};
+use crate::restore::{self, Restore};
+use crate::runtime;
+use crate::signals::{self, StopSignals};
 
 /// In the data directory of a node that verifies no client's certificate.
 const ADMIN_CODE_FILE: &str = "admin-code";
@@ -69,6 +70,7 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
 }
 
 async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> {
+    let signals = StopSignals::listen();
     let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
     let clients = try_join_all(addresses.map(|address| listen(address, "clients"))).await?;
@@ -103,7 +105,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
         "node is up"
     );
     let stop = CancellationToken::new();
-    tokio::spawn(stop_on_signal(stop.clone()));
+    tokio::spawn(stop_on_signal(signals, stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
     let seeded = Arc::clone(&node);
@@ -135,8 +137,7 @@ async fn stop_after(
     let Some(restore) = restore else { return Ok(()) };
     let done = stop.run_until_cancelled(Box::pin(restore.carry_out(router))).await;
     stop.cancel();
-    let unfinished = "the restore is not finished; the same command goes on with it";
-    done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, unfinished)))
+    done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }
 
 /// Stops a node that learns of its removal before `stop`, and returns the reason. If it `stays`,
@@ -176,17 +177,13 @@ pub(crate) fn peer_tls(config: &Config) -> Result<Arc<Reloading<PeerTls>>, Certi
 }
 
 /// The first signal stops the node cleanly, a second one at once.
-async fn stop_on_signal(stop: CancellationToken) {
-    let Ok(mut signals) = StopSignals::listen(&[]) else {
-        tracing::error!("cannot listen for signals; stop this node with SIGKILL");
-        return;
-    };
+async fn stop_on_signal(mut signals: StopSignals, stop: CancellationToken) {
     signals.recv().await;
     tracing::info!("told to stop: draining");
     stop.cancel();
     signals.recv().await;
     tracing::warn!("told twice to stop: ending at once");
-    process::exit(i32::from(Exit::Interrupted.code()));
+    signals::exit();
 }
 
 /// Transfers leadership as soon as the node is told to stop, while it still serves.

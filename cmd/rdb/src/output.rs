@@ -1,11 +1,25 @@
 //! Output: the one place that prints. Data goes to stdout, everything else to stderr.
 //!
-//! Control characters are escaped here, in log lines too.
+//! Control characters are escaped here, in log lines too. After a signal to stop, output that its
+//! reader does not take is dropped, so that a stalled pipe cannot keep the process alive.
 
 use std::fmt::Display;
 use std::io::{self, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
 use api::terminal::{Text, escape};
+use nix::errno::Errno;
+use nix::libc::PIPE_BUF;
+use nix::poll::{PollFd, PollFlags, poll};
+
+use crate::signals;
+
+/// After a signal to stop, how long writes still wait for their reader.
+const STALL_MAX: Duration = Duration::from_secs(1);
+
+/// How often a waiting write looks for such a signal.
+const POLL_INTERVAL_MS: u8 = 100;
 
 /// Stderr for log lines. Each write must have whole characters.
 #[derive(Debug)]
@@ -30,14 +44,35 @@ pub(crate) fn data(line: impl Display) {
 
 /// Prints text to stdout, without adding a newline.
 pub(crate) fn text(text: impl Display) {
-    let text = escape(&text.to_string(), Text::Lines);
-    let _closed = io::stdout().write_all(text.as_bytes());
+    let _closed = print(io::stdout().lock(), &text.to_string());
 }
 
 /// The same to stderr.
 pub(crate) fn diagnostic(text: impl Display) {
-    let text = escape(&text.to_string(), Text::Lines);
-    let _closed = io::stderr().write_all(text.as_bytes());
+    let _closed = print(io::stderr().lock(), &text.to_string());
+}
+
+/// `to` is locked, so that the lines of threads do not mix.
+fn print(to: impl AsFd, text: &str) -> io::Result<()> {
+    // A pipe that has any room takes this much without blocking.
+    for chunk in escape(text, Text::Lines).as_bytes().chunks(PIPE_BUF) {
+        write(to.as_fd(), chunk)?;
+    }
+    Ok(())
+}
+
+/// Writes past the buffer of the standard library, whose flush could block.
+fn write(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let is_late = signals::stopping_for() > Some(STALL_MAX);
+        let timeout = if is_late { 0 } else { POLL_INTERVAL_MS };
+        match poll(&mut [PollFd::new(to, PollFlags::POLLOUT)], timeout) {
+            Ok(0) if is_late => return Err(io::ErrorKind::TimedOut.into()),
+            Ok(0) | Err(Errno::EINTR) => {}
+            _ => bytes = bytes.split_at(nix::unistd::write(to, bytes)?).1,
+        }
+    }
+    Ok(())
 }
 
 /// Says on stderr what is going on.

@@ -2,6 +2,7 @@
 //! while its log is good?
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::GroupId;
 use raft::snapshot::rebuild::RebuildError;
@@ -10,20 +11,38 @@ use tokio::net::TcpListener;
 
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
+use crate::signals::StopSignals;
 use crate::{node, runtime};
+
+/// How long an interrupted transfer gets to remove its file. Verifying cannot be cancelled.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches a snapshot of the group from another node before the group opens.
 #[must_use]
 pub fn run(config: Config, group: GroupId) -> Exit {
-    let done = runtime::start(1).and_then(|runtime| runtime.block_on(rebuild(&config, group)));
+    let done = runtime::start(1).and_then(|runtime| {
+        let done = runtime.block_on(interruptible(config, group));
+        runtime.shutdown_timeout(CANCEL_TIMEOUT);
+        done
+    });
     done.unwrap_or_else(|failure| {
         tracing::error!("{failure}");
         failure.exit
     })
 }
 
-async fn rebuild(config: &Config, group: GroupId) -> Result<Exit, Failure> {
-    let tls = node::peer_tls(config)?;
+async fn interruptible(config: Config, group: GroupId) -> Result<Exit, Failure> {
+    let mut signals = StopSignals::listen();
+    tokio::select! {
+        done = tokio::spawn(rebuild(config, group)) => done.map_err(Failure::cannot("rebuild"))?,
+        () = signals.recv() => {
+            Err(Failure::new(Exit::Interrupted, "interrupted; the same command starts over"))
+        }
+    }
+}
+
+async fn rebuild(config: Config, group: GroupId) -> Result<Exit, Failure> {
+    let tls = node::peer_tls(&config)?;
     // The transport needs a listener, but nobody will connect to it: any free port will do.
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;

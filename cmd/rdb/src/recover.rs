@@ -3,17 +3,19 @@
 //! [`survivor`] finds the newest state of each group, and [`salvage`] what they add up to.
 
 mod salvage;
+pub(crate) mod scratch;
 mod survivor;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use disk::fault::OrFault;
 
 use self::salvage::Salvage;
+use self::scratch::Scratch;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::inspect::Form;
@@ -69,7 +71,7 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
         )));
     }
     let scratch = Scratch::beside(&args.file)?;
-    let salvage = Salvage::of(survivor::newest(&args.directories, &scratch.0)?)?;
+    let salvage = Salvage::of(survivor::newest(&args.directories, &scratch.path)?)?;
     // Beside a token, stdout has nothing else.
     let show = if args.founds() { output::progress } else { output::data };
     show(salvage.report(args.output));
@@ -77,7 +79,7 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
         return Ok(Exit::Success);
     }
     confirm(args.yes, &salvage.others())?;
-    write(&salvage, &scratch.0.join("backup"), &args.file)?;
+    write(&salvage, &scratch.path.join("backup"), &args.file)?;
     drop((salvage, scratch));
     output::progress(format_args!("wrote {file}"));
     config.map_or(Ok(Exit::Success), |config| restore::run(config, &args.file, args.keep_tokens))
@@ -107,22 +109,5 @@ fn confirm(yes: bool, others: &[String]) -> Result<(), Failure> {
     match io::stdin().lines().next() {
         Some(Ok(line)) if line.trim() == "gone" => Ok(()),
         _ => Err(Failure::new(Exit::Failure, "nothing was done")),
-    }
-}
-
-/// A folder for copies, which goes when it is dropped.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn beside(file: &Path) -> Result<Self, Failure> {
-        let path = file.with_added_extension(format!("work-{}", std::process::id()));
-        fs::DirBuilder::new().mode(0o700).create(&path).or_fault("make directory", &path)?;
-        Ok(Self(path))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).or_fault("remove", &self.0).unwrap_or_else(output::warning);
     }
 }

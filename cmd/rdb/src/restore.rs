@@ -19,6 +19,9 @@ use crate::{node, output};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
+/// The error of an interrupted restore.
+pub(crate) const UNFINISHED: &str = "the restore is not finished; the same command goes on with it";
+
 /// A backup that was found whole.
 #[derive(Debug)]
 pub(crate) struct Restore {

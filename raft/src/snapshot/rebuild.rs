@@ -61,6 +61,15 @@ pub enum RebuildError {
     Bad(#[from] BadSnapshot),
 }
 
+/// A snapshot from a peer. It is removed when dropped, unless the state has taken it.
+struct Received(PathBuf);
+
+impl Drop for Received {
+    fn drop(&mut self) {
+        let _taken = std::fs::remove_file(&self.0);
+    }
+}
+
 /// Fetches the group's newest snapshot from the first peer that has one, and
 /// makes it the state that the node starts from. Returns the snapshot's name.
 pub async fn rebuild(
@@ -92,8 +101,8 @@ pub async fn rebuild(
         let route = Some(cluster.route(group, *id));
         let request = peer::SnapshotFetchRequest { route, at_least };
         match fetch(&mut client, request, &folder).await {
-            Ok((path, name)) => {
-                state::recovery::rebuild(&folder, adopted.cluster_id, group, &path)?;
+            Ok((file, name)) => {
+                state::recovery::rebuild(&folder, adopted.cluster_id, group, &file.0)?;
                 tracing::info!(%group, from = peer.name, snapshot = name, "state rebuilt");
                 return Ok(name);
             }
@@ -116,7 +125,7 @@ async fn fetch(
     client: &mut SnapshotClient<tonic::transport::Channel>,
     request: peer::SnapshotFetchRequest,
     folder: &Path,
-) -> Result<(PathBuf, String), Status> {
+) -> Result<(Received, String), Status> {
     let refused = |error: std::io::Error| Status::unavailable(error.to_string());
     let at_least = request.at_least;
     let mut messages = client.fetch(request).await?.into_inner();
@@ -130,13 +139,14 @@ async fn fetch(
     let path = incoming.join(&header.file);
     disk::file::remove_if_present(&path)
         .map_err(|fault: Fault| Status::unavailable(fault.to_string()))?;
-    snapshot::receive(&path, header.bytes, messages).await?;
-    let file = SnapshotFile::open(&path);
+    let received = Received(path);
+    snapshot::receive(&received.0, header.bytes, messages).await?;
+    let file = SnapshotFile::open(&received.0);
     let file = file.map_err(|bad| Status::invalid_argument(bad.to_string()))?;
     let last = file.header().last_index().unwrap_or_default();
     if last < at_least {
         let what = format!("its snapshot ends at {last}, but the log here begins after {at_least}");
         return Err(Status::failed_precondition(what));
     }
-    Ok((path, header.file))
+    Ok((received, header.file))
 }

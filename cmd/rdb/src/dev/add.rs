@@ -28,7 +28,8 @@ use crate::dev::{authority, port, process};
 use crate::exit::{Exit, Failure};
 use crate::inspect::Form;
 use crate::output::{self, Waiting};
-use crate::runtime::{self, StopSignals};
+use crate::runtime;
+use crate::signals::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 // Each round costs every node a TLS handshake.
@@ -66,7 +67,7 @@ struct Choice {
 pub fn run(directory: &Path, args: &AddArgs) -> Result<Exit, Failure> {
     let root = fs::canonicalize(directory).map_err(|_| unsupervised(directory))?;
     runtime::current_thread()?.block_on(async {
-        let mut signals = StopSignals::listen(&[])?;
+        let mut signals = StopSignals::listen();
         let (exit, why) = tokio::select! {
             added = add(&root, args) => return added.map(|()| Exit::Success),
             () = signals.recv() => (Exit::Interrupted, "interrupted".to_owned()),

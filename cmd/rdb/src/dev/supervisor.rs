@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use disk::fault::OrFault;
 use nix::sys::signal::Signal;
-use tokio::signal::unix::SignalKind;
 
 use crate::config::flags::FILE_VARIABLE;
 use crate::config::setting;
@@ -27,7 +26,8 @@ use crate::dev::status::{self, Readiness, StatusClient};
 use crate::dev::{DevArgs, port, process, settings};
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Waiting};
-use crate::runtime::StopSignals;
+use crate::restore;
+use crate::signals::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 // How long a cluster that serves may lack a node before it counts as up anyway.
@@ -80,12 +80,14 @@ impl Supervisor {
     /// Starts whatever does not run, and supervises until a signal asks to stop.
     /// `is_new` says that no node of this cluster has ever run.
     pub async fn run(mut self, is_new: bool, args: &DevArgs) -> Result<Exit, Failure> {
-        let mut signals = StopSignals::listen(&[SignalKind::hangup()])?;
-        let restore = args.restore.as_deref().map(|file| (file, args.keep_tokens));
-        self.start(is_new, restore).await?;
+        let mut signals = StopSignals::listen();
+        let mut restore = args.restore.as_deref().map(|file| (file, args.keep_tokens));
+        self.adopt_and_check_ports().await?;
         let up = async {
+            self.start(is_new, restore)?;
             if restore.is_some() {
                 self.finish_restore().await?;
+                restore = None;
             }
             self.wait_until_up(args.timeout).await
         };
@@ -93,7 +95,8 @@ impl Supervisor {
             up = up => up,
             () = signals.recv() => {
                 self.stop(&mut signals).await;
-                return Ok(Exit::Success);
+                let unfinished = Failure::new(Exit::Interrupted, restore::UNFINISHED);
+                return if restore.is_some() { Err(unfinished) } else { Ok(Exit::Success) };
             }
         };
         if let Err(error) = up.and_then(|()| self.announce()) {
@@ -106,12 +109,7 @@ impl Supervisor {
         Ok(Exit::Success)
     }
 
-    /// The first node restores the file, if there is one.
-    async fn start(
-        &mut self,
-        is_new: bool,
-        mut restore: Option<Restore<'_>>,
-    ) -> Result<(), Failure> {
+    async fn adopt_and_check_ports(&mut self) -> Result<(), Failure> {
         let mut ports = Vec::new();
         for node in &mut self.nodes {
             match node.adopt() {
@@ -122,7 +120,11 @@ impl Supervisor {
         }
         port::wait_until_free(&ports).await.map_err(|taken| {
             Failure::refused(format!("{taken}; choose others with --https-port and --peer-port"))
-        })?;
+        })
+    }
+
+    /// The first node restores the file, if there is one.
+    fn start(&mut self, is_new: bool, mut restore: Option<Restore<'_>>) -> Result<(), Failure> {
         let delay = setting::CLUSTER_FOUNDING_DELAY.name();
         let founds = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
         for node in &mut self.nodes {

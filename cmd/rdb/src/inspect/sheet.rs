@@ -106,7 +106,7 @@ impl Findings {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        // Keys in descriptions of entries are escaped already, and keep their single backslashes.
+        // Keys in descriptions of entries are escaped already: do not double their backslashes.
         Value::String(text) if !text.contains(char::is_control) => escape(text, Text::Lines),
         Value::String(text) => escape(text, Text::Field),
         other => other.to_string(),

@@ -9,7 +9,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::exit::{self, Exit, Failure};
-use crate::runtime::{self, StopSignals};
+use crate::runtime;
+use crate::signals::StopSignals;
 
 /// The verb that runs [`wait`].
 pub(crate) const VERB: &str = "down";
@@ -32,7 +33,7 @@ pub(crate) fn stay(exit: Exit) {
 /// Waits for SIGTERM or SIGINT, then ends as the node would have.
 pub(crate) fn wait(code: u8) -> Result<Exit, Failure> {
     runtime::current_thread()?.block_on(async {
-        StopSignals::listen(&[])?.recv().await;
+        StopSignals::listen().recv().await;
         Ok(exit::find(code.into()).map_or(Exit::Failure, |(exit, _)| exit))
     })
 }

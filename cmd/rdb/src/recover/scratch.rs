@@ -1,0 +1,75 @@
+//! Scratch: the folder for a recovery's copies, which goes at its end and on a signal.
+//!
+//! Copying and replaying cannot be cancelled, and deleting files under them could pass for a lost
+//! group. So on a signal the process replaces itself, which ends all its threads, and only then
+//! removes the folder.
+
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, Command};
+use std::{env, fs, thread};
+
+use disk::fault::OrFault;
+use nix::sys::signal::{SigSet, Signal};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::exit::{Exit, Failure};
+use crate::signals::{self, StopSignals};
+use crate::{output, runtime};
+
+/// The verb that runs [`clean_up`].
+pub(crate) const VERB: &str = "clean-up";
+
+pub(super) struct Scratch {
+    pub(super) path: PathBuf,
+    /// Ends the thread that waits for a signal.
+    _watcher: DropGuard,
+}
+
+impl Scratch {
+    pub(super) fn beside(file: &Path) -> Result<Self, Failure> {
+        let (mut signals, runtime) = (StopSignals::listen(), runtime::current_thread()?);
+        let path = path(file);
+        fs::DirBuilder::new().mode(0o700).create(&path).or_fault("make directory", &path)?;
+        let (dropped, file) = (CancellationToken::new(), file.to_owned());
+        let scratch = Self { path, _watcher: dropped.clone().drop_guard() };
+        thread::spawn(move || {
+            if runtime.block_on(dropped.run_until_cancelled(signals.recv())).is_some() {
+                abort(&file);
+            }
+        });
+        Ok(scratch)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        remove(&self.path);
+    }
+}
+
+/// Removes the folder that this process made before it replaced itself.
+pub(crate) fn clean_up(file: &Path) -> Exit {
+    remove(&path(file));
+    Exit::Interrupted
+}
+
+fn abort(file: &Path) -> ! {
+    // The mask outlives `exec`, so that a second signal does not end the cleanup.
+    let _best_effort = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]).thread_block();
+    let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    let error = Command::new(program).args([VERB, "--"]).arg(file).exec();
+    output::warning(format_args!("cannot remove {}: {error}", path(file).display()));
+    signals::exit()
+}
+
+fn path(file: &Path) -> PathBuf {
+    file.with_added_extension(format!("work-{}", process::id()))
+}
+
+fn remove(path: &Path) {
+    if path.exists() {
+        fs::remove_dir_all(path).or_fault("remove", path).unwrap_or_else(output::warning);
+    }
+}
