@@ -7,6 +7,7 @@
 //! There, `machine` has what the manuals have no flags for: certificates and peer ports.
 
 mod address;
+mod children;
 pub mod dkv;
 mod machine;
 mod programs;

@@ -190,6 +190,20 @@ async fn a23_kill_removes_a_node_whether_it_runs_or_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_kill_stops_the_node_that_it_started_and_deletes_nothing() {
+    let (ravel, pids) = Ravel::with(1, 1).await;
+    let (machine, storage) = (&ravel.machine, ravel.machine.root().join("ravel_0"));
+    machine.end(pids[0], Signal::SIGTERM);
+    // Without the controller, it waits for the node to serve.
+    machine.end(ravel.admin, Signal::SIGKILL);
+    let kill = machine.start(r#"ravel_node kill -s="<dir>/ravel_0""#);
+    machine.wait_page(50_000, "/livez", 200).await;
+    assert_eq!(machine.end(kill, Signal::SIGTERM), Some(130));
+    assert_eq!(process::all_of(machine.root()), [0; 0]);
+    assert!(storage.join("data/identity").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a24_a_group_outlives_all_its_replicas() {
     let (ravel, _) = Ravel::with(2, 6).await;
     ravel.load(ROWS).await;

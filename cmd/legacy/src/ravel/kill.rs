@@ -2,18 +2,17 @@
 //!
 //! A stopped node is started for that, since it may have the only copy of some rows.
 
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Group, Node};
 use api::exit::Exit;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::storage::{Config, Storage};
+use crate::children::{self, Child};
 use crate::{Failure, programs, say};
 
 /// How long a node may take to start, or to end.
@@ -28,6 +27,7 @@ struct Status {
 }
 
 pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
+    children::stop_on_signal()?;
     let directory = storage.0.display();
     let no_node = || Failure(Exit::NotFound.code(), format!("{directory} has no node"));
     let config = storage.config()?.ok_or_else(no_node)?;
@@ -35,14 +35,15 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
     if storage.data().exists() && !storage.is_in_use() {
         say(format_args!("starting {} to drain it", config.name));
         let mut node = storage.node(&config)?;
-        let child = node.args(["--log-level", "off"]).spawn().map_err(programs::missing(&node))?;
-        started = Some(Started(child));
+        let child = Child::spawn(node.args(["--log-level", "off"]));
+        started = Some(Started(child.map_err(programs::missing(&node))?));
     }
     if storage.data().exists() && started.as_mut().map_or(Ok(true), |it| it.is_member(&config))? {
         remove(&config, force)?;
         wait("the removed node to end", || Ok(!storage.is_in_use()))?;
     }
-    storage.delete()?;
+    // Half a data directory could not be started to try again.
+    children::uninterrupted(|| storage.delete())?;
     say(format_args!("removed {}, and deleted its files in {directory}", config.name));
     Ok(())
 }
@@ -105,15 +106,6 @@ impl Started {
                 "{status}; `ravel_node start` says why, and `rdbctl node remove {}` gives it up",
                 config.name
             ))),
-        }
-    }
-}
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        if let Ok(None) = self.0.try_wait() {
-            let _gone = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
-            let _ended = self.0.wait();
         }
     }
 }

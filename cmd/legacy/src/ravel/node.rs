@@ -9,12 +9,14 @@ use std::{fs, thread};
 
 use api::exit::Exit;
 use clap::{Args, Parser};
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::Signal;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::storage::{Config, Storage};
 use super::{REPLICAS, kill};
 use crate::address::loopback;
-use crate::{Failure, programs, say};
+use crate::{Failure, children, programs, say};
 
 const STORAGE_DEFAULT: &str = "~/ravel_replica";
 
@@ -143,20 +145,33 @@ fn start(flags: &Start) -> Result<(), Failure> {
 /// Asks the node itself, which takes no order before it has joined.
 fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     let Some(config) = storage.config()? else { return Ok(()) };
+    children::stop_on_signal()?;
+    set_pdeathsig(Signal::SIGTERM).map_err(Failure::cannot("watch the node"))?;
+    let is = |code, exits: [Exit; 2]| exits.iter().any(|exit| code == Some(exit.code().into()));
+    let is_early = |code| is(code, [Exit::Unreachable, Exit::Unavailable]);
     let order = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];
     let mut refused = Vec::new();
     while parent_id() == pid {
         thread::sleep(Duration::from_millis(200));
-        let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &order);
-        let ran = rdbctl.stdout(Stdio::null()).output().map_err(programs::missing(&rdbctl))?;
-        let is = |exit: Exit| ran.status.code() == Some(exit.code().into());
-        // The node's log says why it does not answer yet.
-        if !is(Exit::Unreachable) && !is(Exit::Unavailable) && ran.stderr != refused {
-            say(String::from_utf8_lossy(&ran.stderr).trim_end());
+        // Waits with a read, which a signal may end at any time.
+        let mut read = programs::rdbctl(&[config.grpcaddr], &["group", "list"]);
+        if programs::run(read.stderr(Stdio::null())).is_err_and(|it| is_early(Some(it.0.into()))) {
+            continue;
         }
-        // After an unknown outcome, another order might add a second group.
-        if is(Exit::Success) || is(Exit::Unknown) {
-            return Ok(disk::file::write_durably(&storage.group_added(), b"")?);
+        let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &order);
+        let failed = children::uninterrupted(|| {
+            let ran = rdbctl.stdout(Stdio::null()).output().map_err(programs::missing(&rdbctl))?;
+            // After an unknown outcome, another order might add a second group.
+            if is(ran.status.code(), [Exit::Success, Exit::Unknown]) {
+                disk::file::write_durably(&storage.group_added(), b"")?;
+                return Ok(None);
+            }
+            Ok::<_, Failure>(Some(ran))
+        })?;
+        let Some(ran) = failed else { break };
+        // The node's log says why it does not answer yet.
+        if !is_early(ran.status.code()) && ran.stderr != refused {
+            say(String::from_utf8_lossy(&ran.stderr).trim_end());
         }
         refused = ran.stderr;
     }
