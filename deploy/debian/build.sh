@@ -11,6 +11,7 @@ fail() {
 
 [ $# -eq 2 ] || fail "usage: build.sh BINARIES OUT"
 binaries=$1 out=$2 here=$(dirname "$0")
+command -v cargo >/dev/null || fail "cargo is missing; it names the licences of what is linked"
 for tool in dpkg-deb objdump strip; do
     command -v $tool >/dev/null || fail "$tool is missing; install the packages dpkg and binutils"
 done
@@ -38,13 +39,24 @@ gzip -9n "$share"/man/man1/*
 install -D -m 644 -t "$tree/etc/rdb" "$here/node.toml"
 install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here/rdb.service"
 install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian" "$here/../../docs/operations.md"
-install -m 644 "$here/../../LICENSE" "$share/doc/rdb/copyright"
+"$here/copyright.sh" >"$share/doc/rdb/copyright"
+gzip -9n <"$here/../../CHANGELOG.md" >"$share/doc/rdb/NEWS.gz"
+
+# In Debian's order, 1.0.0~rc.1 comes before 1.0.0.
+version=$("$tree/usr/bin/rdb" --version | cut -d ' ' -f 2 | tr - '~')
+built=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}
+gzip -9n >"$share/doc/rdb/changelog.gz" <<TEXT
+rdb ($version) unstable; urgency=medium
+
+  * Release $version. NEWS.gz in this folder lists the changes.
+
+ -- $(sed -n 's/^Maintainer: //p' "$here/control")  $(date -u -R -d "@$built")
+TEXT
+
 install -D -t "$tree/DEBIAN" "$here"/{postinst,prerm,postrm}
 echo /etc/rdb/node.toml >"$tree/DEBIAN/conffiles"
 (cd "$tree" && find usr -type f -exec md5sum {} + | sort -k 2 >DEBIAN/md5sums)
 
-# In Debian's order, 1.0.0~rc.1 comes before 1.0.0.
-version=$("$tree/usr/bin/rdb" --version | cut -d ' ' -f 2 | tr - '~')
 glibc=$(objdump -p "$tree"/usr/bin/* | sed -n 's/.*GLIBC_\([0-9]\)/\1/p' | sort -V | tail -n 1)
 sed -e "s/@VERSION@/$version/" -e "s/@GLIBC@/${glibc:-0}/" \
     -e "s/@ARCHITECTURE@/$(dpkg --print-architecture)/" \
