@@ -79,4 +79,10 @@ impl Client {
         let frames = self.send(Request { query, ..Request::new("frames", Method::GET, &path) });
         frames.await.map(Bytes::from)
     }
+
+    /// Ends a backup, finished or not, so that the nodes free its slot and its spools at once.
+    pub async fn release(&self, id: BackupId) -> Result<(), Error> {
+        let path = ["backups", &id.to_string()];
+        self.send(Request::new("release", Method::DELETE, &path)).await.map(drop)
+    }
 }

@@ -109,7 +109,9 @@ const ROUTES: &[Route] = &[
     route("/v1/moves", READ, CLUSTER, |_| cluster(Cluster::Moves)),
     // A backup has every row, and the hashes of all tokens.
     route("/v1/backups", "POST", RIGHTS, |_| Target::Node(Resource::Backups(None))),
-    route("/v1/backups/{id}", READ, RIGHTS, |id| Target::Node(Resource::Backups(Some(id.into())))),
+    route("/v1/backups/{id}", "GET, HEAD, DELETE", RIGHTS, |id| {
+        Target::Node(Resource::Backups(Some(id.into())))
+    }),
     // It knows the operator by itself, also while rights are off.
     route("/v1/auth/enable", "POST", PUBLIC, |_| auth(Auth::Enable)),
     route("/v1/auth/roles", READ, RIGHTS, |_| auth(Auth::Roles)),

@@ -133,7 +133,10 @@ impl Router {
             dropped: meta.drops.keys().map(|id| id.0).collect(),
             ..peer::CutRequest::default()
         };
-        attempt.all(Step::Copy, selection).await?;
+        if let Err(failure) = attempt.all(Step::Copy, selection).await {
+            self.release_spools(id).await;
+            return Err(failure);
+        }
         let spools = attempt.leaders.iter().map(|(gid, node)| Spool { group: gid.0, node: node.0 });
         Ok(Cut { manifest: meta.manifest(id, self.node.wall_ms()), spools: spools.collect() })
     }

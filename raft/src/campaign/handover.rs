@@ -125,7 +125,8 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
     }
     let handed_over = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
     if tokio::time::timeout(handover_timeout(cluster), handed_over).await.is_err() {
-        tracing::warn!("nobody took over some groups in time; they will elect a leader");
+        // As expected when all nodes are stopped together.
+        tracing::info!("nobody took over some groups in time; they will elect a leader");
     }
 }
 

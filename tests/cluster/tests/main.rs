@@ -49,6 +49,8 @@ mod once;
 #[cfg(test)]
 mod openapi;
 #[cfg(test)]
+mod package;
+#[cfg(test)]
 mod pause;
 #[cfg(test)]
 mod principals;
@@ -77,6 +79,8 @@ mod scripts;
 #[cfg(test)]
 mod search;
 #[cfg(test)]
+mod signals;
+#[cfg(test)]
 mod slow;
 #[cfg(test)]
 mod snapshot;
@@ -88,6 +92,8 @@ mod spoofing;
 mod stock;
 #[cfg(test)]
 mod streams;
+#[cfg(test)]
+mod terminal;
 #[cfg(test)]
 mod trust;
 #[cfg(test)]

@@ -107,8 +107,8 @@ async fn a_backup_that_fails_or_is_interrupted_frees_its_spools_on_every_node() 
     cluster.shell(&format!("{backup} | head -c 1")).fails(1, "Broken pipe");
     wait("the release after failures", || spools(&cluster) == 0);
     for signal in [SIGINT, SIGTERM] {
-        let stalled = Stalled::stdout(&mut command(&cluster, &backup));
-        wait("the spools", || spools(&cluster) == 2);
+        let stalled = Stalled::stdout(&mut command(&cluster, &backup)).catching();
+        wait("the spools", || spools(&cluster) >= 2);
         assert_eq!(stalled.end(signal), Some(1));
         wait("the release after a signal", || spools(&cluster) == 0);
     }
@@ -154,7 +154,7 @@ async fn rdbctl_ends_while_its_output_stalls_and_a_bench_drops_its_collection() 
     let library = cluster.library();
     let has_bench =
         async || library.list_collections().await.unwrap().contains(&"rdb-bench".to_owned());
-    let bench = Stalled::both(&mut command(&cluster, "rdbctl bench --seconds 600 --rate 20"));
+    let bench = Stalled::both(&mut command(&cluster, "rdbctl bench --seconds 300 --rate 20"));
     until("the bench", WAIT_MAX, async || has_bench().await.then_some(()).ok_or_else(String::new))
         .await;
     assert_eq!(bench.end(SIGTERM), Some(130));

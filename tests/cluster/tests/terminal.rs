@@ -19,7 +19,8 @@ async fn control_characters_are_escaped_except_in_a_value_that_is_piped() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let admin = cluster.operator().enable_auth(false, None).await.unwrap().token;
     cluster.library().put(TEXT, TEXT, TEXT).await.unwrap();
-    let run = |line: &str| cluster.shell(&format!("export RDBCTL_TOKEN={admin} T='{TEXT}'; {line}"));
+    let run =
+        |line: &str| cluster.shell(&format!("export RDBCTL_TOKEN={admin} T='{TEXT}'; {line}"));
     let inspect = "rdb inspect cluster/rdb_replica_0";
     until_blocking("a commit of the state", std::time::Duration::from_secs(60), || {
         let state = run(&format!("{inspect} state")).out;

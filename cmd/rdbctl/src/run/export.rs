@@ -20,8 +20,8 @@ use crate::failure::Failure;
 use crate::output::{self, Progress};
 use crate::records::{Format, Record};
 use crate::run::backup::failed;
-use crate::run::order::interrupt;
 use crate::run::{Contact, Done, read_failure};
+use crate::signals::interrupt;
 
 /// One run of the command.
 struct Job<'j> {
@@ -197,7 +197,7 @@ fn open(
     resume: bool,
 ) -> io::Result<(Box<dyn Write + Send>, Option<Record>)> {
     let (mut to, (length, last)): (Box<dyn Write + Send>, _) = match path {
-        None => (Box::new(io::stdout()), (0, None)),
+        None => (Box::new(output::RawStdout), (0, None)),
         Some(path) if !resume => (Box::new(File::create(path)?), (0, None)),
         Some(path) => {
             let file = File::options().read(true).append(true).create(true).open(path)?;

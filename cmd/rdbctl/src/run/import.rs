@@ -16,8 +16,8 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Progress;
 use crate::records::InputFormat;
-use crate::run::order::interrupt;
 use crate::run::{Done, read_failure};
+use crate::signals::interrupt;
 use source::{Source, Summary};
 use writer::Writer;
 

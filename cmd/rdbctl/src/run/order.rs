@@ -18,7 +18,7 @@ use crate::output::Progress;
 use crate::run::cluster::WAIT_PAUSE;
 use crate::run::{Contact, Done, deliver};
 use crate::sheet::visible;
-pub(super) use crate::signals::interrupt;
+use crate::signals::interrupt;
 
 /// How long a wait goes on while no endpoint answers: enough for a node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

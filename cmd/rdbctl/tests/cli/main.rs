@@ -8,6 +8,7 @@
 
 mod answers;
 mod auth;
+mod backup;
 mod bench;
 mod change;
 mod cluster;

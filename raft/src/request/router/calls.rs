@@ -133,6 +133,10 @@ impl Service for Router {
         self.fetch_frames(id, spool, offset).await
     }
 
+    async fn release(&self, id: BackupId) {
+        self.release_spools(id).await;
+    }
+
     fn has_groups(&self) -> bool {
         self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
     }

@@ -1,7 +1,8 @@
 //! Destination: opens the stream, file or folder that a backup goes to.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,21 +27,23 @@ pub(super) struct Draft {
 }
 
 /// Returns where to write, and the draft behind it unless that is a stream.
-pub(super) async fn open(to: &Path) -> Result<(Box<dyn Write + Send>, Option<Draft>), Failure> {
+pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), Failure> {
     if to == Path::new(STDIN) {
         if io::stdout().is_terminal() {
             return Err(usage("stdout is a terminal".to_owned(), "name a file, or add a pipe"));
         }
-        return Ok((Box::new(io::stdout()), None));
+        // Not through `Stdout`: its buffer is flushed at exit, which would wait for the pipe.
+        let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(unwritten(to))?;
+        return Ok((stdout.into(), None));
     }
     if !is_folder(to) && to.exists() && !to.is_file() {
         let path = to.to_owned();
         // Opening a named pipe waits for its reader.
         let stream = blocking(move || File::options().write(true).open(path)).await;
-        return Ok((Box::new(stream.map_err(unwritten(to))?), None));
+        return Ok((stream.map_err(unwritten(to))?, None));
     }
     let draft = Draft::create(to).map_err(unwritten(to))?;
-    Ok((Box::new(draft.file.try_clone().map_err(unwritten(to))?), Some(draft)))
+    Ok((draft.file.try_clone().map_err(unwritten(to))?, Some(draft)))
 }
 
 impl Draft {
