@@ -34,6 +34,7 @@ pub fn run(config: Config, group: GroupId) -> Exit {
 async fn interruptible(config: Config, group: GroupId) -> Result<Exit, Failure> {
     let mut signals = StopSignals::listen();
     tokio::select! {
+        biased;
         done = tokio::spawn(rebuild(config, group)) => done.map_err(Failure::cannot("rebuild"))?,
         () = signals.recv() => {
             Err(Failure::new(Exit::Interrupted, "interrupted; the same command starts over"))
