@@ -28,7 +28,8 @@ pub struct Header {
     pub fingerprint: Fingerprint,
     /// The shard of the key; checked for ownership when applied. 0 in the meta group.
     pub shard: ShardId,
-    /// The collection the name meant when the request was routed. 0 in the meta group.
+    /// The collection the name meant when the request was routed, or [`CollectionId::NONE`].
+    /// 0 in the meta group.
     pub collection: CollectionId,
 }
 
@@ -193,6 +194,12 @@ impl Operation {
     #[must_use]
     pub fn takes_room(&self) -> bool {
         takes_room(self.tag())
+    }
+
+    /// Whether it writes a row that is absent. Only such an operation creates its collection.
+    #[must_use]
+    pub fn creates_row(&self) -> bool {
+        self.takes_room() && self.condition().is_none_or(|condition| condition.holds(None))
     }
 
     /// The user key of the row it touches.

@@ -80,6 +80,11 @@ impl GroupId {
     pub const META: Self = Self(0);
 }
 
+impl CollectionId {
+    /// Stands for a collection that does not exist. It is never assigned, and never has rows.
+    pub const NONE: Self = Self(0);
+}
+
 macro_rules! byte_id {
     ($(#[$doc:meta])* $name:ident, $bytes:literal) => {
         $(#[$doc])*

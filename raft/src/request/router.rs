@@ -15,13 +15,17 @@
 //! * U3: a failure says `not applied` only if no attempt can have taken effect.
 //! * U4: no attempt begins after the request's time, however long this node stood
 //!   still; one that began earlier carries an issue time that shows its age.
+//! * U6: every outcome of a write comes from the log of its shard's group, even if the
+//!   collection does not exist, so that a retry gets the same outcome.
+//! * U7: a write that is replayed, or reported as not applied, has created no collection.
 
 mod calls;
+mod write;
 
 use std::sync::Arc;
 
-use api::service::{Call, Consistency, Failure, Found, Get, Route, Write, Written};
-use api::{CollectionId, Command, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
+use api::service::{Call, Consistency, Failure, Found, Get, Route};
+use api::{CollectionId, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
 use state::MetaView;
 use state::read::ReadRejection;
 
@@ -115,29 +119,17 @@ impl Router {
         Ok(())
     }
 
-    /// The collection's id, made if it must exist; `None` if there is none.
+    /// The collection's id; `None` if there is none.
     async fn collection(
         &self,
         cluster: &Cluster,
         name: &str,
-        create: bool,
         attempts: &mut Attempts,
     ) -> Result<Option<CollectionId>, Failure> {
         if let Some(found) = cluster.meta()?.active(name) {
             return Ok(Some(found));
         }
-        if !create {
-            return self.existing(cluster, name, attempts).await;
-        }
-        // The inner request has an id of its own: the collection may be made by
-        // anyone, and making it twice is making it once.
-        let operation = MetaOperation::CreateCollection { name: name.to_owned() };
-        let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
-        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
-        match outcome.verdict {
-            Verdict::TooLarge => Err(too_many_collections()),
-            _ => Ok(Some(collection_of(&outcome))),
-        }
+        self.existing(cluster, name, attempts).await
     }
 
     /// The collection's id as of now, waiting out a drop that is under way.
@@ -173,72 +165,14 @@ impl Router {
                 let fresh = Box::pin(self.fresh_meta_view(cluster, attempts)).await;
                 map = fresh.map_err(|failure| attempts.give_up(GroupId::META, failure))?;
             }
-            let Some(owner) = map.owner(shard) else { return Ok(None) };
-            match cluster.access(owner) {
-                Ok(group) => return Ok(Some(Owner { group, shard })),
-                Err(refusal) => attempts.refused(GroupId::META, refusal)?,
+            match map.owner(shard).map(|owner| cluster.access(owner)) {
+                Some(Ok(group)) => return Ok(Some(Owner { group, shard })),
+                Some(Err(refusal)) => attempts.refused(GroupId::META, refusal)?,
+                // The cluster is still bootstrapping.
+                None if map.cluster().is_none() => {}
+                None => return Ok(None),
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
-        }
-    }
-
-    /// Runs a data command to its answer.
-    async fn run(
-        &self,
-        cluster: &Cluster,
-        write: &Write,
-        attempts: &mut Attempts,
-    ) -> Result<Written, Failure> {
-        let creates = write.operation.takes_room();
-        let fingerprint = write.operation.fingerprint(&write.collection);
-        let mut issued_at_ms = None;
-        let mut sent_to = None;
-        loop {
-            // Looking the collection up may itself be refused, and may find
-            // another incarnation: neither may speak for a request that is out.
-            let collection = match sent_to {
-                Some(collection) if attempts.ambiguous => Some(collection),
-                _ => self.collection(cluster, &write.collection, creates, attempts).await?,
-            };
-            sent_to = collection;
-            let Some(collection) = collection else {
-                let outcome = Outcome::bare(Verdict::NotFound, 0);
-                return Ok(Written { outcome, replay: false, route: None });
-            };
-            let key = write.operation.key();
-            let place = self.place(cluster, &write.collection, key, false, attempts).await?;
-            let place = place.ok_or_else(|| attempts.give_up(GroupId::META, Failure::NoGroups))?;
-            let issued = *issued_at_ms.get_or_insert_with(|| {
-                attempts.issue_time(place.group.time().now_ms(), self.node.wall_ms())
-            });
-            let wall_ms = self.node.wall_ms();
-            let command = Command {
-                header: header(attempts, issued, fingerprint, place.shard, collection),
-                operation: write.operation.clone(),
-            };
-            match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
-                Tried::Executed { outcome, replay } => {
-                    let route = place.route(cluster);
-                    return Ok(Written { outcome, replay, route: Some(route) });
-                }
-                Tried::Again => {}
-                Tried::Elsewhere => {
-                    place.wait(cluster, attempts).await?;
-                    continue;
-                }
-                Tried::New => continue,
-                Tried::Restamp(now_ms) => {
-                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
-                    if issued == UNKNOWN_MS {
-                        continue;
-                    }
-                }
-                Tried::Dropping if attempts.ambiguous => {
-                    return Err(attempts.unknown(place.group.gid()));
-                }
-                Tried::Dropping => {}
-            }
-            attempts.pause(&place.group).await?;
         }
     }
 
@@ -307,7 +241,7 @@ impl Router {
             let collection = if stale {
                 cluster.meta()?.active(&get.collection)
             } else {
-                self.collection(cluster, &get.collection, false, attempts).await?
+                self.collection(cluster, &get.collection, attempts).await?
             };
             let Some(collection) = collection else { return Ok(Found { row: None, route: None }) };
             let place = self.place(cluster, &get.collection, &get.key, stale, attempts).await?;

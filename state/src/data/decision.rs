@@ -144,6 +144,7 @@ mod tests {
             let put = put(condition);
             assert_eq!(decide(&put, Some(&row())), expected(on_row), "{put:?} on a row");
             assert_eq!(decide(&put, None), expected(on_none), "{put:?} on none");
+            assert_eq!(put.creates_row(), on_none, "{put:?}");
         }
     }
 

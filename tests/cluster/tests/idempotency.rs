@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::{Answer, Client, Cluster, Command, Effect};
+use tests::{Answer, Client, Cluster, Command, Effect, Options};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const COLLECTION: &str = "ids";
@@ -125,4 +125,60 @@ async fn an_id_is_remembered_through_a_drop_and_the_death_of_everybody() {
         let found = node.client.ok(&Command::get_key("kept", "k")).await;
         assert_eq!(found.triple().value, "once");
     }
+}
+
+async fn collections(client: &Client) -> String {
+    client.ok(&Command::list_collections()).await.triple().value
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_a_row() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let client = &cluster.node(0).client;
+    let misses = [
+        (Command::delete_key(COLLECTION, "k").id("by-key"), 200),
+        (Command::delete(COLLECTION, "member").id("by-value"), 200),
+        (Command::delete_key(COLLECTION, "k").with("if_version", 1).id("by-version"), 409),
+        (Command::cas(COLLECTION, "k", "new", 1).id("cas"), 409),
+        (Command::cas_value(COLLECTION, "k", "new", Some("v")).id("cas-by-value"), 409),
+    ];
+    for (write, status) in &misses {
+        let answer = client.ask(write).await;
+        assert_eq!((answer.status, answer.is_replay()), (*status, false), "{write:?}");
+    }
+    assert_eq!(collections(client).await, "");
+
+    let put = Command::put_key(COLLECTION, "k", "v").id("put");
+    assert!(!client.ok(&put).await.is_replay());
+    client.ok(&Command::put(COLLECTION, "member")).await;
+    for (write, status) in &misses {
+        let answer = client.ask(write).await;
+        assert_eq!((answer.status, answer.is_replay()), (*status, true), "{write:?}");
+    }
+    assert_eq!(value(client, "k").await, "v");
+    assert_eq!(client.ok(&Command::get(COLLECTION, "member")).await.triple().value, "member");
+
+    let delete = Command::delete_key(COLLECTION, "k").id("delete");
+    client.ok(&delete).await;
+    client.ok(&Command::drop_collection(COLLECTION)).await;
+    assert_eq!(client.ok(&delete).await.triple().value, "v");
+    assert!(client.ok(&put).await.is_replay());
+    let reused = client.ask(&Command::put_key(COLLECTION, "k", "other").id("put")).await;
+    assert_eq!((reused.status, reused.effect()), (422, Effect::None));
+    assert_eq!(collections(client).await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_fails_without_effect_leaves_no_collection() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let client = &cluster.node(0).client;
+    let mut failed = Vec::new();
+    // Deadlines that pass at different steps of a first write.
+    for millis in (1..=40).chain(1..=40) {
+        let name = format!("<{millis}-{}>", failed.len());
+        let put = Command::put_key(&name, "k", "v").within(Duration::from_millis(millis));
+        failed.push((name, client.ask(&put).await.effect() == Effect::None));
+    }
+    let names = collections(client).await;
+    assert_eq!(failed.iter().find(|(name, no_effect)| *no_effect && names.contains(name)), None);
 }

@@ -42,7 +42,7 @@ impl Service for Router {
             let collection = if stale {
                 cluster.meta()?.active(&scan.collection)
             } else {
-                self.collection(&cluster, &scan.collection, false, &mut attempts).await?
+                self.collection(&cluster, &scan.collection, &mut attempts).await?
             };
             let Some(collection) = collection else { return Ok(Page::default()) };
             if scan.range.is_by_value() {

@@ -1,0 +1,141 @@
+//! Routes a write to the group of its shard, and creates its collection if it needs one.
+//!
+//! A key's shard depends on the collection's name, not on its id, so the group that remembers a
+//! request is known even while the collection does not exist. Such a write is sent with
+//! [`CollectionId::NONE`], which never has rows:
+//!
+//! * One that leaves an absent row absent runs there, and its outcome is remembered (U6). It takes
+//!   effect at the meta read that found no collection.
+//! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
+//!   and never runs the probe. The collection is created only for a new id (U7).
+
+use api::service::{Call, Failure, Write, Written};
+use api::{Applied, CollectionId, Command, GroupId, MetaOperation, Verdict};
+
+use super::{Router, collection_of, too_many_collections};
+use crate::membership::view::Cluster;
+use crate::request::attempts::{Attempts, Tried, attempt, header};
+use crate::request::group_time::UNKNOWN_MS;
+
+/// How far a write has come with creating its collection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Creation {
+    /// The write may be a retry, which must not create it.
+    Unprobed,
+    /// The group accepts writes, and does not know the request's id.
+    Allowed,
+    /// This request created it.
+    Done,
+}
+
+impl Router {
+    /// Runs a write until it has an outcome or fails.
+    pub(super) async fn run(
+        &self,
+        cluster: &Cluster,
+        write: &Write,
+        attempts: &mut Attempts,
+    ) -> Result<Written, Failure> {
+        let mut creation = Creation::Unprobed;
+        let result = self.send_write(cluster, write, attempts, &mut creation).await;
+        result.map_err(|failure| match (creation, failure.applied()) {
+            // The row is unchanged, but the collection stays (U7).
+            (Creation::Done, Applied::No) => attempts.unknown(GroupId::META),
+            _ => failure,
+        })
+    }
+
+    async fn send_write(
+        &self,
+        cluster: &Cluster,
+        write: &Write,
+        attempts: &mut Attempts,
+        creation: &mut Creation,
+    ) -> Result<Written, Failure> {
+        let fingerprint = write.operation.fingerprint(&write.collection);
+        let mut issued_at_ms = None;
+        let mut sent_to = None;
+        loop {
+            // Once an attempt may have run, the lookup must neither fail the request nor send it
+            // to another incarnation of the collection (U2).
+            let collection = match sent_to {
+                Some(collection) if attempts.ambiguous => collection,
+                _ => self.target_collection(cluster, write, attempts, creation).await?,
+            };
+            let is_probe = collection == CollectionId::NONE && write.operation.creates_row();
+            sent_to = (!is_probe).then_some(collection);
+            let key = write.operation.key();
+            let place = self.place(cluster, &write.collection, key, false, attempts).await?;
+            let place = place.ok_or_else(|| attempts.give_up(GroupId::META, Failure::NoGroups))?;
+            let issued = if is_probe {
+                UNKNOWN_MS
+            } else {
+                *issued_at_ms.get_or_insert_with(|| {
+                    attempts.issue_time(place.group.time().now_ms(), self.node.wall_ms())
+                })
+            };
+            let wall_ms = self.node.wall_ms();
+            let command = Command {
+                header: header(attempts, issued, fingerprint, place.shard, collection),
+                operation: write.operation.clone(),
+            };
+            match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
+                Tried::Executed { outcome, replay } => {
+                    let route = place.route(cluster);
+                    return Ok(Written { outcome, replay, route: Some(route) });
+                }
+                Tried::Again => {}
+                Tried::Elsewhere => {
+                    place.wait(cluster, attempts).await?;
+                    continue;
+                }
+                Tried::New => continue,
+                Tried::Restamp(_) if is_probe => {
+                    *creation = Creation::Allowed;
+                    continue;
+                }
+                Tried::Restamp(now_ms) => {
+                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
+                    if issued == UNKNOWN_MS {
+                        continue;
+                    }
+                }
+                Tried::Dropping if attempts.ambiguous => {
+                    return Err(attempts.unknown(place.group.gid()));
+                }
+                Tried::Dropping => {}
+            }
+            attempts.pause(&place.group).await?;
+        }
+    }
+
+    /// The collection that the next attempt is sent to.
+    async fn target_collection(
+        &self,
+        cluster: &Cluster,
+        Write { collection: name, operation }: &Write,
+        attempts: &mut Attempts,
+        creation: &mut Creation,
+    ) -> Result<CollectionId, Failure> {
+        if !operation.creates_row() {
+            return Ok(self
+                .collection(cluster, name, attempts)
+                .await?
+                .unwrap_or(CollectionId::NONE));
+        }
+        let known = cluster.meta()?.active(name);
+        if known.is_some() || *creation == Creation::Unprobed {
+            return Ok(known.unwrap_or(CollectionId::NONE));
+        }
+        // The inner request has an id of its own, because creating a collection is idempotent.
+        let operation = MetaOperation::CreateCollection { name: name.clone() };
+        let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
+        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
+        match outcome.verdict {
+            Verdict::TooLarge => return Err(too_many_collections()),
+            Verdict::Done => *creation = Creation::Done,
+            _ => {}
+        }
+        Ok(collection_of(&outcome))
+    }
+}
