@@ -4,6 +4,7 @@
 //! `node`, `client`, `admin` or `proxy`.
 
 use rustls::pki_types::{CertificateDer, DnsName};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::x509::{self, Unreadable};
@@ -61,24 +62,40 @@ fn single<'a>(
     mut fields: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     what: &'static str,
 ) -> Result<String, SubjectError> {
-    let first = fields.next().and_then(|field| field.as_str().ok());
+    let first = fields.next().and_then(text);
     match (first, fields.next()) {
-        (Some(text), None) => Ok(text.to_owned()),
+        (Some(text), None) => Ok(text),
         _ => Err(SubjectError::Missing(what)),
     }
 }
 
+/// Decodes any of the string types of RFC 5280, 4.1.2.4. Like OpenSSL, and so the proxy, it reads
+/// a `TeletexString` as Latin-1.
+fn text(field: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let width = match field.attr_value().tag() {
+        Tag::TeletexString => 1,
+        Tag::BmpString => 2,
+        Tag::UniversalString => 4,
+        _ => return field.as_str().ok().map(str::to_owned),
+    };
+    let character = |bytes: &[u8]| {
+        let code = bytes.iter().fold(0, |code, byte| code << 8 | u32::from(*byte));
+        char::from_u32(code).filter(|_| bytes.len() == width)
+    };
+    field.as_slice().chunks(width).map(character).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DnType, KeyPair};
+    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
 
     use super::*;
 
-    fn certificate(fields: &[(DnType, &str)]) -> CertificateDer<'static> {
+    fn certificate(fields: &[(DnType, impl Into<DnValue> + Clone)]) -> CertificateDer<'static> {
         let mut params = CertificateParams::new(vec!["n0".to_owned()]).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
         for (field, text) in fields {
-            params.distinguished_name.push(field.clone(), *text);
+            params.distinguished_name.push(field.clone(), text.clone());
         }
         params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
     }
@@ -91,6 +108,19 @@ mod tests {
         ]);
         let expected = Subject { name: "rdb_replica_0".into(), role: "node".into() };
         assert_eq!(subject(&certificate), Ok(expected));
+    }
+
+    #[test]
+    fn every_string_type_is_decoded() {
+        for (value, name) in [
+            (DnValue::TeletexString("web_1".try_into().unwrap()), "web_1"),
+            (DnValue::BmpString("\u{436}_1".try_into().unwrap()), "\u{436}_1"),
+            (DnValue::UniversalString("\u{1f600}".try_into().unwrap()), "\u{1f600}"),
+        ] {
+            let fields = [DnType::CommonName, DnType::OrganizationalUnitName];
+            let certificate = certificate(&fields.map(|field| (field, value.clone())));
+            assert_eq!(subject(&certificate), Ok(Subject { name: name.into(), role: name.into() }));
+        }
     }
 
     #[test]
