@@ -70,7 +70,9 @@ where
     let is_http1 = request.version() < Version::HTTP_2;
     let due = Instant::now() + TIME_MAX;
     let arrival = Arc::new(Arrival { is_http1, due, is_whole, kept });
-    let waits = request.headers().contains_key(EXPECT);
+    // hyper sends no `100 Continue` over HTTP/2, so there the body comes anyway. Dropping it would
+    // reset the stream, and some clients then discard the response.
+    let waits = is_http1 && request.headers().contains_key(EXPECT);
     let arriving = |body| Arriving { body: Some(body), waits, arrival: Arc::clone(&arrival) };
     (request.map(arriving), arrival)
 }

@@ -1,9 +1,12 @@
 //! Early: answers to requests that have not come to their end.
 
+use std::time::Instant;
+
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 
-use crate::harness::{read_to_close, read_until, start};
+use crate::frames::{END_HEADERS, HEADERS, Http2, field, frame, head};
+use crate::harness::{read_to_close, read_until, start, start_tls};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
 
@@ -85,4 +88,19 @@ async fn over_http2_an_early_answer_ends_its_stream_and_no_other() {
         assert_eq!(came, expected);
     }
     assert_eq!(node.counters.accepted.get(), 1);
+}
+
+/// curl discards a response whose stream is reset before it has sent the body.
+#[tokio::test]
+async fn over_http2_a_client_that_expects_100_continue_gets_time_to_end_its_stream() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _tls) = start_tls(folder.path()).await;
+    let mut http2 = Http2::open(&node, folder.path(), &[]).await;
+    let length = field("content-length", &BODY_BYTES.to_string());
+    let block = [head(), field("expect", "100-continue"), length].concat();
+    let sent = Instant::now();
+    http2.send(&frame(HEADERS, END_HEADERS, 1, &block)).await;
+    http2.hears("the response", |heard| heard.statuses.len() == 1).await;
+    http2.hears("the end of the stream", |heard| !heard.resets.is_empty()).await;
+    assert!(sent.elapsed() >= linger::SILENCE_MAX, "{:?}", sent.elapsed());
 }
