@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::service::Service;
-use api::wire::kv;
-use api::wire::kv::kv_server::SERVICE_NAME;
+use api::wire::{dkv, kv};
 use axum::Router;
 use futures::stream::{self, BoxStream};
 use tokio::time::Instant;
@@ -24,6 +23,16 @@ use crate::health;
 
 /// How often `Watch` checks for a change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Every service that clients can call.
+const SERVICES: [&str; 6] = [
+    kv::kv_server::SERVICE_NAME,
+    dkv::kv_store_server::SERVICE_NAME,
+    dkv::cluster_service_server::SERVICE_NAME,
+    tonic_health::pb::health_server::SERVICE_NAME,
+    tonic_reflection::pb::v1::server_reflection_server::SERVICE_NAME,
+    tonic_reflection::pb::v1alpha::server_reflection_server::SERVICE_NAME,
+];
 
 /// The routes of these services.
 pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
@@ -58,7 +67,7 @@ impl<S: Service> Readiness<S> {
 
 /// Whether the service is ours. The empty name stands for the whole server.
 fn is_known(service: &str) -> bool {
-    service.is_empty() || service == SERVICE_NAME
+    service.is_empty() || SERVICES.contains(&service)
 }
 
 fn response(status: ServingStatus) -> HealthCheckResponse {
@@ -76,7 +85,7 @@ impl<S: Service> Health for Readiness<S> {
         if is_known(&request.get_ref().service) {
             Ok(Response::new(response(self.status())))
         } else {
-            Err(Status::not_found(format!("no such service; there is {SERVICE_NAME}")))
+            Err(Status::not_found(format!("no such service; there are {}", SERVICES.join(", "))))
         }
     }
 

@@ -45,4 +45,9 @@ async fn reflection_describes_the_interface() {
     let Some(MessageResponse::ListServicesResponse(list)) = answer else { panic!("{answer:?}") };
     let names: Vec<_> = list.service.iter().map(|service| service.name.as_str()).collect();
     assert!(names.contains(&"rdb.v1.Kv") && names.contains(&"grpc.health.v1.Health"), "{names:?}");
+    let mut health = HealthClient::new(channel(&node).await);
+    for name in names {
+        let checked = health.check(HealthCheckRequest { service: name.to_owned() }).await;
+        assert!(checked.is_ok(), "{name}: {checked:?}");
+    }
 }
