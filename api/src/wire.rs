@@ -3,6 +3,7 @@
 //! Conversions of ids, refusals and headers live here only. Raft's own messages are
 //! converted in the `raft` crate, the one that knows openraft.
 
+pub mod error;
 pub mod headers;
 
 use std::time::Duration;

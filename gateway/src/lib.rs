@@ -27,8 +27,8 @@
 //!
 //! # Not here
 //!
-//! Requests are passed on without being parsed or validated. The gateway only recognises gRPC
-//! calls, by their path: their errors have another format, and older nodes ignore their ids.
+//! Requests are passed on without being parsed or validated. The path only decides the format of
+//! the gateway's own errors, and marks gRPC calls, whose ids older nodes ignore.
 
 mod answer;
 mod asked;

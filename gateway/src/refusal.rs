@@ -1,5 +1,6 @@
-//! Refusal: the gateway's own errors, as plain text like the proxy's or as a gRPC status.
+//! Refusal: the gateway's own errors, in the format of the request's route or as a gRPC status.
 
+use api::wire::error::{Format, Problem};
 use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{HeaderMap, Response, StatusCode};
@@ -12,6 +13,10 @@ use crate::answer::Answer;
 /// Whether the request took effect: `no` or `unknown`.
 const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
 
+/// The error's stable name, over HTTP and over gRPC.
+pub(crate) const ERROR: HeaderName = HeaderName::from_static("rdb-error");
+pub(crate) const GRPC_ERROR: HeaderName = HeaderName::from_static("rdb-code");
+
 /// Why a request has no answer of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
@@ -19,6 +24,7 @@ pub(crate) struct Refusal {
     /// The gRPC code. Libraries retry `Unavailable` automatically, so it is never used for a
     /// request that may have taken effect.
     code: Code,
+    name: &'static str,
     applied: &'static str,
     text: &'static str,
 }
@@ -27,6 +33,7 @@ pub(crate) struct Refusal {
 pub(crate) const CUT_SHORT: Refusal = Refusal {
     status: StatusCode::BAD_REQUEST,
     code: Code::Cancelled,
+    name: "bad_request",
     applied: "no",
     text: "the request's body ends early",
 };
@@ -35,6 +42,7 @@ pub(crate) const CUT_SHORT: Refusal = Refusal {
 pub(crate) const TOO_SLOW: Refusal = Refusal {
     status: StatusCode::REQUEST_TIMEOUT,
     code: Code::DeadlineExceeded,
+    name: "body_timeout",
     applied: "no",
     text: "the request's body did not arrive within 30 s",
 };
@@ -43,6 +51,7 @@ pub(crate) const TOO_SLOW: Refusal = Refusal {
 pub(crate) const UNREACHABLE: Refusal = Refusal {
     status: StatusCode::SERVICE_UNAVAILABLE,
     code: Code::Unavailable,
+    name: "no_node",
     applied: "no",
     text: "no node can be reached; nothing has happened: try again",
 };
@@ -51,6 +60,7 @@ pub(crate) const UNREACHABLE: Refusal = Refusal {
 pub(crate) const LOST: Refusal = Refusal {
     status: StatusCode::BAD_GATEWAY,
     code: Code::DeadlineExceeded,
+    name: "outcome_unknown",
     applied: "unknown",
     text: "outcome unknown: the node that had the request is gone; repeat under the same \
            Idempotency-Key",
@@ -60,6 +70,7 @@ pub(crate) const LOST: Refusal = Refusal {
 pub(crate) const LATE: Refusal = Refusal {
     status: StatusCode::GATEWAY_TIMEOUT,
     code: Code::DeadlineExceeded,
+    name: "outcome_unknown",
     applied: "unknown",
     text: "outcome unknown: no answer within 12 s; repeat under the same Idempotency-Key",
 };
@@ -68,29 +79,45 @@ pub(crate) const LATE: Refusal = Refusal {
 pub(crate) const TOO_LONG: Refusal = Refusal {
     status: StatusCode::SERVICE_UNAVAILABLE,
     code: Code::DeadlineExceeded,
+    name: "outcome_unknown",
     applied: "unknown",
     text: "outcome unknown: too many long answers at once; repeat under the same \
            Idempotency-Key",
 };
 
 impl Refusal {
-    /// The answer to a request, or to a call over gRPC.
-    pub(crate) fn answer(self, is_grpc: bool) -> Answer {
-        let Self { status, code, applied, text } = self;
-        let applied = HeaderValue::from_static(applied);
-        if is_grpc {
-            let trailers = MetadataMap::from_headers(HeaderMap::from_iter([(APPLIED, applied)]));
-            return Status::with_metadata(code, text, trailers).into_http();
-        }
-        let mut answer = Response::new(Body::new(Full::from(text)));
-        *answer.status_mut() = status;
+    /// The response to an HTTP request.
+    pub(crate) fn http(self, format: Format) -> Answer {
+        let problem = Problem {
+            title: self.status.canonical_reason().unwrap_or("Error"),
+            status: self.status.as_u16(),
+            detail: self.text,
+            code: self.name,
+            applied: self.applied,
+            retryable: self != CUT_SHORT,
+            ..Problem::default()
+        };
+        let (media_type, body) = format.render(&problem, self.code);
+        let mut answer = Response::new(Body::new(Full::from(body)));
+        *answer.status_mut() = self.status;
         let headers = answer.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        *headers = self.headers(ERROR);
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        headers.insert(APPLIED, applied);
-        if self == UNREACHABLE {
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(RETRY_AFTER, 1.into());
         }
         answer
+    }
+
+    /// The response to a gRPC call.
+    pub(crate) fn grpc(self) -> Answer {
+        let trailers = MetadataMap::from_headers(self.headers(GRPC_ERROR));
+        Status::with_metadata(self.code, self.text, trailers).into_http()
+    }
+
+    fn headers(self, error: HeaderName) -> HeaderMap {
+        let headers = [(error, self.name), (APPLIED, self.applied)];
+        HeaderMap::from_iter(headers.map(|(name, value)| (name, HeaderValue::from_static(value))))
     }
 }

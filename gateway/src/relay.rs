@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::budget::MemoryBudget;
+use api::wire::error::Format;
 use certificates::Reloading;
+use hyper::header::HeaderName;
 use hyper::{Request, StatusCode};
 use linger::Arriving;
 use rustls::ClientConfig;
@@ -33,7 +35,7 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The headers with the error code (HTTP, gRPC), and the codes of a node that serves nothing.
-const ERRORS: [&str; 2] = ["rdb-error", "rdb-code"];
+const ERRORS: [HeaderName; 2] = [refusal::ERROR, refusal::GRPC_ERROR];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
 /// Passes requests on.
@@ -52,11 +54,13 @@ impl Relay {
     /// A node's answer to the request, or the gateway's own error.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
         let is_grpc = asked::is_grpc(request.uri());
+        let format = Format::of(request.uri().path(), request.headers());
         let answered = match PendingRequest::receive(request, &self.budget).await {
             Ok(mut asked) => self.ask(&mut asked).await,
             Err(refused) => Err(refused),
         };
-        answered.unwrap_or_else(|refused| refused.answer(is_grpc))
+        answered
+            .unwrap_or_else(|refused| if is_grpc { refused.grpc() } else { refused.http(format) })
     }
 
     async fn ask(&self, asked: &mut PendingRequest) -> Result<Answer, Refusal> {

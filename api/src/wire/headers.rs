@@ -1,6 +1,7 @@
 //! Headers: those that several crates name, and a compact text form for the gateway's stream.
 
 use bytes::Bytes;
+use tonic::codegen::http::header::ACCEPT;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Names a request that the proxy passes on: `<milliseconds since 1970>-<a unique name>`.
@@ -32,6 +33,26 @@ pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 
 /// As many as most messages have, so that their map need not grow.
 pub const USUAL: usize = 12;
+
+/// The weight that `Accept` gives to exactly this media type, in thousandths. 0 if it does not
+/// name the type, or refuses it with `q=0`.
+#[must_use]
+pub fn quality(request: &HeaderMap, media_type: &str) -> u16 {
+    let values = request.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let weights = values.flat_map(|value| value.split(',')).filter_map(|range| {
+        let mut parts = range.split(';').map(str::trim);
+        parts.next().filter(|name| name.eq_ignore_ascii_case(media_type))?;
+        let weight = parts.find_map(|part| part.strip_prefix("q=").or(part.strip_prefix("Q=")));
+        Some(weight.and_then(thousandths).unwrap_or(1000))
+    });
+    weights.max().unwrap_or(0)
+}
+
+/// Reads a weight below 1, such as `0.25`.
+fn thousandths(weight: &str) -> Option<u16> {
+    let fraction = weight.strip_prefix('0')?.trim_start_matches('.');
+    format!("{fraction:0<3.3}").parse().ok()
+}
 
 /// A line for each header: name, colon, value, line feed.
 #[must_use]

@@ -1,0 +1,118 @@
+//! The body of an HTTP error, in the format of its route. Nodes and the gateway share it.
+
+use serde::Serialize;
+use serde_json::json;
+use tonic::Code;
+use tonic::codegen::http::HeaderMap;
+
+use super::headers;
+
+/// The media type of a problem document.
+const PROBLEM_JSON: &str = "application/problem+json";
+
+/// How an error is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// The message alone, as rdbv2's clients expect it.
+    Text,
+    /// A [`Problem`].
+    Problem,
+    /// `{"error": MESSAGE}`.
+    Ravel,
+    /// `{"code": GRPC_CODE, "message": MESSAGE, "details": []}`.
+    Dkv,
+}
+
+/// A problem document (RFC 9457).
+#[derive(Debug, Default, Serialize)]
+pub struct Problem<'p> {
+    /// The reason phrase of `status`.
+    pub title: &'static str,
+    /// The HTTP status.
+    pub status: u16,
+    /// The message.
+    pub detail: &'p str,
+    /// The error's stable name.
+    pub code: &'static str,
+    /// Whether the request took effect: `no` or `unknown`.
+    pub applied: &'static str,
+    /// Whether the same request may succeed later.
+    pub retryable: bool,
+    /// The limit that the request exceeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<usize>,
+    /// The setting that changes `limit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setting: Option<&'static str>,
+    /// The permission that the principal lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<&'static str>,
+}
+
+#[derive(Serialize)]
+struct Typed<'p> {
+    r#type: &'static str,
+    #[serde(flatten)]
+    problem: &'p Problem<'p>,
+}
+
+impl Format {
+    /// The format of errors for a request with this path and these headers.
+    #[must_use]
+    pub fn of(path: &str, request: &HeaderMap) -> Self {
+        let mut segments = path.split('/').skip(1);
+        match (segments.next(), segments.next()) {
+            (Some("v1"), Some("kv" | "auth" | "backups")) => Self::Problem,
+            (Some("put" | "get" | "delete"), None) => Self::Ravel,
+            (Some("v0"), Some(_)) => Self::Dkv,
+            _ if headers::quality(request, PROBLEM_JSON) > 0 => Self::Problem,
+            _ => Self::Text,
+        }
+    }
+
+    /// The media type and body for `problem`, whose gRPC code is `code`.
+    ///
+    /// # Panics
+    ///
+    /// Never: a problem has only strings and numbers.
+    #[must_use]
+    pub fn render(self, problem: &Problem<'_>, code: Code) -> (&'static str, String) {
+        let (json, message) = ("application/json", problem.detail);
+        match self {
+            Self::Text => ("text/plain; charset=utf-8", message.to_owned()),
+            Self::Problem => {
+                let body = serde_json::to_string(&Typed { r#type: "about:blank", problem });
+                (PROBLEM_JSON, body.expect("a problem has only strings and numbers"))
+            }
+            Self::Ravel => (json, json!({"error": message}).to_string()),
+            Self::Dkv => {
+                let body = json!({"code": i32::from(code), "message": message, "details": []});
+                (json, body.to_string())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::codegen::http::header::ACCEPT;
+
+    use super::*;
+
+    #[test]
+    fn the_route_decides_the_format_and_accept_only_replaces_text() {
+        for (path, accept, format) in [
+            ("/v1/kv/c/k", "*/*", Format::Problem),
+            ("/v1/backups", "text/plain", Format::Problem),
+            ("/get", PROBLEM_JSON, Format::Ravel),
+            ("/v0/kv", PROBLEM_JSON, Format::Dkv),
+            ("/command", "*/*", Format::Text),
+            ("/command", "application/json", Format::Text),
+            ("/command", "application/json, Application/Problem+JSON;q=0.9", Format::Problem),
+            ("/command", "application/problem+json; q=0.0", Format::Text),
+        ] {
+            let request = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
+            assert_eq!(Format::of(path, &request), format, "{path} for {accept}");
+        }
+    }
+}
