@@ -35,7 +35,7 @@ use api::status::AuthStatus;
 use tokio::time::sleep;
 
 pub(crate) use guard::{Guard, Shown};
-pub(crate) use principal::{Need, REFUSALS};
+pub(crate) use principal::{Need, REFUSALS, challenge};
 
 use crate::door::Door;
 

@@ -26,11 +26,11 @@ use axum::http::request::Parts;
 
 use crate::auth::Guard;
 use crate::body::{self, RequestBody};
+use crate::bounds;
 use crate::metrics::requests::Measured;
 use crate::proxy::Caller;
 use crate::refused::Refused;
 use crate::reply::Reply;
-use crate::{bounds, header};
 use request::Verb;
 
 pub(crate) use request::VERBS;
@@ -47,13 +47,7 @@ pub(crate) async fn answer<S: Service>(
     let ambiguous = |refused: Refused| if repeated { refused.unknown() } else { refused };
     let received = body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await;
     let (bytes, hold) = received.map_err(ambiguous)?;
-    let fields = parse::parse(&bytes).map_err(|refused| {
-        ambiguous(if header::is_encoded(&head.headers) {
-            Refused::bad_request("the body is compressed: send it without Content-Encoding")
-        } else {
-            refused
-        })
-    })?;
+    let fields = parse::parse(&bytes).map_err(ambiguous)?;
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
     measured.is(verb.op);
     let answered = async {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use api::service::Service;
+use api::wire::error::Format;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{ALLOW, CONTENT_LENGTH};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -20,12 +21,13 @@ use crate::auth::credentials::Credentials;
 use crate::body::RequestBody;
 use crate::door::Door;
 use crate::metrics::requests::Measured;
+use crate::origin::Origin;
 use crate::proxy::Caller;
 use crate::refused::Refused;
 use crate::reply::Reply;
 use crate::route::{OPENAPI, Resource, Route, Target};
 use crate::{
-    auth, backups, cluster, command, dkv, grpc, header, health, introspect, metrics, origin, ravel,
+    auth, backups, cluster, command, dkv, form, grpc, header, health, introspect, metrics, ravel,
     relayed, rest, snapshots,
 };
 
@@ -61,12 +63,20 @@ impl<S: Service> Routes<S> {
         let is_direct = matches!(request.body(), RequestBody::Left(_));
         let request_id = header::request_id(request.headers());
         let (path, is_head) = (request.uri().path(), request.method() == Method::HEAD);
-        let mut response = match Route::at(path) {
-            Some((route, target)) => self.serve(&caller, route, target, request).await,
-            None if path == relayed::PATH && is_direct && caller.relays(request.headers()) => {
+        let allowed = &self.door.options.allowed_origins;
+        let origin = Origin::of(&caller, &request, allowed);
+        let checked = header::check_transfer_coding(request.headers())
+            .and_then(|()| origin.check(request.method()));
+        let mut response = match (origin.preflight(&request), Route::at(path), checked) {
+            (Some(preflight), ..) => preflight.into_response(),
+            (None, Some(route), checked) => self.serve(&caller, route, checked, request).await,
+            (None, None, Err(refused)) => {
+                refused.reply(Format::of(path, request.headers())).into_response()
+            }
+            _ if path == relayed::PATH && is_direct && caller.relays(request.headers()) => {
                 self.relay(caller, request).await
             }
-            None => self.others.clone().oneshot(request.map(Body::new)).await.into_response(),
+            _ => self.others.clone().oneshot(request.map(Body::new)).await.into_response(),
         };
         if is_head {
             let length = std::mem::take(response.body_mut()).size_hint().exact();
@@ -75,6 +85,7 @@ impl<S: Service> Routes<S> {
             }
         }
         let headers = response.headers_mut();
+        origin.annotate(headers, allowed);
         headers.insert(header::SERVED_BY, self.door.served_by.clone());
         if let Some(request_id) = request_id {
             headers.insert(header::REQUEST_ID, request_id);
@@ -85,28 +96,30 @@ impl<S: Service> Routes<S> {
     async fn serve(
         &self,
         caller: &Caller,
-        route: &Route,
-        target: Target,
+        (route, target): (&Route, Target),
+        checked: Result<(), Refused>,
         request: Request<RequestBody>,
     ) -> Response {
         let door = &self.door;
-        let admitted = origin::check(caller, &request, &door.options.allowed_origins);
         let (head, body) = request.into_parts();
         // Another node may have applied it already (H4).
         let is_repeat = caller.repeats(&head.headers) && !head.method.is_safe();
         let ambiguous = |refused: Refused| if is_repeat { refused.unknown() } else { refused };
-        let admitted = match (admitted, route.need(&head.method)) {
-            (Err(foreign), _) if matches!(target, Target::Grpc) => {
-                return ambiguous(foreign).answer(&head.headers).into_response();
+        let format = || Format::of(head.uri.path(), &head.headers);
+        let mut admitted = match (checked, route.need(&head.method)) {
+            (Err(refused), _) if matches!(target, Target::Grpc) => {
+                return ambiguous(refused).reply(format()).into_response();
             }
-            (Err(foreign), _) => Err(foreign),
+            (Err(refused), _) => Err(refused),
             (Ok(()), None) => Err(Refused::wrong_method()),
             (Ok(()), Some(need)) => {
                 let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
                 Guard::admit(door, Credentials::of(caller, &head.headers), has_own_id, need).await
             }
         };
-        let shape = shape(&target);
+        if let Ok(guard) = &mut admitted {
+            guard.sends_values = sends_values(&target, &head.method);
+        }
         let (asked, mut measured) = ((caller, &head, body), None);
         // All but the two busiest are boxed, so that they do not enlarge every request's future.
         let answered = match (target, admitted) {
@@ -130,12 +143,13 @@ impl<S: Service> Routes<S> {
                 answer.await.map_err(ambiguous)
             }
         };
+        let answered = answered.map_err(|refused| form::blame_encoding(refused, &head.headers));
         match (measured, &answered) {
             (Some(measured), _) => door.record(measured, answered.as_ref().map(|reply| reply.code)),
             (None, Err(refused)) => door.count(refused),
             (None, Ok(_)) => {}
         }
-        match answered.unwrap_or_else(|refused| shape(&refused, &head.headers)) {
+        match answered.unwrap_or_else(|refused| refused.reply(format())) {
             reply if reply.status == StatusCode::METHOD_NOT_ALLOWED => {
                 reply.with(ALLOW, route.methods)
             }
@@ -154,16 +168,10 @@ impl<S: Service> Routes<S> {
     }
 }
 
-/// How a route writes its refusals.
-fn shape(target: &Target) -> fn(&Refused, &HeaderMap) -> Reply {
-    match target {
-        Target::Rest | Target::Node(Resource::Auth(_) | Resource::Backups(_)) => {
-            |it, _| it.problem()
-        }
-        Target::Ravel(_) => |it, _| ravel::refusal(it),
-        Target::Dkv | Target::Node(Resource::DkvStatus) => |it, _| dkv::refusal(it),
-        Target::Command | Target::Grpc | Target::Node(_) => Refused::answer,
-    }
+/// Whether the response can carry the value of a row.
+fn sends_values(target: &Target, method: &Method) -> bool {
+    !matches!(*method, Method::HEAD | Method::PUT | Method::DELETE)
+        && !matches!(target, Target::Ravel(ravel::Verb::Delete))
 }
 
 /// Answers a request in one of the dialects of REST.
@@ -206,7 +214,7 @@ async fn node<S: Service>(
 async fn unknown_path(uri: Uri) -> Response {
     if uri.path().starts_with(dkv::PATH) {
         let refused = Refused::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
-        return dkv::refusal(&refused).into_response();
+        return refused.reply(Format::Dkv).into_response();
     }
     (StatusCode::NOT_FOUND, "no such path; the data is behind POST /command").into_response()
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api::service::{Consistency, Get, Service, Write};
 use api::wire::dkv;
+use api::wire::error::Format;
 use api::{Condition, Operation, Refusal};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -43,12 +44,6 @@ struct Put {
     value: Option<String>,
 }
 
-/// A refusal in dkv's shape, with the code of gRPC.
-pub(crate) fn refusal(refused: &Refused) -> Reply {
-    let code = i32::from(grpc::status::code(refused));
-    refused.reply(Reply::json(&json!({"code": code, "message": refused.text, "details": []})))
-}
-
 pub(crate) fn no_row() -> Refused {
     Refused::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
 }
@@ -68,7 +63,7 @@ pub(crate) async fn answer<S: Service>(
         let found = async move { asking.get(call, get).await };
         let found = door.carry_out(timeout, false, Default::default(), found).await?;
         let Some(row) = found.row else {
-            let mut reply = refusal(&no_row());
+            let mut reply = no_row().reply(Format::Dkv);
             // Metrics count it as an answer like any other.
             reply.code = OK;
             return Ok(reply.private());

@@ -1,11 +1,16 @@
 //! Form: the JSON object in the body of a request that is not a `/command`. Pure.
 
-use serde::de::DeserializeOwned;
+use axum::http::HeaderMap;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
+use crate::header;
 use crate::refused::Refused;
 
 /// Several times a list of all shards. Reading one takes many times its length in memory.
 const BODY_BYTES_MAX: usize = 64 << 10;
+
+/// How the message for a body that is not JSON starts. Clients of rdbv2 look for it.
+pub(crate) const NOT_JSON: &str = "unable to parse JSON object";
 
 /// Reads the object, or says what is wrong with it and shows an `example`.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
@@ -22,11 +27,25 @@ pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, 
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+    let invalid = |error: serde_json::Error| match error.is_data() {
+        true => wrong(&error.to_string(), example),
+        false => wrong(&format!("{NOT_JSON}: {error}"), example),
+    };
     // Serde would also read the fields from an array.
     if !body.trim_ascii_start().starts_with(b"{") {
+        serde_json::from_slice::<IgnoredAny>(body).map_err(invalid)?;
         return Err(wrong("the body is not a JSON object", example));
     }
-    serde_json::from_slice(body).map_err(|error| wrong(&error.to_string(), example))
+    serde_json::from_slice(body).map_err(invalid)
+}
+
+/// Blames `Content-Encoding` for a body that is not JSON. Valid JSON is accepted whatever that
+/// header says.
+pub(crate) fn blame_encoding(refused: Refused, request: &HeaderMap) -> Refused {
+    if refused.text.starts_with(NOT_JSON) && header::is_encoded(request) {
+        return Refused { applied: refused.applied, ..Refused::encoded() };
+    }
+    refused
 }
 
 /// The same where no body means no fields.

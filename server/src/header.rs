@@ -5,7 +5,8 @@ use std::time::Duration;
 use api::RequestId;
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use api::service::{OutsideId, Route};
-use axum::http::header::{ACCEPT, CONTENT_ENCODING};
+use api::wire::headers::quality;
+use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::refused::Refused;
@@ -45,9 +46,6 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id"
 
 /// The longest `X-Request-Id` that is echoed.
 const REQUEST_ID_BYTES_MAX: usize = 128;
-
-/// The type of a problem body (RFC 9457).
-pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
 /// Keeps a value that rarely repeats out of HTTP/2's compression table (HPACK), where it would
 /// cost a search and an eviction per answer.
@@ -155,18 +153,23 @@ pub(crate) fn single<'h>(
 
 /// Whether the body is said to be compressed, or otherwise not what it means.
 pub(crate) fn is_encoded(headers: &HeaderMap) -> bool {
-    headers.get_all(CONTENT_ENCODING).iter().any(|coding| coding != "identity")
+    let is_identity = |coding: &HeaderValue| coding.as_bytes().eq_ignore_ascii_case(b"identity");
+    !headers.get_all(CONTENT_ENCODING).iter().all(is_identity)
 }
 
-/// Whether `Accept` names the media type.
+/// Rejects transfer codings other than a single `chunked`, which hyper would leave in the body.
+pub(crate) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Refused> {
+    match single(headers, &TRANSFER_ENCODING)? {
+        Some(coding) if !coding.as_bytes().eq_ignore_ascii_case(b"chunked") => {
+            Err(Refused::bad_request("the only supported Transfer-Encoding is chunked"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether `Accept` names the media type, and does not refuse it.
 pub(crate) fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
-    headers
-        .get_all(ACCEPT)
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .filter_map(|range| range.split(';').next())
-        .any(|media_type| media_type.trim().eq_ignore_ascii_case(wanted))
+    quality(headers, wanted) > 0
 }
 
 /// The client's own id of the request, if it is fit to be echoed.
@@ -230,14 +233,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn problems_are_sent_to_who_accepts_them() {
-        let accepts = |value: &str| accepts(&headers(&[(&ACCEPT, value)]), PROBLEM_JSON);
-        assert!(accepts("application/json, Application/Problem+JSON;q=0.9"));
-        assert!(!accepts("*/*"));
-        assert!(!accepts("application/json"));
-    }
-
     /// The headers that are read, one per line: name, colon, value.
     #[test]
     fn fuzz_headers() {
@@ -251,7 +246,7 @@ mod tests {
             let Some(headers) = lines(input.bytes) else { return Taken::refused("no headers") };
             let most = Duration::from_secs(5);
             let read = input.decode(|_| {
-                let _problem = accepts(&headers, PROBLEM_JSON);
+                let _problem = accepts(&headers, "application/problem+json");
                 let id = request_id(&headers);
                 assert!(id.is_none_or(|id| id.as_bytes().iter().all(u8::is_ascii_graphic)));
                 let id = idempotency_key(&headers)?;

@@ -87,7 +87,7 @@ pub struct Options {
     /// How long a stopping node says "not ready" before it stops accepting, so
     /// that a proxy looks elsewhere first. May be zero.
     pub drain_notice: Duration,
-    /// Origins of web pages that may write although they come from another host.
+    /// Origins of web pages on other hosts that may read and write (CORS).
     pub allowed_origins: Vec<String>,
     /// Where clients reach the nodes, by name. Only dkv's status shows it.
     pub advertised: BTreeMap<String, String>,

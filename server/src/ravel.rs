@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::service::{Call, Consistency, Failure, Get, Service, Write};
+use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -58,11 +59,6 @@ fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>
 /// What `GET /` answers.
 pub(crate) fn greeting() -> Reply {
     Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
-}
-
-/// A refusal in Ravel's shape.
-pub(crate) fn refusal(refused: &Refused) -> Reply {
-    refused.reply(Reply::json(&json!({"error": refused.text})))
 }
 
 pub(crate) async fn answer<S: Service>(
@@ -137,7 +133,6 @@ async fn write<S: Service>(
 ) -> Result<Reply, Refused> {
     let (written, _) =
         guard.write(call, Write { collection: COLLECTION.into(), operation }).await?;
-    can_answer(guard, written.route.is_some())?;
     let reply = Reply::json(&json!({"msg": "ok"})).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.outcome.version))
 }
@@ -146,9 +141,13 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
     let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
     let found =
         guard.get(call, Get { collection, key: key.to_owned().into(), consistency }).await?;
-    can_answer(guard, found.route.is_some())?;
+    // Other APIs treat a cluster without groups as empty. Ravel's users wait for the first group.
+    if found.route.is_none() && !guard.door.service.has_groups() {
+        return Err(Refused::by_service(&Failure::NoGroups, false));
+    }
     let Some(row) = found.row else {
-        let mut reply = refusal(&Refused::new(StatusCode::NOT_FOUND, "not_found", "Key not found"));
+        let mut reply =
+            Refused::new(StatusCode::NOT_FOUND, "not_found", "Key not found").reply(Format::Ravel);
         // Metrics count it as an answer like any other.
         reply.code = OK;
         return Ok(reply);
@@ -158,10 +157,4 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
         Refused::new(StatusCode::CONFLICT, "not_json", text)
     })?;
     Ok(Reply::json(&Found { key, val }).of_row(found.route.as_ref(), row.version))
-}
-
-/// Other doors take a cluster without groups for an empty one. Ravel's users wait for the first.
-fn can_answer<S: Service>(guard: &Guard<S>, was_routed: bool) -> Result<(), Refused> {
-    let can = was_routed || guard.door.service.has_groups();
-    can.then_some(()).ok_or_else(|| Refused::by_service(&Failure::NoGroups, false))
 }

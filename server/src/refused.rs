@@ -7,16 +7,16 @@
 use std::borrow::Cow;
 
 use api::service::Failure;
+use api::wire::error::{Format, Problem};
 use api::{Applied, Operation, Refusal, Verdict};
-use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, StatusCode};
-use serde::Serialize;
+use axum::http::StatusCode;
+use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
 
-use crate::header;
 use crate::reply::Reply;
+use crate::{auth, grpc, header};
 
 /// Seconds after which a retry has a chance: elections take less.
-const RETRY_SECONDS: &str = "1";
+const RETRY_SECONDS_MIN: u64 = 1;
 
 /// Why a request has no answer, in the words of HTTP.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub(crate) struct Refused {
     pub(crate) applied: Applied,
     /// The same request may do better later, here or at another node.
     pub(crate) retryable: bool,
+    /// How long a retry is certain to fail, in milliseconds. 0 if that is not known.
+    pub(crate) retry_after_ms: u64,
     pub(crate) limit: Option<Limit>,
     /// The right that its principal lacks.
     pub(crate) missing: Option<&'static str>,
@@ -40,24 +42,6 @@ pub(crate) struct Limit {
     pub(crate) setting: Option<&'static str>,
 }
 
-/// The body of RFC 9457.
-#[derive(Serialize)]
-struct Problem<'r> {
-    r#type: &'static str,
-    title: &'static str,
-    status: u16,
-    detail: &'r str,
-    code: &'static str,
-    applied: &'static str,
-    retryable: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    setting: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    missing: Option<&'static str>,
-}
-
 impl Refused {
     /// A refusal that changed nothing and will be the same tomorrow.
     pub(crate) fn new(
@@ -66,12 +50,27 @@ impl Refused {
         text: impl Into<Cow<'static, str>>,
     ) -> Self {
         let (text, applied) = (text.into(), Applied::No);
-        Self { status, code, text, applied, retryable: false, limit: None, missing: None }
+        Self {
+            status,
+            code,
+            text,
+            applied,
+            retryable: false,
+            retry_after_ms: 0,
+            limit: None,
+            missing: None,
+        }
     }
 
     /// The request makes no sense.
     pub(crate) fn bad_request(text: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
+    }
+
+    /// The body has a `Content-Encoding`.
+    pub(crate) fn encoded() -> Self {
+        let text = "the body is compressed: send it without Content-Encoding";
+        Self { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, ..Self::bad_request(text) }
     }
 
     /// The route has no such method.
@@ -157,28 +156,21 @@ impl Refused {
         Self { applied: Applied::Unknown, ..self }
     }
 
-    /// The answer, in the form that the client of `request` accepts.
-    pub(crate) fn answer(&self, request: &HeaderMap) -> Reply {
-        if header::accepts(request, header::PROBLEM_JSON) {
-            return self.problem();
-        }
-        self.reply(Reply::text(self.status, self.text.to_string()))
-    }
-
-    /// The answer as a problem.
-    pub(crate) fn problem(&self) -> Reply {
-        self.reply(Reply::of(header::PROBLEM_JSON, self.problem_body()))
-    }
-
-    /// A reply with any body, and with the status and headers of this refusal.
-    pub(crate) fn reply(&self, mut reply: Reply) -> Reply {
-        (reply.status, reply.code) = (self.status, self.code);
-        let reply = reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);
+    /// The error response, with its body in this format.
+    pub(crate) fn reply(&self, format: Format) -> Reply {
+        let (media_type, body) = format.render(&self.problem(), grpc::status::code(self));
+        let mut reply = Reply::of(media_type, body).status(self.status);
+        reply.code = self.code;
+        let mut reply =
+            reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);
         match self.status {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
-                reply.with(RETRY_AFTER, RETRY_SECONDS)
+                let seconds = self.retry_after_ms.div_ceil(1000).max(RETRY_SECONDS_MIN);
+                reply.headers.insert(RETRY_AFTER, seconds.into());
+                reply
             }
-            StatusCode::UNAUTHORIZED => reply.with(WWW_AUTHENTICATE, "Bearer realm=\"rdb\""),
+            StatusCode::UNAUTHORIZED => reply.with(WWW_AUTHENTICATE, auth::challenge(self.code)),
+            StatusCode::UNSUPPORTED_MEDIA_TYPE => reply.with(ACCEPT_ENCODING, "identity"),
             _ => reply,
         }
     }
@@ -191,9 +183,8 @@ impl Refused {
         }
     }
 
-    fn problem_body(&self) -> Vec<u8> {
-        let problem = Problem {
-            r#type: "about:blank",
+    fn problem(&self) -> Problem<'_> {
+        Problem {
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
             detail: &self.text,
@@ -203,8 +194,7 @@ impl Refused {
             limit: self.limit.map(|limit| limit.most),
             setting: self.limit.and_then(|limit| limit.setting),
             missing: self.missing,
-        };
-        serde_json::to_vec(&problem).expect("a problem is texts and numbers")
+        }
     }
 }
 

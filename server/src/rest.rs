@@ -10,6 +10,7 @@ use std::sync::Arc;
 use api::budget::Reservation;
 use api::outcome::Value;
 use api::service::{Call, Get, Service, Write, Written};
+use api::wire::error::Format;
 use api::{Condition, Operation, Verdict};
 use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use axum::http::request::Parts;
@@ -53,9 +54,14 @@ pub(crate) async fn answer<S: Service>(
     } else if key.is_none() && !head.uri.query().is_some_and(names_key) {
         measured.is("range");
         let (scan, form) = list::request(collection, head)?;
+        let preconditions = Preconditions::of(&head.headers)?;
         let page = async move { asking.scan(call, scan).await };
         let page = door.carry_out(timeout, false, Reservation::default(), page).await;
-        page.map(|page| list::reply(&page, form))
+        page.map(|page| match preconditions.of_untagged() {
+            (false, _) => failed(),
+            (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
+            (true, true) => list::reply(&page, form),
+        })
     } else {
         measured.is("get");
         let query = Query::parse(head.uri.query(), &["key", "consistency"])?;
@@ -111,9 +117,11 @@ async fn operation<S: Service>(
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
         return Err(Refused { code: "not_supported", ..Refused::bad_request(text) });
     }
-    if header::is_encoded(&head.headers) || head.headers.contains_key(CONTENT_RANGE) {
-        let text = "the body is stored as it is: send no Content-Encoding or Content-Range";
-        return Err(Refused::bad_request(text));
+    if header::is_encoded(&head.headers) {
+        return Err(Refused::encoded());
+    }
+    if head.headers.contains_key(CONTENT_RANGE) {
+        return Err(Refused::bad_request("a value is written whole: send no Content-Range"));
     }
     let options = &guard.door.options;
     let (value, hold) = body::receive(body, guard.bodies(), body::Kind::Value, options).await?;
@@ -135,7 +143,8 @@ async fn read<S: Service>(
     get: Get,
     preconditions: &Preconditions,
 ) -> Result<Reply, Refused> {
-    let found = guard.get(call, get).await?;
+    let is_sent = |version| preconditions.matches(version) && preconditions.none_matches(version);
+    let found = guard.get_if(call, get, is_sent).await?;
     let version = found.row.as_ref().map_or(0, |row| row.version);
     let reply = match found.row {
         None => no_row(),
@@ -154,10 +163,6 @@ async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result
     Refused::by_verdict(&operation, outcome.verdict)?;
     let reply = match (outcome.verdict, &operation, &outcome.value) {
         (Verdict::Mismatch, ..) => tagged(failed(), outcome.version),
-        // In a collection that does not exist, no condition was judged.
-        (Verdict::NotFound, ..) if operation.condition().is_some_and(|it| !it.holds(None)) => {
-            failed()
-        }
         (Verdict::NotFound, ..) => no_row(),
         (_, Operation::Delete { .. }, _) => Reply::bare(StatusCode::NO_CONTENT),
         (_, Operation::Put { condition: Condition::Absent, .. }, _) => {
@@ -188,13 +193,13 @@ fn tagged(mut reply: Reply, version: u64) -> Reply {
 
 /// Metrics count it as an answer like any other.
 fn no_row() -> Reply {
-    let mut reply =
-        Refused::new(StatusCode::NOT_FOUND, "not_found", "there is no such row").problem();
+    let mut reply = Refused::new(StatusCode::NOT_FOUND, "not_found", "there is no such row")
+        .reply(Format::Problem);
     reply.code = OK;
     reply
 }
 
 fn failed() -> Reply {
     let text = "If-Match or If-None-Match does not hold; ETag has the row's version, if it exists";
-    Refused::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).problem()
+    Refused::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).reply(Format::Problem)
 }

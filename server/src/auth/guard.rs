@@ -28,6 +28,9 @@ pub(crate) struct Guard<S> {
     pub(crate) credentials: Credentials,
     /// The proxy's id for the request is unique as it is, and stays the same for every principal.
     has_own_id: bool,
+    /// Whether the response carries the values that the service returns. Only then do they count
+    /// towards the byte rate.
+    pub(crate) sends_values: bool,
     /// `None` while rights are off.
     quota: Option<(Arc<Quota>, OwnedSemaphorePermit)>,
 }
@@ -64,7 +67,13 @@ impl<S: Service> Guard<S> {
         has_own_id: bool,
         need: Need,
     ) -> Result<Self, Refused> {
-        let mut guard = Self { door: Arc::clone(door), credentials, has_own_id, quota: None };
+        let mut guard = Self {
+            door: Arc::clone(door),
+            credentials,
+            has_own_id,
+            sends_values: true,
+            quota: None,
+        };
         let principal = match door.service.enforcement() {
             Enforcement::Unknown => None,
             _ if need == Need::Nothing => None,
@@ -155,6 +164,12 @@ impl<S: Service> Guard<S> {
         self.quota.iter().for_each(|(quota, _)| quota.spend(bytes));
     }
 
+    fn spend_on_response(&self, bytes: usize) {
+        if self.sends_values {
+            self.spend(bytes);
+        }
+    }
+
     /// [`Service::write`].
     pub(crate) async fn write(
         &self,
@@ -172,7 +187,7 @@ impl<S: Service> Guard<S> {
         let mut written = self.door.service.write(call, write).await.map_err(of_write)?;
         let outcome = &mut written.outcome;
         match (&outcome.value, shown) {
-            (Value::Bytes(value), Shown::Yes) => self.spend(value.len()),
+            (Value::Bytes(value), Shown::Yes) => self.spend_on_response(value.len()),
             (Value::Bytes(_), Shown::Withheld) => outcome.value = Value::Omitted,
             (Value::None | Value::Omitted, _) => {}
         }
@@ -182,20 +197,38 @@ impl<S: Service> Guard<S> {
 
     /// [`Service::get`].
     pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, Refused> {
-        self.read_row(call, get, true).await
+        self.get_if(call, get, |_| true).await
+    }
+
+    /// Like [`Self::get`], for a response that carries the row only if `is_sent` for its version.
+    pub(crate) async fn get_if(
+        &self,
+        call: Call,
+        get: Get,
+        is_sent: impl FnOnce(u64) -> bool,
+    ) -> Result<Found, Refused> {
+        self.read_row(call, get, true, is_sent).await
     }
 
     /// The same for a row that is looked for by its value.
     pub(crate) async fn get_value(&self, call: Call, get: Get) -> Result<Found, Refused> {
-        self.read_row(call, get, false).await
+        self.read_row(call, get, false, |_| true).await
     }
 
-    async fn read_row(&self, call: Call, get: Get, by_key: bool) -> Result<Found, Refused> {
+    async fn read_row(
+        &self,
+        call: Call,
+        get: Get,
+        by_key: bool,
+        is_sent: impl FnOnce(u64) -> bool,
+    ) -> Result<Found, Refused> {
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Right::Read, &get.collection, by_key.then_some(&get.key))?;
         }
         let found = self.door.service.get(call, get).await.map_err(of_read)?;
-        self.spend(range::bytes(found.row.as_slice()));
+        if found.row.as_ref().is_some_and(|row| is_sent(row.version)) {
+            self.spend_on_response(range::bytes(found.row.as_slice()));
+        }
         Ok(found)
     }
 
@@ -218,7 +251,7 @@ impl<S: Service> Guard<S> {
                 return Err(it.lacks(Right::Read, &format!("all of collection {collection:?}")));
             }
         };
-        page.map_err(of_read).inspect(|page| self.spend(range::bytes(&page.rows)))
+        page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
     /// [`Service::create_collection`].

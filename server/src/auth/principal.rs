@@ -193,6 +193,14 @@ impl Principal {
     }
 }
 
+/// The `WWW-Authenticate` header of a 401 with this code (RFC 6750, 3).
+pub(crate) fn challenge(code: &str) -> &'static str {
+    match code {
+        UNKNOWN_TOKEN | TOKEN_EXPIRED => r#"Bearer realm="rdb", error="invalid_token""#,
+        _ => r#"Bearer realm="rdb""#,
+    }
+}
+
 fn unauthorized(code: &'static str, why: &str) -> Refused {
     let text = format!("{why}; an administrator makes one with `rdbctl auth token create`");
     Refused::new(StatusCode::UNAUTHORIZED, code, text)

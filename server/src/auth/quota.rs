@@ -105,8 +105,13 @@ impl Quota {
     /// Counts a request, unless the principal is ahead of a rate.
     pub(super) fn begin(&self) -> Result<(), Refused> {
         let mut paces = self.paces.lock();
-        if let Some((limit, _)) = paces.iter().find(|(_, it)| it.debt(Instant::now()) >= BURST) {
-            return Err(slow_down(RATE_LIMITED, format!("this client is over its {limit}")));
+        let worst = paces.iter().map(|(limit, pace)| (pace.debt(Instant::now()), limit)).max();
+        if let Some((debt, limit)) = worst
+            && let Some(wait) = debt.checked_sub(BURST)
+        {
+            let retry_after_ms = u64::try_from(wait.as_millis() + 1).unwrap_or(u64::MAX);
+            let refused = slow_down(RATE_LIMITED, format!("this client is over its {limit}"));
+            return Err(Refused { retry_after_ms, ..refused });
         }
         charge(&mut paces, Limit::RequestsPerSecond, 1);
         Ok(())

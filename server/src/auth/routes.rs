@@ -98,13 +98,24 @@ pub(crate) async fn answer<S: Service>(
         _ => (as_administrator(&guard, call)?, None),
     };
     change.check().map_err(Refused::bad_request)?;
-    let timeout = call.timeout;
+    let (timeout, has_new_secret) = (call.timeout, secret.is_some());
     let changed = async move {
-        let changed = service.change_rights(call, change).await;
-        changed.map_err(|failure| Refused::by_service(&failure, true))
+        service.change_rights(call, change).await.map_err(|failure| match failure {
+            Failure::IdReused if has_new_secret => secret_lost(),
+            failure => Refused::by_service(&failure, true),
+        })
     };
     let changed = door.carry_out(timeout, true, hold, changed).await?;
     Ok(Reply::json(&Answer { changed, id, token: secret }).private())
+}
+
+/// The error for a retry of a request whose secret the node generates. Each attempt has another
+/// secret, so the meta group takes the retry for another request, and the first secret is not kept.
+fn secret_lost() -> Refused {
+    let text = "this request id was used before, and a generated secret is shown only once; \
+                revoke the token if the first attempt created one, and send `hash` to make \
+                retries safe";
+    Refused::new(StatusCode::CONFLICT, "secret_lost", text).unknown()
 }
 
 /// While rights are off at this node, nobody is one.

@@ -15,13 +15,11 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+use crate::form::NOT_JSON;
 use crate::refused::Refused;
 
 /// What editors of some systems begin a text with.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
-/// rdbv2's message for a body that it cannot read.
-const NOT_JSON: &str = "unable to parse JSON object";
 
 /// Fields of one object, known or not. Real requests have ten.
 const FIELDS_MAX: usize = 64;
@@ -86,9 +84,14 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, Refused> {
     let Err(error) = object.deserialize(&mut json).and_then(|()| json.end()) else {
         return Ok(fields);
     };
-    // A syntax error inside a field is not a matter of the field's type.
-    let complaint = complaint.filter(|_| error.is_data());
-    Err(Refused::bad_request(complaint.unwrap_or_else(|| NOT_JSON.to_owned())))
+    let (line, column) = (error.line(), error.column());
+    Err(Refused::bad_request(match complaint {
+        // A syntax error inside a field is not a matter of the field's type.
+        _ if !error.is_data() => format!("{NOT_JSON}: {error}"),
+        Some(complaint) if complaint != NOT_JSON => complaint,
+        // Serde's message would quote the value.
+        _ => format!("{NOT_JSON}: wrong type or nested too deeply at line {line} column {column}"),
+    }))
 }
 
 /// Which of the two objects of a request is being read.

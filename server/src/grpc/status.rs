@@ -18,11 +18,17 @@ const TOO_LARGE: &str = "11";
 /// The reason's stable name.
 const CODE: HeaderName = HeaderName::from_static("rdb-code");
 
+/// Milliseconds to wait before a retry, which gRPC's own retry policies obey.
+const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
+
 /// The status of a refused call.
 pub(super) fn of(refused: &Refused) -> Status {
     let mut trailers = HeaderMap::new();
     trailers.insert(CODE, HeaderValue::from_static(refused.code));
     trailers.insert(header::APPLIED, HeaderValue::from_static(refused.applied_text()));
+    if refused.retry_after_ms > 0 {
+        trailers.insert(PUSHBACK, refused.retry_after_ms.into());
+    }
     let trailers = MetadataMap::from_headers(trailers);
     Status::with_metadata(code(refused), refused.text.clone(), trailers)
 }
@@ -50,6 +56,7 @@ pub(super) fn message(refused: Refused) -> kv::Refused {
         unknown: refused.applied == Applied::Unknown,
         retryable: refused.retryable,
         status: refused.status.as_u16().into(),
+        retry_after_ms: refused.retry_after_ms,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use api::service::{Bounds, Page, Range, Row, Scan};
+use api::wire::headers::quality;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use base64::Engine;
@@ -50,9 +51,10 @@ pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), 
     let range = Range::Keys(Bounds { start: key("start")?, end, prefix: key("prefix")? });
     let limit = if text("limit")?.is_some() { query.number("limit")? } else { None };
     let (limit, cursor) = (bounds::rows(limit, "limit")?, text("cursor")?.map(str::to_owned));
-    let accepts = |media_type| header::accepts(&head.headers, media_type);
+    let weight = |media_type| quality(&head.headers, media_type);
+    let lines = weight(JSON_LINES).max(weight("application/jsonl"));
     let form = match text("format")? {
-        None if accepts(JSON_LINES) || accepts("application/jsonl") => Form::Lines,
+        None if lines > 0 && lines >= weight("application/json") => Form::Lines,
         None | Some("json") => Form::Json,
         Some("ndjson" | "jsonl") => Form::Lines,
         Some(_) => return Err(Refused::bad_request("format is unknown: give json or ndjson")),

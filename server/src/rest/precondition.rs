@@ -39,6 +39,15 @@ impl Preconditions {
         self.if_none_match.as_ref().is_none_or(|tags| !tags.have(version))
     }
 
+    /// Whether `If-Match` and `If-None-Match` hold for a resource that exists and has no `ETag`.
+    pub(super) fn of_untagged(&self) -> (bool, bool) {
+        let is_any = |tags: &Tags| matches!(tags, Tags::Any);
+        (
+            self.if_match.as_ref().is_none_or(is_any),
+            !self.if_none_match.as_ref().is_some_and(is_any),
+        )
+    }
+
     /// The simplest condition that holds when both do.
     pub(super) fn condition(&self) -> Condition {
         match (&self.if_match, &self.if_none_match) {
@@ -78,7 +87,9 @@ impl Tags {
             let tag = str::from_utf8(tag).ok()?;
             // Only `If-None-Match` compares weakly.
             let tag = tag.strip_prefix("W/").filter(|_| name == IF_NONE_MATCH).unwrap_or(tag);
-            tag.trim_matches('"').parse().ok().filter(|version| *version > 0)
+            let digits = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag);
+            // Tags are compared as text, so `07` and `+7` are not `7`.
+            digits.parse().ok().filter(|_| !digits.starts_with(['0', '+']))
         };
         Ok(Some(Self::Versions(tags.iter().filter_map(version).collect())))
     }
@@ -103,6 +114,7 @@ mod tests {
             (Some("\"1\""), [false, true, false], [true, false, true]),
             (Some("2"), [false, false, true], [true, true, false]),
             (Some("\"1\" , \"2\""), [false, true, true], [true, false, false]),
+            (Some(r#""01", "+1", ""1"""#), [false; 3], [true; 3]),
             (Some("W/\"1\""), [false; 3], [true, false, true]),
             (Some("\"0\", \"x\","), [false; 3], [true; 3]),
         ];

@@ -54,7 +54,26 @@ async fn bodies_are_bytewise_what_rdbv2_sends() {
     let body = r#"{"action":"get","payload":{"collection":"test","value":"nope"}}"#;
     let answer = node.post(body).await;
     assert_eq!(answer.text, r#"{"collection":"test","key":"","value":""}"#);
-    assert_eq!(node.post("{").await.text, "unable to parse JSON object");
+}
+
+#[tokio::test]
+async fn a_json_syntax_error_has_line_and_column_on_every_route() {
+    let node = start().await;
+    for (route, field) in [
+        ("POST /command", "detail"),
+        ("POST /put", "error"),
+        ("POST /v0/kv", "message"),
+        ("POST /v1/groups", "detail"),
+        ("PUT /v1/auth/roles/app", "detail"),
+    ] {
+        for (body, position) in [("{\n  x}", "line 2 column 3"), ("\n\n'", "line 3 column 1")] {
+            let accept = [("accept", "application/problem+json")];
+            let error = node.send(route, &accept, body.as_ref()).await.json();
+            let text = error[field].as_str().unwrap();
+            assert!(text.starts_with("unable to parse JSON object: "), "{route}: {text}");
+            assert!(text.contains(position), "{route}: {text}");
+        }
+    }
 }
 
 #[tokio::test]
@@ -340,7 +359,20 @@ async fn a_web_page_of_another_host_writes_only_where_it_may() {
 #[tokio::test]
 async fn a_compressed_body_is_refused_as_one() {
     let node = start().await;
-    let answer = node.post_with(&b"\x1f\x8b\x08\0"[..], &[("content-encoding", "gzip")]).await;
-    assert_eq!(answer.status, 400);
-    assert!(answer.text.starts_with("the body is compressed"), "{}", answer.text);
+    for route in ["POST /command", "PUT /v1/kv/c/k", "POST /put", "POST /v0/kv", "POST /v1/groups"]
+    {
+        let answer = node.send(route, &[("content-encoding", "gzip")], b"\x1f\x8b\x08\0").await;
+        assert_eq!((answer.status, answer.header("accept-encoding")), (415, Some("identity")));
+        assert!(answer.text.contains("the body is compressed"), "{route}: {}", answer.text);
+    }
+}
+
+#[tokio::test]
+async fn a_transfer_coding_that_would_stay_in_the_value_is_rejected() {
+    let node = start().await;
+    let request = "PUT /v1/kv/c/k HTTP/1.1\r\nhost: n1\r\ntransfer-encoding: gzip, chunked\r\n\r\n\
+                   1\r\nv\r\n0\r\n\r\n";
+    let response = node.raw(request.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+    assert_eq!(node.fake.calls(), 0);
 }

@@ -7,6 +7,7 @@
 )]
 
 mod cluster;
+mod cors;
 mod dialect;
 mod draining;
 mod early;

@@ -111,3 +111,24 @@ async fn a_list_says_of_each_row_how_it_is_written() {
     assert_eq!((lines.text.lines().count(), lines.header("rdb-cursor")), (1, Some("1")));
     assert_eq!(node.get("/v1/kv/none").await.json(), json!({"rows": []}));
 }
+
+#[tokio::test]
+async fn a_list_obeys_weights_in_accept_and_has_no_etag_to_match() {
+    let node = start().await;
+    for (header, status, media_type) in [
+        (("accept", "application/x-ndjson;q=0"), 200, Some("application/json")),
+        (("accept", "application/json, application/jsonl;q=0.5"), 200, Some("application/json")),
+        (
+            ("accept", "application/json;q=0.25, application/jsonl;q=0.3"),
+            200,
+            Some("application/x-ndjson"),
+        ),
+        (("if-match", "*"), 200, Some("application/json")),
+        (("if-match", "\"1\""), 412, Some("application/problem+json")),
+        (("if-none-match", "\"1\""), 200, Some("application/json")),
+        (("if-none-match", "*"), 304, None),
+    ] {
+        let list = node.send("GET /v1/kv/c", &[header], b"").await;
+        assert_eq!((list.status, list.header("content-type")), (status, media_type), "{header:?}");
+    }
+}

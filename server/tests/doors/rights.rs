@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use api::rights::{Change, Enforcement, TokenHash};
-use api::service::Range;
+use api::service::{Failure, Range};
+use api::wire::kv;
 use api::wire::kv::stream_answer::Result as Answered;
 use fake::Mishap;
 use futures::future::join_all;
@@ -168,6 +169,85 @@ async fn a_principal_ahead_of_a_rate_is_refused() {
         assert!(refused[0].told() == (429, "rate_limited") && refused[0].text.contains(limit));
         assert_eq!(by("admin", &node, "PUT /v1/kv/c/k", "value").await.status, 204);
     }
+}
+
+/// A node at which `app` may move one byte a second, and the row `k` takes an hour of that.
+async fn throttled() -> Node {
+    let mut role = rules("admin", &[""]);
+    role["limits"] = json!({"bytes_per_second": 1});
+    let node = closed(role).await;
+    node.fake.plant("c", b"k", &[b'v'; 3599]);
+    node
+}
+
+#[tokio::test]
+async fn a_rate_limit_says_how_long_to_wait_in_every_api() {
+    let node = throttled().await;
+    let mut metadata = tonic::metadata::MetadataMap::new();
+    metadata.insert("authorization", "Bearer app".parse().unwrap());
+    let (requests, outbox) = tokio::sync::mpsc::channel(1);
+    let open =
+        tonic::Request::from_parts(metadata.clone(), <_>::default(), ReceiverStream::new(outbox));
+    let mut answers = client(&node).await.stream(open).await.unwrap().into_inner();
+    answers.message().await.unwrap();
+    assert_eq!(by("app", &node, "GET /v1/kv/c/k", "").await.status, 200);
+
+    let http = by("app", &node, "GET /v1/kv/c/k", "").await;
+    let get = tonic::Request::from_parts(metadata, <_>::default(), kv::GetRequest::default());
+    let unary = client(&node).await.get(get).await.unwrap_err();
+    requests.send(append(1, 0)).await.unwrap();
+    let streamed = answers.message().await.unwrap().unwrap().answers.remove(0).result;
+    let Some(Answered::Refused(streamed)) = streamed else { panic!("{streamed:?}") };
+    let pushback = unary.metadata().get("grpc-retry-pushback-ms").unwrap().to_str().unwrap();
+    for wait_ms in [
+        http.header("retry-after").unwrap().parse::<u64>().unwrap() * 1000,
+        pushback.parse().unwrap(),
+        streamed.retry_after_ms,
+    ] {
+        assert!((3_000_000..=3_600_000).contains(&wait_ms), "{wait_ms}");
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_is_not_sent_does_not_count_towards_the_byte_rate() {
+    for (line, header, status) in [
+        ("HEAD /v1/kv/c/k", None, 200),
+        ("HEAD /v1/kv/c", None, 200),
+        ("GET /v1/kv/c/k", Some(("if-none-match", "*")), 304),
+        ("PUT /v1/kv/c/k", Some(("if-none-match", "*")), 412),
+        ("DELETE /v1/kv/c/k", None, 204),
+    ] {
+        let node = throttled().await;
+        let headers = Vec::from_iter(header.into_iter().chain([("authorization", "Bearer app")]));
+        assert_eq!(node.send(line, &headers, b"").await.status, status, "{line}");
+        // At most the key's one byte is left to pay for.
+        let next = by("app", &node, "GET /v1/limits", "").await;
+        assert!(matches!(next.header("retry-after"), None | Some("1")), "{line}: {next:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_challenge_says_whether_a_token_was_invalid() {
+    let node = closed(json!({})).await;
+    let (wrong, none) =
+        (by("wrong", &node, "GET /v1/status", "").await, node.get("/v1/status").await);
+    let invalid = r#"Bearer realm="rdb", error="invalid_token""#;
+    assert_eq!(wrong.header("www-authenticate"), Some(invalid));
+    assert_eq!(none.header("www-authenticate"), Some(r#"Bearer realm="rdb""#));
+}
+
+#[tokio::test]
+async fn a_retry_for_a_generated_secret_says_that_the_token_may_exist() {
+    let node = closed(json!({})).await;
+    node.fake.plan(vec![Mishap::Fail(Failure::IdReused); 2]);
+    let retry = by("admin", &node, "POST /v1/auth/tokens", r#"{"role":"app"}"#).await;
+    assert_eq!(
+        (retry.told(), retry.header("rdb-applied")),
+        ((409, "secret_lost"), Some("unknown"))
+    );
+    let own = json!({"role": "app", "hash": TokenHash::of("own")}).to_string();
+    let reused = by("admin", &node, "POST /v1/auth/tokens", &own).await;
+    assert_eq!(reused.told(), (422, "idempotency_key_reused"));
 }
 
 #[tokio::test]

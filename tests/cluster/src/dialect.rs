@@ -103,7 +103,8 @@ pub async fn bad_requests(client: &Client, collection: &str) {
     }
     for body in [r#"{"action""#, "put"] {
         let answer = client.request("POST", "/command", body).await.unwrap();
-        assert_eq!((answer.status, &*answer.text()), (400, "unable to parse JSON object"));
+        assert_eq!(answer.status, 400, "{body}");
+        assert!(answer.text().starts_with("unable to parse JSON object"), "{}", answer.text());
     }
     for method in ["GET", "PUT", "DELETE"] {
         let answer = client.request(method, "/command", "").await.unwrap();

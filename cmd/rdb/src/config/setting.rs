@@ -78,8 +78,8 @@ settings! {
          connections: two intervals of the proxy's health check; 10s at most.";
     HTTPS_ALLOWED_ORIGINS: "https" "allowed_origins", Kind::List, None,
         "https://admin.example,http://localhost:3000",
-        "Web pages that may write although they come from another host, as scheme://host:port; * \
-         allows all.";
+        "Origins of web pages on other hosts that may read and write (CORS), as \
+         scheme://host:port; * allows all.";
 
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
         "Where the other nodes connect, always with mutual TLS.";

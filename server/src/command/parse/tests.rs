@@ -5,7 +5,12 @@ use proptest::prelude::*;
 
 use super::*;
 
-const UNPARSABLE: &str = "unable to parse JSON object";
+#[track_caller]
+fn assert_unparsable(body: impl AsRef<[u8]>) {
+    let text = refusal(body);
+    assert!(text.starts_with("unable to parse JSON object: "), "{text}");
+    assert!(text.contains(" at line ") && text.contains(" column "), "{text}");
+}
 
 fn refusal(body: impl AsRef<[u8]>) -> String {
     let body = body.as_ref();
@@ -71,7 +76,7 @@ fn what_is_no_json_object_is_refused_with_rdbv2s_words() {
         b"{\"payload\":{\"value\":\"a\nb\"}}",
     ];
     for body in bodies {
-        assert_eq!(refusal(body), UNPARSABLE, "{}", String::from_utf8_lossy(body));
+        assert_unparsable(body);
     }
 }
 
@@ -94,7 +99,7 @@ fn a_field_of_a_wrong_type_is_named() {
         assert_eq!(refusal(body), text, "{body}");
     }
     assert_eq!(refusal(r#"{"payload":{"value":1"#), "payload.value must be a string");
-    assert_eq!(refusal(r#"{"payload":{"value":"#), UNPARSABLE);
+    assert_unparsable(r#"{"payload":{"value":"#);
 }
 
 #[test]
@@ -129,10 +134,10 @@ fn objects_have_a_bounded_number_of_fields() {
 fn nesting_ends_at_the_limit() {
     // The request and its payload are two of the levels.
     assert!(parse(nested(JSON_DEPTH_MAX - 2).as_bytes()).is_ok());
-    assert_eq!(refusal(nested(JSON_DEPTH_MAX - 1)), UNPARSABLE);
-    assert_eq!(refusal(nested(1_000_000)), UNPARSABLE);
-    assert_eq!(refusal("[".repeat(1_000_000)), UNPARSABLE);
-    assert_eq!(refusal(r#"{"payload":"#.repeat(100_000)), UNPARSABLE);
+    assert_unparsable(nested(JSON_DEPTH_MAX - 1));
+    assert_unparsable(nested(1_000_000));
+    assert_unparsable("[".repeat(1_000_000));
+    assert_unparsable(r#"{"payload":"#.repeat(100_000));
 }
 
 proptest! {
