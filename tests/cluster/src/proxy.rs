@@ -252,7 +252,7 @@ fn placed(place: &Place<'_>, folder: &Path) -> String {
     let errors = compose::root().join("deploy/errors");
     replace("bind :8443 ", 1, &format!("bind 127.0.0.1:{} ", place.port));
     replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", place.port + 1));
-    replace("/etc/haproxy/errors/", 10, &format!("{}/", errors.display()));
+    replace("/etc/haproxy/errors/", 12, &format!("{}/", errors.display()));
     replace("/etc/rdb/certs/", 4, &format!("{}/", folder.display()));
     replace(" 2m\n", 2, &format!(" {PATIENCE}s\n"));
     replace(" 6m\n", 1, &format!(" {PATIENCE}s\n"));

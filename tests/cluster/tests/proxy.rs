@@ -8,7 +8,7 @@ use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::{PutRequest, StreamRequests};
 use futures::stream::pending;
 use tests::authority::{Authority, Pair};
-use tests::compose::printed;
+use tests::compose::{printed, root};
 use tests::deadline::until;
 use tests::proxy::{Place, Proxy, proxy_leaf};
 use tests::scrape::scrape;
@@ -29,14 +29,36 @@ async fn limits_origins_and_quiet_streams_are_the_same_through_the_proxy() {
     let proxy = Proxy::before(&cluster).await;
     tokio::join!(quiet_streams_last(&proxy), long_messages_have_a_code(&proxy));
     for (origin, status) in [("https://evil.example", "403"), (&proxy.base, "200")] {
-        let mut curl = Command::new("curl");
-        curl.args(["--noproxy", "*", "-sS", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"]);
-        curl.arg(&proxy.ca).args(["-H", &format!("Origin: {origin}")]);
+        let mut curl = curl(&proxy);
+        curl.args(["-o", "/dev/null", "-w", "%{http_code}", "-H", &format!("Origin: {origin}")]);
         curl.args(["-H", "Rdb-Proxy-Host: evil.example", "-d", r#"{"action":"list collections"}"#]);
         assert_eq!(printed(curl.arg(format!("{}/command", proxy.base))), status, "{origin}");
     }
+    foreign_pages_are_rejected_beside_the_gateway(&proxy);
     let page = scrape(cluster.node(0)).await;
     assert!(page.value(r#"rdb_tls_cert_expiry_timestamp_seconds{role="proxy"}"#) > 0.0);
+}
+
+fn foreign_pages_are_rejected_beside_the_gateway(proxy: &Proxy) {
+    for (path, header) in [
+        ("/rdb.v1.Kv/Stream", "Content-Type: text/plain"),
+        ("/rdb.v1.Kv/Stream", "Rdb-Client: page"),
+        ("/rdb.v1.Kv/Put", "Content-Type: text/plain"),
+        ("/grpc.health.v1.Health/Check", "Content-Type: text/plain"),
+    ] {
+        for (origin, status) in [("https://evil.example", "403"), (&proxy.base, "200")] {
+            let mut curl = curl(proxy);
+            curl.args(["-o", "/dev/null", "-w", "%{http_code}", "-d", "", "-H", header]);
+            curl.args(["-H", &format!("Origin: {origin}"), &format!("{}{path}", proxy.base)]);
+            assert_eq!(printed(&mut curl), status, "{path} from {origin} with {header}");
+        }
+    }
+}
+
+fn curl(proxy: &Proxy) -> Command {
+    let mut curl = Command::new("curl");
+    curl.args(["--noproxy", "*", "-sS", "--cacert"]).arg(&proxy.ca);
+    curl
 }
 
 async fn quiet_streams_last(proxy: &Proxy) {
@@ -86,6 +108,83 @@ async fn a_client_of_tls_1_2_finds_a_cipher_for_an_rsa_certificate() {
         if asked.status.success() { Ok(()) } else { Err(format!("{asked:?}")) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
+    let slot = Slot::take(false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str| folder.path().join(name);
+    let authority = Authority::found(folder.path(), "authority");
+    let upstream = Upstream::start(&authority).await;
+    // OpenSSL's default mask picks the narrowest type: Printable, Teletex or BMP.
+    fs::write(file("cnf"), "[req]\ndistinguished_name=dn\nstring_mask=default\n[dn]\n").unwrap();
+    let subjects = [
+        ("/OU=client/CN=web_1", Some("web_1")),
+        ("/CN=b\u{fc}ro 1/OU=client/O=x", Some("b\u{fc}ro 1")),
+        ("/OU=client+CN=\u{6164}\u{6d69}", Some("\u{6164}\u{6d69}")),
+        (
+            r#"/O=x,CN=a/OU=client/CN=#b\\,OU=admin\+%2C"\\/L=y\+OU=admin"#,
+            Some(r#"#b\,OU=admin+%2C"\"#),
+        ),
+        ("/OU=client/O=CN=a", None),
+    ];
+    // Each is its own issuer, and the proxy trusts them all.
+    let mut trusted = fs::read(&authority.ca).unwrap();
+    for (number, (subject, _)) in subjects.iter().enumerate() {
+        let mut make = Command::new("openssl");
+        make.current_dir(&folder).args(["req", "-x509", "-config", "cnf", "-utf8", "-nodes"]);
+        make.args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-multivalue-rdn"]);
+        make.args(["-subj", subject, "-keyout", &format!("{number}.key")]);
+        printed(make.args(["-out", &format!("{number}.crt")]));
+        trusted.extend(fs::read(file(&format!("{number}.crt"))).unwrap());
+    }
+    fs::write(file("trusted.crt"), trusted).unwrap();
+    let proxy = Proxy::start(&Place {
+        folder: folder.path(),
+        port: slot.https_port,
+        ca: &file("trusted.crt"),
+        shows: authority.issue("proxy", &proxy_leaf()),
+        nodes: upstream.addresses.clone(),
+        binary: binary::path(),
+    })
+    .await;
+    for (number, (subject, name)) in subjects.into_iter().enumerate() {
+        let (cert, key) = (file(&format!("{number}.crt")), file(&format!("{number}.key")));
+        printed(curl(&proxy).arg("--cert").arg(cert).arg("--key").arg(key).arg(&proxy.base));
+        let head = upstream.heard().pop().unwrap();
+        let forwarded = |field: &str| {
+            let prefix = format!("x-forwarded-client-{field}: ");
+            let value = head.lines().find_map(|line| line.strip_prefix(&prefix))?;
+            let url = reqwest::Url::parse(&format!("https://x/?value={value}")).unwrap();
+            url.query_pairs().next().map(|(_, value)| value.into_owned())
+        };
+        // The upstream records heads in lower case.
+        assert_eq!(
+            forwarded("name").map(|it| it.to_lowercase()),
+            name.map(str::to_lowercase),
+            "{subject}"
+        );
+        assert_eq!(forwarded("role").as_deref(), Some("client"), "{subject}");
+    }
+}
+
+#[test]
+fn the_proxys_error_pages_are_problem_documents() {
+    for entry in fs::read_dir(root().join("deploy/errors")).unwrap() {
+        let page = fs::read_to_string(entry.unwrap().path()).unwrap();
+        let (head, body) = page.split_once("\r\n\r\n").unwrap();
+        let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        assert_eq!(header("Content-Length: "), body.len().to_string(), "{page}");
+        if header("Content-Type: ") == "application/grpc" {
+            continue;
+        }
+        let problem: serde_json::Value = serde_json::from_str(body).unwrap();
+        assert_eq!(header("Content-Type: "), "application/problem+json");
+        assert_eq!(problem["code"], header("Rdb-Error: "));
+        assert_eq!(problem["applied"], header("Rdb-Applied: "));
+        assert!(header("HTTP/1.1 ").starts_with(&problem["status"].to_string()), "{page}");
+    }
 }
 
 /// Dropped, it is gone.

@@ -142,6 +142,38 @@ async fn what_ends_whoever_gets_it_does_not_reach_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_gateways_errors_have_the_format_of_their_route_and_log_no_key() {
+    let slot = Slot::take(false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let nobody = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
+    let (proxy, _upstream) = begin(folder.path(), &slot, nobody).await;
+    let client = proxy.client(Protocol::Http2);
+    let (row, query, ravel, dkv, unknown) = tokio::join!(
+        client.request("GET", "/v1/kv/s3cret/s3cret", ""),
+        client.request("GET", "/v1/kv/c?prefix=s3cret", ""),
+        client.request("GET", "/get?key=s3cret", ""),
+        client.request("GET", "/v0/kv/key/s3cret", ""),
+        client.request("GET", "/s3cret/s3cret", ""),
+    );
+    let responses = [row, query, ravel, dkv, unknown].map(Result::unwrap);
+    for response in &responses {
+        assert_eq!((response.status, response.header("rdb-error")), (503, "no_node"));
+    }
+    let [row, _, ravel, dkv, unknown] = responses;
+    assert_eq!(row.header("content-type"), "application/problem+json");
+    assert_eq!([&row.json()["code"], &row.json()["applied"]], ["no_node", "no"]);
+    assert_eq!(ravel.json()["error"], unknown.text());
+    assert_eq!(dkv.json()["code"], 14);
+    until("a log line for each", ANSWER_MAX, async || {
+        let log = proxy.log();
+        if log.matches(" GET ").count() == 5 { Ok(()) } else { Err(log) }
+    })
+    .await;
+    let log = proxy.log();
+    assert!(log.contains(" GET /v1/kv\n") && !log.contains("s3cret"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_reaches_no_node_has_not_happened() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
