@@ -29,8 +29,8 @@ pub use failure::Failure;
 /// A running node, as its doors see it. Works on whichever node is asked:
 /// calls are routed to the right group and forwarded to its leader.
 pub trait Service: Send + Sync + 'static {
-    /// Changes one row. A collection that does not exist is made first if the
-    /// operation writes a value; for a delete it counts as empty.
+    /// Changes one row. A collection that does not exist counts as empty, and is created
+    /// only if the operation writes a row.
     fn write(
         &self,
         call: Call,
@@ -289,7 +289,7 @@ pub struct Written {
     pub outcome: Outcome,
     /// It had run before; this is that answer again.
     pub replay: bool,
-    /// Where it ran. `None`: nowhere, because the collection does not exist.
+    /// Where it ran.
     pub route: Option<Route>,
 }
 

@@ -253,7 +253,7 @@ impl Driver {
 
     /// Retries or fails a refused call. Returns whether to stay with this node.
     fn refused(&mut self, sequence: u64, mut open: Open, refused: kv::Refused) -> bool {
-        let kv::Refused { code, message, unknown, retryable, status } = refused;
+        let kv::Refused { code, message, unknown, retryable, status, .. } = refused;
         let applied = if unknown && open.order.writes() { Applied::Unknown } else { Applied::No };
         let trouble = Trouble::refused(applied, status == 429, retryable);
         open.refusals += 1;

@@ -390,9 +390,9 @@ impl Service for Fake {
 
 impl World {
     fn apply(&mut self, collection: &str, operation: &Operation) -> Outcome {
-        let removes = matches!(operation, Operation::Delete { .. } | Operation::DeleteValue { .. });
-        if removes && !self.collections.contains_key(collection) {
-            return Outcome::bare(Verdict::NotFound, 0);
+        if !operation.creates_row() && !self.collections.contains_key(collection) {
+            let holds = operation.condition().is_none_or(|condition| condition.holds(None));
+            return Outcome::bare(if holds { Verdict::NotFound } else { Verdict::Mismatch }, 0);
         }
         let rows = self.collections.entry(collection.to_owned()).or_default();
         let present = rows.get(operation.key()).cloned();
