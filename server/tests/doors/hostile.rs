@@ -1,12 +1,13 @@
 //! Hostile input: refused quickly, with a reason, before the service sees it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use nix::time::ClockId;
 use tokio::io::AsyncWriteExt;
 
 use crate::harness::{http1, read_until, start, start_with};
 
-/// How long a refusal may take.
+/// The CPU time that rejecting a body may take. Wall time would depend on the other tests.
 const QUICKLY: Duration = Duration::from_millis(50);
 
 fn corpus() -> Vec<Vec<u8>> {
@@ -67,13 +68,14 @@ async fn every_hostile_body_is_refused_quickly_and_goes_no_further() {
     node.get("/livez").await;
     for body in corpus() {
         let shown = String::from_utf8_lossy(&body[..body.len().min(60)]).into_owned();
-        // The best of some: other tests run on the same cores.
+        // Client and server run on this thread.
+        let cpu_time = || Duration::from(ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap());
         let mut quickest = Duration::MAX;
         let mut answer = None;
         for _ in 0..5 {
-            let started = Instant::now();
+            let before = cpu_time();
             answer = Some(node.post(body.clone()).await);
-            quickest = quickest.min(started.elapsed());
+            quickest = quickest.min(cpu_time() - before);
         }
         let answer = answer.unwrap();
         assert_eq!(answer.status, 400, "{shown}: {answer:?}");
