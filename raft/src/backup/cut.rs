@@ -184,7 +184,7 @@ impl Attempt<'_> {
                 }
                 client(cluster, leader, |peer| &peer.read)?.cut(request).await.map(drop)
             };
-            async move { in_time(&router.node, taken).await.map_err(|status| of_group(gid, &status)) }
+            async move { in_time(&router.node, taken).await.map_err(|why| of_group(gid, &why)) }
         };
         let steps = Vec::from_iter(leaders.iter().map(take));
         join_all(steps).await.into_iter().collect()

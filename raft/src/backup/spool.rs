@@ -20,19 +20,17 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use api::backup::{ABANDONED_AFTER, BackupId, LAST_FRAME, frame};
-use api::limits::{BACKUP_HOLD_MAX, BACKUP_IDLE_MAX, BACKUPS_MAX};
+use api::limits::{BACKUP_IDLE_MAX, BACKUPS_MAX};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
 use api::{CollectionId, GroupId};
 use state::View;
 use state::data::backup::Selection;
 
+use super::cut::Timeouts;
 use super::unavailable;
 use crate::node::group::Group;
 use crate::node::{Node, disks};
-
-/// How long a step waits for the group, and a view for its next step.
-const STEP_MAX: Duration = Duration::from_secs(2);
 
 /// How long a read waits for frames that are not written yet.
 const READ_PATIENCE: Duration = Duration::from_secs(1);
@@ -77,18 +75,19 @@ pub(super) async fn take_step(
 ) -> Result<(), Status> {
     let (key, views) = ((id(&request.id)?, group.gid), &node.spools.views);
     let too_late = || unavailable("it has waited too long for the other groups");
+    let timeouts = Timeouts::of(node);
     match request.step() {
         _ if group.gid == GroupId::META => Err(Status::invalid_argument("it has no shards")),
         Step::CatchUp => {
             admit(node, &group)?;
-            group.catch_up(STEP_MAX).await.map_err(unavailable)
+            group.catch_up(timeouts.step).await.map_err(unavailable)
         }
         Step::Hold => {
-            let held = hold(&group).await?;
+            let held = hold(&group, &timeouts).await?;
             views.lock().insert(key, held);
             let node = Arc::clone(node);
             tokio::spawn(async move {
-                sleep(STEP_MAX).await;
+                sleep(timeouts.step).await;
                 node.spools.views.lock().remove(&key);
             });
             Ok(())
@@ -97,7 +96,7 @@ pub(super) async fn take_step(
             let taken =
                 views.lock().get_mut(&key).map(|it| (it.view.applied_index(), it.hold.take()));
             let (index, _hold) = taken.ok_or_else(too_late)?;
-            let read = group.reader.read_index(false, STEP_MAX).await.map_err(unavailable)?;
+            let read = group.reader.read_index(false, timeouts.step).await.map_err(unavailable)?;
             let is_unchanged = read.index <= index.map_err(unavailable)?;
             is_unchanged.then_some(()).ok_or_else(too_late)
         }
@@ -150,11 +149,12 @@ pub(super) fn release(node: &Node, id: BackupId) {
 }
 
 /// Lets the proposals that are under way end, holds the next ones back, and takes a view.
-async fn hold(group: &Group) -> Result<Held, Status> {
-    let quiet = timeout(STEP_MAX / 10, Arc::clone(&group.proposals).write_owned()).await;
+async fn hold(group: &Group, timeouts: &Timeouts) -> Result<Held, Status> {
+    let quiet = timeout(timeouts.drain, Arc::clone(&group.proposals).write_owned()).await;
     let quiet = quiet.map_err(|_| unavailable("its entries take too long"))?;
+    let longest = timeouts.hold;
     let hold = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-        sleep(BACKUP_HOLD_MAX).await;
+        sleep(longest).await;
         drop(quiet);
     })));
     group.store.settle().await.map_err(unavailable)?;
