@@ -127,7 +127,9 @@ impl Plan {
     /// One node, two or all are distant, with the default timers.
     fn add_distance(&mut self, dice: &mut SmallRng) {
         let nodes = if dice.random() { self.syncs.len() } else { dice.random_range(1..=2) };
-        let round_trip = DEFAULTS_UP_TO * dice.random_range(1..=5) / 5;
+        // Moves follow each other, so at a long distance they would make the run minutes long.
+        let fifths = if self.seed.is_multiple_of(RESHARDING_EVERY) { 2 } else { 5 };
+        let round_trip = DEFAULTS_UP_TO * dice.random_range(1..=fifths) / 5;
         self.distance = Distance { nodes, round_trip };
         self.settings.timers = self.distance.timers();
         self.load.timeout += 4 * round_trip;

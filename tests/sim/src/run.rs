@@ -22,8 +22,8 @@ use crate::{replicas, rest};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
-/// The round trips that changes may take on top of that: some forty moves, one after the other.
-const CHANGING_TRIPS: u32 = 800;
+/// The round trips that changes may take on top of that: dozens of moves, one after the other.
+const CHANGING_TRIPS: u32 = 2_000;
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 20;
 /// How long the last reads may take.

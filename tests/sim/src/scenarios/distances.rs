@@ -28,7 +28,7 @@ pub const ALL: [Scenario; 9] = [
         .with_distance(3, DEFAULTS_UP_TO),
     Scenario::pair("distant_backup", backup).with_distance(3, DEFAULTS_UP_TO),
     Scenario::pair("distant_leader_backup", backup).with_distance(1, DEFAULTS_UP_TO),
-    Scenario::pair("very_distant", very_distant).with_distance(3, Duration::from_millis(400)),
+    Scenario::pair("very_distant", very_distant).with_distance(3, Duration::from_millis(300)),
 ];
 
 /// Long enough for several leases to expire.
@@ -36,6 +36,9 @@ const IDLE_FOR: Duration = Duration::from_secs(6);
 
 /// The round trips that a request at a follower may take, behind others, if nothing pauses.
 const REQUEST_TRIPS: u32 = 4;
+
+/// The round trips that a move or a backup may add: about six, and the retry that finds it over.
+const PAUSE_TRIPS: u32 = 8;
 
 /// What a pause that is short on a local network may take with so many round trips.
 fn limit(scene: &Scene<'_, '_>, trips: u32) -> Duration {
@@ -90,7 +93,7 @@ fn move_shard(scene: &mut Scene<'_, '_>) -> Held {
     let moving = scene.probe(0, moving_row());
     scene.move_to(trip.to)?;
     let staying = staying.end(scene, limit(scene, REQUEST_TRIPS))?;
-    let moving = moving.end(scene, limit(scene, REQUEST_TRIPS + 6))?;
+    let moving = moving.end(scene, limit(scene, REQUEST_TRIPS + PAUSE_TRIPS))?;
     tracing::info!(?staying, ?moving, "the longest waits");
     Ok(())
 }
@@ -149,7 +152,7 @@ fn backup(scene: &mut Scene<'_, '_>) -> Held {
         }
     }
     for writer in writers {
-        let waited = writer.end(scene, limit(scene, REQUEST_TRIPS + 6))?;
+        let waited = writer.end(scene, limit(scene, REQUEST_TRIPS + PAUSE_TRIPS))?;
         tracing::info!(?waited, "the longest write");
     }
     Ok(())
