@@ -12,9 +12,9 @@ use crate::{cargo, metadata, setup};
 /// The number of output lines shown after a step has passed, and after one has failed.
 const LINES_SHOWN: (usize, usize) = (5, 300);
 
-/// The seed comes from the last commit that changed one of these folders. So new seeds are drawn
-/// for new core code, and an unrelated change does not fail on an old, rare bug.
-const CORE: [&str; 6] = ["api/src", "disk", "raft", "state", "wal", "tests/sim"];
+/// The seeds change with the day of the commit, by as many as CI simulates. So CI keeps trying new
+/// ones, and the fix for a failure meets the same seeds again.
+const SEEDS_PER_DAY: u64 = 100;
 
 /// The exit code of `timeout` when the time is up.
 const TIMED_OUT: i32 = 124;
@@ -90,12 +90,12 @@ pub(super) struct Runner {
 impl Runner {
     pub(super) fn new(root: &Path) -> Result<Self, String> {
         let target = metadata::target_directory(root)?;
-        let commit = git(root, &[&["log", "-1", "--format=%H", "--"], &CORE[..]].concat())?;
-        let seed = commit.get(..8).and_then(|start| u32::from_str_radix(start, 16).ok());
+        let committed_at = git(root, &["log", "-1", "--format=%ct"])?.parse::<u64>();
+        let day = committed_at.map_err(|error| format!("the commit's time: {error}"))? / 86_400;
         let environment = vec![
             ("PATH", setup::search_path(root)),
             ("BIN", target.join("debug").display().to_string()),
-            ("SEED", seed.ok_or_else(|| format!("`{commit}` is no commit id"))?.to_string()),
+            ("SEED", (day * SEEDS_PER_DAY).to_string()),
             ("TURN", git(root, &["rev-list", "--count", "HEAD"])?),
         ];
         Self::with(root, target.join("ci"), environment)
