@@ -1,4 +1,4 @@
-//! Fuzz: the decoders' targets, for longer than the gate has time.
+//! Fuzz: the decoders' targets, for longer than CI has time.
 //!
 //! The targets are tests whose names begin with `fuzz_`; crate `fuzz` reads the
 //! time from the environment. The dev profile it is: it checks arithmetic.
@@ -40,7 +40,9 @@ impl Plan {
         let seconds = self.seconds.to_string();
         let arguments =
             ["test", "--workspace", "--lib", "--locked", "--", &self.targets, "--nocapture"];
-        cargo::run(root, &arguments, &[("RDB_FUZZ_SECONDS", &seconds)])
+        // Without the wrapper, the tests are optimized and try many more inputs.
+        let environment = [("RDB_FUZZ_SECONDS", &*seconds), ("RUSTC_WORKSPACE_WRAPPER", "")];
+        cargo::run(root, &arguments, &environment)
     }
 }
 

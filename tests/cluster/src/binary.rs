@@ -52,6 +52,8 @@ pub(crate) fn quiet(mut command: Command) -> Command {
             command.env_remove(name);
         }
     }
+    // Cargo sets it for the tests. The programs under test have their usual stacks.
+    command.env_remove("RUST_MIN_STACK");
     command
 }
 
