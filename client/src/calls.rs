@@ -12,7 +12,7 @@ use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use tokio::time::{Instant, sleep};
 
 use crate::answer::{Answer, Page, Row, Written, json};
-use crate::attempt::{Attempt, Failed, Received, command, judge, refused, send, wrong_status};
+use crate::attempt::{Attempt, Failed, Received, command, judge, refused, send};
 use crate::builder::{Builder, Settings};
 use crate::error::Error;
 use crate::health::{Health, Probe, checkup};
@@ -21,7 +21,6 @@ use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
 use crate::retry::{Budget, Decision, Progress};
 use crate::snapshots::Asked;
-use crate::status::{Diagnostics, Seen};
 use crate::trace::Step;
 
 /// The consistency of reads that take what the asked node has.
@@ -261,29 +260,6 @@ impl Client {
         self.write("drop collection", collection, Payload::default()).await.map(drop)
     }
 
-    /// What each endpoint knows of the cluster, in the order they were given. All
-    /// are asked at once and none twice: who does not answer is part of the answer.
-    pub async fn statuses(&self) -> Vec<Seen> {
-        self.diagnose().await.into_iter().map(|(seen, _)| seen).collect()
-    }
-
-    /// Like [`statuses`](Self::statuses), and adds each node's diagnostics. They are empty if the
-    /// endpoint gives no status, or runs an older release.
-    pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
-        let all = self.shared.ask_path(Method::GET, "/v1/status", |it| match it.status {
-            StatusCode::OK => Ok(json(&it.body).and_then(|status| Ok((status, json(&it.body)?)))),
-            status if it.headers.contains_key("rdb-error") => {
-                Err(refused(status, &it.headers, &it.body))
-            }
-            status => Ok(Err(wrong_status(status).into_error(false))),
-        });
-        let all = all.await.map(|(endpoint, response)| match response {
-            Ok((status, diagnostics)) => (Seen { endpoint, status: Ok(status) }, diagnostics),
-            Err(error) => (Seen { endpoint, status: Err(error) }, Diagnostics::default()),
-        });
-        all.collect()
-    }
-
     /// Each endpoint's word on its health, in the order they were given. All are
     /// asked at once and none twice.
     pub async fn healths(&self, probe: Probe) -> Vec<Health> {
@@ -448,7 +424,12 @@ impl Shared {
     }
 
     /// Sends a request without a body to `path` at every endpoint.
-    async fn ask_path<T>(&self, method: Method, path: &str, read: Read<T>) -> ByEndpoint<T> {
+    pub(crate) async fn ask_path<T>(
+        &self,
+        method: Method,
+        path: &str,
+        read: Read<T>,
+    ) -> ByEndpoint<T> {
         let at_path = |url: Url| url.join(path).expect("a constant path is valid");
         self.ask_all(path, |url| self.http.request(method.clone(), at_path(url)), read).await
     }
