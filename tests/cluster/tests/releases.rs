@@ -20,7 +20,8 @@ use crate::dev::{add_node, added, failed};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
-const SIZE: Size = Size { writers: 8, soloists: 4, readers: 2, keys: 100 };
+/// Light, because each upgrade waits for hundreds of requests that are sent one by one.
+const SIZE: Size = Size { writers: 3, soloists: 2, readers: 1, keys: 100 };
 
 /// From now on the node runs this build. It comes back behind the others' snapshots.
 async fn upgrade(cluster: &Cluster, index: usize) {
