@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use tempfile::TempDir;
 
 use api::status::Status;
@@ -94,9 +95,7 @@ impl Cluster {
             slot,
         };
         if let Some(archive) = &cluster.options.archive {
-            fs::create_dir(cluster.directory()).expect("make the cluster's folder");
-            let mut tar = Command::new("tar");
-            printed(tar.arg("-xf").arg(archive).arg("-C").arg(cluster.directory()));
+            cluster.unpack(archive);
         }
         // Release 0.1.0 has neither the setting nor an overview.
         let is_elastic = binary::has_setting(&cluster.binary(), "replace_after");
@@ -403,6 +402,17 @@ impl Cluster {
     /// Ends every node without warning, and `rdb dev` with them.
     pub fn kill_all(&mut self) {
         self.end_processes();
+    }
+
+    /// Unpacks a folder of `rdb dev`, and moves its nodes to the peer ports of this slot.
+    fn unpack(&self, archive: &Path) {
+        fs::create_dir(self.directory()).expect("make the cluster's folder");
+        printed(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(self.directory()));
+        let path = self.directory().join("made-by-rdb-dev.json");
+        let marker = fs::read(&path).expect("read the marker");
+        let mut marker: Map<String, Value> = serde_json::from_slice(&marker).expect("it is JSON");
+        marker.insert("peer_port".to_owned(), self.slot.peer_port.into());
+        fs::write(path, Value::from(marker).to_string()).expect("write the marker");
     }
 
     fn dev_log(&self) -> PathBuf {
