@@ -10,24 +10,30 @@ use std::process::{Command, ExitCode};
 use libtest_mimic::{Arguments, Failed, Trial};
 use sim::{scenario, seeds};
 
+/// Simulated time does not depend on the CPU, so most runs have the lowest priority and do not
+/// disturb the tests on real processes.
+const IDLE: &str = "19";
+
 const SCENARIO_SEED: &str = "1";
 /// Random runs in addition to the kept seeds.
 const FIXED_SEEDS: std::ops::RangeInclusive<u64> = 1..=8;
 
 fn main() -> ExitCode {
     let scenarios = scenario::all().map(|scenario| {
-        let test = || run(&["--scenario", scenario.name, "--seed", SCENARIO_SEED]).map(drop);
+        let test = || run(IDLE, &["--scenario", scenario.name, "--seed", SCENARIO_SEED]).map(drop);
         Trial::test(format!("scenario::{}", scenario.name), test)
     });
     let kept = seeds::kept();
     let fixed = FIXED_SEEDS.filter(|seed| !kept.iter().any(|kept| kept.seed == *seed));
     let fixed = fixed.map(|seed| {
-        Trial::test(format!("seed::{seed}"), move || run(&["--seed", &seed.to_string()]).map(drop))
+        Trial::test(format!("seed::{seed}"), move || {
+            run(IDLE, &["--seed", &seed.to_string()]).map(drop)
+        })
     });
     let kept = kept.iter().map(|kept| {
         let (seed, ticks) = (kept.seed.to_string(), kept.ticks.to_string());
         Trial::test(format!("kept_seed::{seed}"), move || {
-            run(&["--seed", &seed, "--ticks", &ticks]).map(drop)
+            run(IDLE, &["--seed", &seed, "--ticks", &ticks]).map(drop)
         })
     });
     let tests = same_seed::tests().chain(kept).chain(fixed).chain(scenarios).collect();
@@ -35,12 +41,9 @@ fn main() -> ExitCode {
 }
 
 /// Runs the simulator in a process of its own, and returns its output.
-///
-/// Simulated time does not depend on the CPU, so the process has the lowest priority and does
-/// not disturb the tests on real processes.
-fn run(arguments: &[&str]) -> Result<String, Failed> {
+fn run(niceness: &str, arguments: &[&str]) -> Result<String, Failed> {
     let mut sim = Command::new("nice");
-    let output = sim.args(["-n", "19", env!("CARGO_BIN_EXE_sim")]).args(arguments).output()?;
+    let output = sim.args(["-n", niceness, env!("CARGO_BIN_EXE_sim")]).args(arguments).output()?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         return Err(format!("{stdout}{}", String::from_utf8_lossy(&output.stderr)).into());

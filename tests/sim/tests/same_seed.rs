@@ -25,7 +25,8 @@ pub(crate) fn tests() -> impl Iterator<Item = Trial> {
 /// The trace and the last line of a run in a process of its own.
 fn run(seed: &str, trace: &Path) -> Result<(String, String), Failed> {
     let path = trace.to_string_lossy();
-    let output = crate::run(&["--seed", seed, "--ticks", TICKS, "--trace", &path])?;
+    // At normal priority, because h2 has one real timer, which a starved run could notice.
+    let output = crate::run("0", &["--seed", seed, "--ticks", TICKS, "--trace", &path])?;
     Ok((fs::read_to_string(trace)?, output.lines().last().unwrap_or_default().to_owned()))
 }
 
