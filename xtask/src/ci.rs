@@ -43,7 +43,7 @@ const LANES: [&[Step]; 4] = [
         Step::new("doc", ".ci/idle cargo doc --workspace --no-deps", 90).with_environment(LINT),
     ],
     &[
-        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 100 --base $SEED", 90),
+        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 100 --ticks 15000 --base $SEED", 90),
         Step::new("bugs", ".ci/idle cargo xtask bugs --rotate 4 --turn $TURN", 90),
     ],
 ];

@@ -12,8 +12,8 @@ pub(crate) fn test_all(root: &Path) -> bool {
     if !prepare(root) {
         return false;
     }
-    let passed =
-        nextest(root, &[]) & cargo::run(root, &["test", "--workspace", "--locked", "--doc"], &[]);
+    let passed = nextest(root, &[])
+        & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
         "\nNOT RUN: the container deployment and the upgrades from older releases.\n\
          `cargo xtask ci containers releases` runs them."

@@ -25,7 +25,8 @@ pub(crate) fn check(metadata: &Value, texts: &[Text], findings: &mut Vec<Finding
                 findings.push(Finding::in_file(&file.path, message));
             }
             if folder.is_some() && is_off("doctest") && has_examples(&file.text) {
-                let message = "its examples never run: remove `doctest = false` from the manifest";
+                let message =
+                    "`cargo test` skips its examples: remove `doctest = false` from the manifest";
                 findings.push(Finding::in_file(&file.path, message));
             }
         }
