@@ -75,7 +75,7 @@ async fn opens_whole(release: &'static str) {
     assert_eq!(found.keys().next(), None, "a deleted row is back");
 
     for token in expected.tokens.values() {
-        cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl auth whoami")).ok();
+        cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl collections list")).ok();
     }
     compare(&cluster).await;
 }
