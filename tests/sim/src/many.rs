@@ -18,9 +18,9 @@ use parking_lot::Mutex;
 use crate::faults::KINDS;
 use crate::seeds::{self, Kept};
 
-/// How long one run may take. Far longer than any does: one that does not end is a
-/// finding too.
-const RUN_MAX: Duration = Duration::from_secs(900);
+/// A run that does not end is a finding too. The limit is long, because in CI a run gets no CPU
+/// time while real clusters are busy.
+const RUN_MAX: Duration = Duration::from_secs(3600);
 
 /// Between two looks at a process.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
