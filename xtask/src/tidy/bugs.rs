@@ -8,7 +8,7 @@ use crate::finding::Finding;
 use crate::tree::Text;
 
 /// Where the list is.
-const LIST: &str = "failpoints/src/injected_bug.rs";
+const LIST: &str = "lib/failpoints/src/injected_bug.rs";
 
 /// Where they are explained.
 const DOCUMENT: &str = "docs/testing.md";

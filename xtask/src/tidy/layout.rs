@@ -12,22 +12,8 @@ use crate::metadata::{list, text};
 use crate::relative;
 
 /// The folders at the root that hold the product's crates.
-const PRODUCT: [&str; 14] = [
-    "api",
-    "backup",
-    "certificates",
-    "client",
-    "cmd",
-    "disk",
-    "failpoints",
-    "gateway",
-    "linger",
-    "load",
-    "raft",
-    "server",
-    "state",
-    "wal",
-];
+const PRODUCT: [&str; 9] =
+    ["api", "client", "cmd", "gateway", "lib", "raft", "server", "state", "wal"];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
@@ -110,7 +96,7 @@ mod tests {
     #[test]
     fn the_product_links_nothing_that_tests_or_measures_it() {
         for (from, to, kind, expected) in [
-            ("wal", "disk", None, 0),
+            ("wal", "lib/disk", None, 0),
             ("wal", "tests/fuzz", Some("dev"), 0),
             ("bench", "tests/cluster", None, 0),
             ("wal", "tests/fuzz", None, 1),
