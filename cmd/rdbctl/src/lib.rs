@@ -43,6 +43,6 @@ pub mod snapshot;
 pub mod status;
 pub mod wait;
 
-pub use cli::Cli;
+pub use crate::cli::Cli;
 pub use exit::Exit;
 pub use failure::Failure;

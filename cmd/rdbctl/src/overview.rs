@@ -1,11 +1,12 @@
 //! Overview: the cluster's nodes, groups and settings as text. Pure.
 
+use std::time::Duration;
+
 use client::cluster::{Group, Node, Overview, Role, Setting, Settings};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::Form;
-use crate::cli::value::millis_text;
 use crate::sheet::{Sheet, or_dash};
 
 /// Enough of a boot id to tell machines apart.
@@ -111,7 +112,9 @@ pub(crate) fn setting(setting: Setting) -> [String; 2] {
     let (key, value) = match setting {
         Setting::Replicas(replicas) => ("replicas", replicas.to_string()),
         Setting::ReplaceAfterMs(None) => ("replace_after", "never".to_owned()),
-        Setting::ReplaceAfterMs(Some(ms)) => ("replace_after", millis_text(ms)),
+        Setting::ReplaceAfterMs(Some(ms)) => {
+            ("replace_after", cli::duration::format(Duration::from_millis(ms)))
+        }
     };
     [format!("cluster.{key}"), value]
 }

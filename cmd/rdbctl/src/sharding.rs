@@ -1,5 +1,6 @@
 //! Sharding: the map, and the shards that move, as text. Pure.
 
+use cli::size::approximate;
 use client::cluster::{
     GroupState, Map, MapGroup, Moves, Progress, ShardSet, Size, Stage, Transfer,
 };
@@ -7,7 +8,7 @@ use serde_json::json;
 
 use crate::cli::Form;
 use crate::sheet::{Sheet, or_dash, plain_line, visible};
-use crate::size::{short, shown};
+use crate::size::shown;
 
 /// What groups and shards have left to do, on one line; `None` if they are at rest.
 #[must_use]
@@ -61,7 +62,7 @@ pub fn moves(moves: &Moves, form: Form) -> String {
 }
 
 fn totals(moves: &Moves) -> String {
-    let amount = |size: Size| format!("{} rows ({})", size.rows, short(size.bytes));
+    let amount = |size: Size| format!("{} rows ({})", size.rows, approximate(size.bytes));
     let left = moves.left.map_or("unknown, a group does not answer".to_owned(), amount);
     let time = match moves.seconds_left {
         None => String::new(),

@@ -18,12 +18,13 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 24] = [
+const CRATES: [Crate; 25] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "cli", uses: &[], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
     Crate { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
@@ -51,6 +52,7 @@ const CRATES: [Crate; 24] = [
             "api",
             "backup",
             "certificates",
+            "cli",
             "client",
             "disk",
             "gateway",
@@ -64,7 +66,7 @@ const CRATES: [Crate; 24] = [
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "backup", "load", "client"],
+        uses: &["api", "backup", "cli", "load", "client"],
         tests_use: &["fake", "fuzz", "server"],
     },
     Crate { name: "legacy", uses: &["api", "disk"], tests_use: &[] },

@@ -62,11 +62,6 @@ pub struct Fraction {
     millionths: u32,
 }
 
-const DURATION_UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
-
-const SIZE_UNITS: [(&str, u64); 5] =
-    [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
-
 impl Value {
     /// Reads the value of a flag or an environment variable.
     pub fn from_text(kind: Kind, text: &str) -> Result<Self, String> {
@@ -167,8 +162,8 @@ impl fmt::Display for Value {
             Self::Text(text) => f.write_str(&quoted(text.clone())),
             Self::Path(path) => f.write_str(&quoted(path.display().to_string())),
             Self::Address(address) => write!(f, "\"{address}\""),
-            Self::Duration(duration) => write!(f, "\"{}\"", duration_text(*duration)),
-            Self::Size(bytes) => write!(f, "\"{}\"", largest_unit(*bytes, &SIZE_UNITS)),
+            Self::Duration(duration) => write!(f, "\"{}\"", cli::duration::format(*duration)),
+            Self::Size(bytes) => write!(f, "\"{}\"", cli::size::format(*bytes)),
             Self::Count(number) => number.fmt(f),
             Self::Fraction(fraction) => write!(f, "\"{fraction}\""),
             Self::Switch(on) => on.fmt(f),
@@ -222,32 +217,13 @@ fn count(text: &str) -> Result<u64, String> {
 
 /// Parses a duration such as `250ms`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    scaled(text, &DURATION_UNITS)
-        .map(Duration::from_millis)
+    cli::duration::parse(text)
         .ok_or_else(|| format!("`{text}` is not a duration such as 250ms, 5s, 2m or 1h"))
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    scaled(text, &SIZE_UNITS)
+    cli::size::parse(text)
         .ok_or_else(|| format!("`{text}` is not a size such as 512B, 64KiB, 64MiB or 1GiB"))
-}
-
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at(digits);
-    let (_, scale) = units.iter().find(|(name, _)| *name == unit.trim_start())?;
-    number.parse::<u64>().ok()?.checked_mul(*scale)
-}
-
-fn duration_text(duration: Duration) -> String {
-    let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    largest_unit(millis, &DURATION_UNITS)
-}
-
-fn largest_unit(number: u64, units: &[(&str, u64)]) -> String {
-    let fits = |&&(_, scale): &&(&str, u64)| number >= scale && number.is_multiple_of(scale);
-    let (unit, scale) = units.iter().rev().find(fits).or(units.first()).copied().unwrap_or(("", 1));
-    format!("{}{unit}", number / scale)
 }
 
 #[cfg(test)]
@@ -264,7 +240,8 @@ mod tests {
         assert_eq!(reads(Kind::Duration, "250ms"), millis(250));
         assert_eq!(reads(Kind::Duration, "5s"), millis(5_000));
         assert_eq!(reads(Kind::Duration, "2 m"), millis(120_000));
-        for wrong in ["", "250", "ms", "-1s", "1.5s", "1d", "99999999999999999999s"] {
+        assert_eq!(reads(Kind::Duration, "1d"), millis(86_400_000));
+        for wrong in ["", "250", "ms", "-1s", "1.5s", "1w", "99999999999999999999s"] {
             assert_eq!(reads(Kind::Duration, wrong), None, "{wrong}");
         }
     }

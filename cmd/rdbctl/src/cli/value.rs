@@ -5,13 +5,6 @@ use std::time::Duration;
 
 use api::limits::{IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 
-/// Units of time, in milliseconds.
-const UNITS: [(&str, u64); 5] =
-    [("ms", 1), ("s", 1_000), ("min", 60_000), ("m", 60_000), ("h", 3_600_000)];
-
-/// Read, but never shown: the nodes' settings have no such unit.
-const DAY: (&str, u64) = ("d", 86_400_000);
-
 /// The word that selects this choice on the command line.
 pub(crate) fn name(choice: impl clap::ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -27,24 +20,11 @@ pub(super) fn endpoint(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let read = || {
-        let digits = text.find(|c: char| !c.is_ascii_digit())?;
-        let (number, unit) = text.split_at(digits);
-        let (_, scale) = UNITS.into_iter().chain([DAY]).find(|(name, _)| *name == unit)?;
-        number.parse::<u64>().ok()?.checked_mul(scale)
-    };
-    match read() {
-        Some(0) => Err("no time at all is too little".to_owned()),
-        Some(millis) => Ok(Duration::from_millis(millis)),
+    match cli::duration::parse(text) {
+        Some(Duration::ZERO) => Err("no time at all is too little".to_owned()),
+        Some(duration) => Ok(duration),
         None => Err("it is not a duration such as 250ms, 5s, 2m, 1h or 30d".to_owned()),
     }
-}
-
-/// A duration in the largest unit that divides it.
-pub(crate) fn millis_text(millis: u64) -> String {
-    let unit = UNITS.into_iter().rfind(|(_, scale)| millis.is_multiple_of(*scale));
-    let (unit, scale) = unit.expect("one divides every number");
-    format!("{}{unit}", millis / scale)
 }
 
 pub(super) fn span(text: &str) -> Result<Range<Duration>, String> {

@@ -25,10 +25,10 @@ use tokio::time::{sleep, timeout};
 use crate::cli::{Form, Target};
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::input;
 use crate::output::Progress;
 use crate::run::{Contact, Done, read_failure};
 use crate::signals::interrupt;
-use crate::{input, size};
 
 /// How long to wait for a release, and after a signal for the id of the cut to release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -177,7 +177,7 @@ fn shown(summary: &Summary, file: &Path, form: Form) -> String {
             "{}: {rows} rows ({}) in {collections} collections, rights {}\n\
              cluster {cluster} as of {}\n",
             file.display(),
-            size::short(*bytes),
+            cli::size::approximate(*bytes),
             if *rights { "on" } else { "off" },
             time_text(*taken_ms),
         ),

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli::size::approximate;
 use client::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use client::status::ELECTIONS_WINDOW;
 use serde::Serialize;
 
 use crate::failure::{ADD_A_GROUP, SEE_MOVES};
-use crate::size::short;
 use crate::status::report::{Group, Node, Replica, Report};
 
 /// Smaller lags may only mean that the nodes answered at different moments.
@@ -186,7 +186,7 @@ fn is_idle(node: &Node, report: &Report) -> bool {
 
 fn no_room(node: &Node) -> Option<Problem> {
     let storage = node.storage.filter(|storage| storage.free_bytes < storage.reserve_bytes)?;
-    let (free, reserve) = (short(storage.free_bytes), short(storage.reserve_bytes));
+    let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
     Some(Problem::new(
         format!("{} has {free} of free disk, less than its reserve of {reserve}", node.name),
         "make room there; writes go on while a majority of the nodes has room",
