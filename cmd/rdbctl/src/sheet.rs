@@ -14,9 +14,6 @@ const CELL_CHARS_MAX: usize = 80;
 /// What ends a cell that was cut.
 const CUT: &str = "...";
 
-/// Between two columns.
-const GAP: &str = "  ";
-
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sheet {
@@ -58,21 +55,8 @@ impl Sheet {
     /// The rows under a heading, in columns as wide as their widest cell.
     #[must_use]
     pub fn table(&self) -> String {
-        let shown = |row: &Vec<String>| row.iter().map(|cell| cut(visible(cell))).collect();
-        let lines: Vec<Vec<String>> =
-            std::iter::once(self.columns.clone()).chain(self.rows.iter().map(shown)).collect();
-        let width_of = |n: usize| {
-            let cells = lines.iter().filter_map(|line| line.get(n));
-            cells.map(|cell: &String| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<_> = (0..self.columns.len()).map(width_of).collect();
-        let mut text = String::new();
-        for line in &lines {
-            let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            let line = cells.collect::<Vec<_>>().join(GAP);
-            text = text + line.trim_end() + "\n";
-        }
-        text
+        let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(visible(cell))));
+        cli::table::align(&self.columns, rows, 0)
     }
 
     /// A line per row, its fields separated by tabs, without a heading.

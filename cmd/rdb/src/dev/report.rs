@@ -4,7 +4,6 @@
 use std::fs;
 use std::path::Path;
 
-use comfy_table::{Table, presets};
 use serde::{Deserialize, Serialize};
 
 use crate::dev::plan::{NodePlan, Plan, report_file};
@@ -87,13 +86,13 @@ pub fn read(root: &Path) -> Option<Report> {
 /// The table of nodes.
 #[must_use]
 pub fn table(report: &Report) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
-    table.set_header(["NAME", "NODE ID", "PID", "HTTPS", "PEER", "DATA"]);
-    for NodeReport { name, node_id, pid, https, peer, data, .. } in &report.nodes {
-        table.add_row([name, &node_id.to_string(), &pid.to_string(), https, peer, data]);
-    }
-    table.trim_fmt()
+    let rows =
+        report.nodes.iter().map(|NodeReport { name, node_id, pid, https, peer, data, .. }| {
+            let cells: [&dyn ToString; 6] = [name, node_id, pid, https, peer, data];
+            cells.map(|cell| cell.to_string())
+        });
+    let header = ["NAME", "NODE ID", "PID", "HTTPS", "PEER", "DATA"];
+    cli::table::align(header, rows, 1).trim_end().to_owned()
 }
 
 /// A command line that writes a value, ready to be pasted.

@@ -1,7 +1,6 @@
 //! Sheet: rows under named columns, for people and for programs.
 
 use api::terminal::{Text, escape};
-use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
 use crate::inspect::Form;
@@ -42,13 +41,8 @@ impl Sheet {
     }
 
     fn table(&self) -> String {
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING);
-        table.set_header(self.columns.iter().map(|column| column.to_uppercase()));
-        for row in &self.rows {
-            table.add_row(row.iter().map(cell));
-        }
-        table.trim_fmt()
+        let header = self.columns.iter().map(|column| column.to_uppercase());
+        cli::table::align(header, self.rows.iter().map(|row| row.iter().map(cell)), 1)
     }
 
     fn json(&self) -> Value {
@@ -91,7 +85,7 @@ impl Findings {
         match form {
             Form::Table => {
                 let shown = self.sheets.iter().chain((!self.is_sound()).then_some(&problems));
-                let tables = shown.map(|sheet| format!("{}\n{}\n", sheet.name, sheet.table()));
+                let tables = shown.map(|sheet| format!("{}\n{}", sheet.name, sheet.table()));
                 tables.collect::<Vec<_>>().join("\n")
             }
             Form::Json => {

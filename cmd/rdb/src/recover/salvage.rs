@@ -11,7 +11,6 @@ use api::backup::{BackupId, Manifest, frame};
 use api::moves::{End, Part};
 use api::rights::audit::time_text;
 use api::{CollectionId, GroupId, ShardSet};
-use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::json;
 use state::MetaView;
@@ -106,14 +105,13 @@ impl Salvage {
             });
             return report.to_string();
         }
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING);
-        table.set_header(["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"]);
-        for Found { group, node, term, index, time, shards } in groups {
+        let rows = groups.iter().map(|Found { group, node, term, index, time, shards }| {
             let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
-            table.add_row(cells.map(|cell| cell.to_string()));
-        }
-        let mut lines = vec![format!("cluster {cluster}"), table.trim_fmt()];
+            cells.map(|cell| cell.to_string())
+        });
+        let header = ["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"];
+        let table = cli::table::align(header, rows, 1);
+        let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
         lines.push(match lost.len() {
             0 => "Every shard survives.".to_owned(),
             count => format!("Nobody has {count} shards, which will be empty: {lost}"),
