@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use api::terminal::{Text, escape};
+use cli::progress::{Mode, Progress};
 use nix::errno::Errno;
 use nix::libc::PIPE_BUF;
 use nix::poll::{PollFd, PollFlags, poll};
@@ -80,17 +81,9 @@ pub(crate) fn progress(line: impl Display) {
     diagnostic(format_args!("{line}\n"));
 }
 
-/// Says on stderr what is waited for, whenever that changes.
-#[derive(Debug, Default)]
-pub(crate) struct Waiting(String);
-
-impl Waiting {
-    pub(crate) fn say(&mut self, what: &str) {
-        if self.0 != what {
-            progress(format_args!("waiting: {what}"));
-            what.clone_into(&mut self.0);
-        }
-    }
+/// Starts a progress report on stderr, with a new line for each update.
+pub(crate) fn progress_lines() -> Progress {
+    Progress::new(Mode::Lines, |text| diagnostic(text))
 }
 
 /// Says on stderr what went wrong.

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use api::moves::Part;
 use api::rights::audit::time_text;
@@ -16,8 +15,6 @@ use tokio::sync::mpsc;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output};
-
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The error of an interrupted restore.
 pub(crate) const UNFINISHED: &str = "the restore is not finished; the same command goes on with it";
@@ -45,8 +42,9 @@ pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<
 
 /// Reads all of the file. Nothing is written before that.
 pub(crate) fn verify(file: &Path) -> Result<Summary, Failure> {
-    let mut progress = every_second(|rows| format!("checked {rows} rows"));
-    backup::verify(open(file)?, &mut progress).map_err(|error| refused(file, &error))
+    let mut progress = output::progress_lines();
+    let report = |rows| progress.count(|| format!("checked {rows} rows"));
+    backup::verify(open(file)?, report).map_err(|error| refused(file, &error))
 }
 
 fn open(file: &Path) -> Result<BufReader<File>, Failure> {
@@ -60,17 +58,6 @@ fn open(file: &Path) -> Result<BufReader<File>, Failure> {
 
 fn refused(file: &Path, error: &backup::Error) -> Failure {
     Failure::refused(format!("cannot restore {}: {error}; take another backup", file.display()))
-}
-
-/// Says how far something is.
-pub(crate) fn every_second(line: impl Fn(u64) -> String) -> impl FnMut(u64) {
-    let mut said = Instant::now();
-    move |count| {
-        if said.elapsed() >= PROGRESS_EVERY {
-            output::progress(line(count));
-            said = Instant::now();
-        }
-    }
 }
 
 impl Restore {
@@ -103,15 +90,14 @@ fn read_parts(
     all: u64,
     to: &mpsc::Sender<Result<Part, String>>,
 ) {
-    let (mut rows, mut progress) =
-        (0, every_second(|rows| format!("restored {rows} of {all} rows")));
+    let (mut rows, mut progress) = (0, output::progress_lines());
     while let Some(part) = reader.part().transpose() {
         rows += part.as_ref().map_or(0, |part| part.rows.len() as u64);
         let has_failed = part.is_err();
         if to.blocking_send(part.map_err(|error| error.to_string())).is_err() || has_failed {
             return;
         }
-        progress(rows);
+        progress.count(|| format!("restored {rows} of {all} rows"));
     }
 }
 

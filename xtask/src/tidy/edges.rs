@@ -24,7 +24,7 @@ const CRATES: [Crate; 25] = [
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz"] },
-    Crate { name: "cli", uses: &[], tests_use: &[] },
+    Crate { name: "cli", uses: &["api"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
     Crate { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },

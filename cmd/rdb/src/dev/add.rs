@@ -27,7 +27,7 @@ use crate::dev::status::{self, StatusClient};
 use crate::dev::{authority, port, process};
 use crate::exit::{Exit, Failure};
 use crate::inspect::Form;
-use crate::output::{self, Waiting};
+use crate::output;
 use crate::runtime;
 use crate::signals::StopSignals;
 
@@ -123,12 +123,12 @@ fn load(root: &Path) -> Result<Plan, Failure> {
 
 /// `dev.json` of the running `rdb dev`, as soon as its cluster is up.
 async fn report(root: &Path) -> Result<Report, Failure> {
-    let mut waiting = Waiting::default();
+    let mut progress = output::progress_lines();
     while process::holder(root).is_some() && Marker::load(root)?.is_some() {
         if let Some(report) = report::read(root) {
             return Ok(report);
         }
-        waiting.say("`rdb dev` is starting its cluster");
+        progress.update("waiting: `rdb dev` is starting its cluster");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(unsupervised(root))
@@ -140,7 +140,7 @@ async fn statuses(plan: &Plan, client: &StatusClient) -> Vec<Status> {
 }
 
 async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
-    let (start, mut waiting) = (Instant::now(), Waiting::default());
+    let (start, mut progress) = (Instant::now(), output::progress_lines());
     loop {
         let statuses = statuses(plan, client).await;
         let old = statuses.iter().filter(|status| status.ready && status.cluster.is_none());
@@ -153,7 +153,7 @@ async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Fail
         if !old.is_empty() || start.elapsed() > NEWS_TIMEOUT {
             return Err(Failure::new(Exit::Unavailable, format!("no node can join: {why}")));
         }
-        waiting.say(&why);
+        progress.update(&format!("waiting: {why}"));
         tokio::time::sleep(STATUS_INTERVAL).await;
     }
 }
@@ -229,14 +229,14 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
 
 /// Waits until the node has joined and the cluster is at rest.
 async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<Node, Failure> {
-    let mut waiting = Waiting::default();
+    let mut progress = output::progress_lines();
     let mut last_busy = Instant::now();
     loop {
         let listed = started(&plan.root, node).await?;
         let statuses = statuses(&load(&plan.root)?, client).await;
         match status::joined(statuses.iter().find(|status| status.node == node.name)) {
             Err(missing) => {
-                waiting.say(&missing);
+                progress.update(&format!("waiting: {missing}"));
                 last_busy = Instant::now();
             }
             Ok(member) if member.node_id != listed.node_id => {}

@@ -25,7 +25,7 @@ use crate::dev::roster::Roster;
 use crate::dev::status::{self, Readiness, StatusClient};
 use crate::dev::{DevArgs, port, process, settings};
 use crate::exit::{self, Exit, Failure};
-use crate::output::{self, Waiting};
+use crate::output;
 use crate::restore;
 use crate::signals::StopSignals;
 
@@ -163,7 +163,7 @@ impl Supervisor {
         let client = StatusClient::new(&self.plan.ca())?;
         let start = Instant::now();
         let mut serving_since = None;
-        let mut waiting = Waiting::default();
+        let mut progress = output::progress_lines();
         loop {
             self.report_changes();
             let answers = client.ask(self.present().map(|node| node.plan.https_port)).await;
@@ -182,7 +182,7 @@ impl Supervisor {
                 return Ok(());
             }
             self.give_up_if_hopeless(&readiness, &running, start.elapsed() > timeout)?;
-            waiting.say(&readiness.text);
+            progress.update(&format!("waiting: {}", readiness.text));
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -19,7 +19,7 @@ use state::data::backup::Selection;
 use super::survivor::Remains;
 use crate::exit::Failure;
 use crate::inspect::Form;
-use crate::restore::every_second;
+use crate::output;
 
 pub(super) struct Salvage {
     remains: Remains,
@@ -127,10 +127,10 @@ impl Salvage {
 
     pub(super) fn write(&self, to: impl Write) -> Result<(), Box<dyn Error>> {
         let mut file = backup::Writer::begin(to, &self.manifest)?;
-        let mut progress = every_second(|rows| format!("saved {rows} rows"));
+        let mut progress = output::progress_lines();
         let mut add = |part: &Part| -> Result<(), Box<dyn Error>> {
             file.add(frame(part))?;
-            progress(file.rows());
+            progress.count(|| format!("saved {} rows", file.rows()));
             Ok(())
         };
         for (found, replica) in self.groups.iter().zip(self.remains.groups.values()) {

@@ -15,6 +15,7 @@ use api::limits::BACKUP_IDLE_MAX;
 use api::rights::audit::time_text;
 use backup::{Summary, Writer};
 use bytes::Bytes;
+use cli::progress::Progress;
 use client::Client;
 use futures::future::join_all;
 use serde_json::json;
@@ -26,7 +27,7 @@ use crate::cli::{Form, Target};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::input;
-use crate::output::Progress;
+use crate::output;
 use crate::run::{Contact, Done, read_failure};
 use crate::signals::interrupt;
 
@@ -100,7 +101,7 @@ async fn fetch(
     let (chunks, received) = mpsc::channel(1);
     let writer = spawn_blocking(move || write(to, &manifest, spools.len(), received));
     tokio::select! {
-        read = download.read(chunks, Progress::new(contact.verbosity)) => read?,
+        read = download.read(chunks, output::progress(contact.verbosity)) => read?,
         never = download.keep_alive() => match never {},
     }
     writer.await.expect("writing does not panic").map_err(|error| written(error, name))
@@ -157,7 +158,7 @@ impl Download<'_> {
 }
 
 pub(super) fn verify(target: &Target, file: &Path) -> Result<Done, Failure> {
-    let mut progress = Progress::new(target.verbosity());
+    let mut progress = output::progress(target.verbosity());
     let tell = |rows| progress.count(|| format!("checked {rows} rows"));
     let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
         failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")

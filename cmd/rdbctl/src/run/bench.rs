@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cli::progress::Progress;
 use load::{Plan, Ran, Watch};
 use tokio::time::interval;
 
@@ -12,7 +13,7 @@ use crate::bench::rows::{self, Failed, Rows};
 use crate::cli::{Bench, Form, SpreadKind};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::Progress;
+use crate::output;
 use crate::run::{Contact, Done, consent, read_failure};
 use crate::signals;
 
@@ -33,7 +34,7 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
     let mut target = Rows { client: client.clone(), collections: Vec::new() };
     let ran = async {
         prepare(&mut target, bench, collections).await?;
-        let ran = ask(&target, &bench.plan(), &mut Progress::new(*verbosity)).await;
+        let ran = ask(&target, &bench.plan(), &mut output::progress(*verbosity)).await;
         ran.map_err(|Failed(error)| read_failure(error))
     };
     let ran = ran.await;
@@ -82,9 +83,9 @@ async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<
                 watch.stop();
             }
             // Lines that cannot be replaced would say nothing but that time passes.
-            _ = ticks.tick(), if progress.replaces_lines() => {
+            _ = ticks.tick(), if progress.overwrites() => {
                 let (seconds, of) = (started.elapsed().as_secs(), plan.time.as_secs());
-                progress.tell(&format!("{seconds} of {of} s, {} calls", watch.done()));
+                progress.update(&format!("{seconds} of {of} s, {} calls", watch.done()));
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::cli::{
 use crate::exit::Exit;
 use crate::failure::{Failure, silence};
 use crate::location::Location;
-use crate::output::{self, Progress};
+use crate::output;
 use crate::run::{Contact, Done, bench, change, deliver, order, read_failure, undelivered};
 use crate::sheet::visible;
 use crate::snapshot::Round;
@@ -161,7 +161,7 @@ async fn health(contact: &Contact, args: &Health, form: Form) -> Result<Done, Fa
 async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failure> {
     let started = Instant::now();
     let deadline = started + args.patience;
-    let mut progress = Progress::new(contact.verbosity);
+    let mut progress = output::progress(contact.verbosity);
     let mut missing = "no endpoint answered in time".to_owned();
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
         let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
@@ -178,7 +178,7 @@ async fn wait(contact: &Contact, args: &Wait, form: Form) -> Result<Done, Failur
             None => return Ok(wait::render(&report, started.elapsed().as_millis(), form).into()),
             Some(still) => missing = still,
         }
-        progress.tell(&missing);
+        progress.update(&missing);
         if timeout_at(deadline, sleep(WAIT_PAUSE)).await.is_err() {
             break;
         }
@@ -199,13 +199,13 @@ async fn snapshot(contact: &Contact, args: &Snapshot, form: Form) -> Result<Done
         return Err(failure);
     }
     let mut round = Round::of(&asked);
-    let mut progress = Progress::new(contact.verbosity);
+    let mut progress = output::progress(contact.verbosity);
     while let Ok(seen) = timeout_at(deadline, contact.client.statuses()).await {
         round.look(&seen);
         if round.is_over() {
             break;
         }
-        progress.tell(&round.progress());
+        progress.update(&round.progress());
         if timeout_at(deadline, sleep(WAIT_PAUSE)).await.is_err() {
             break;
         }

@@ -8,6 +8,7 @@ use std::io::{self, BufReader, ErrorKind, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use cli::progress::Progress;
 use client::bulk::Pairs;
 use client::{Client, Error};
 use serde_json::json;
@@ -17,7 +18,7 @@ use crate::cli::Form;
 use crate::cli::bulk::Export;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{self, Progress};
+use crate::output;
 use crate::records::{Format, Record};
 use crate::run::backup::failed;
 use crate::run::{Contact, Done, read_failure};
@@ -46,7 +47,7 @@ pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failur
         client: contact.client.wait_when_throttled(),
         format: args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl }),
         to: None,
-        progress: Progress::new(contact.verbosity),
+        progress: output::progress(contact.verbosity),
         rows: 0,
         forbidden: Vec::new(),
         incomplete: Vec::new(),

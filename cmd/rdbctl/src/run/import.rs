@@ -7,6 +7,7 @@ mod source;
 mod writer;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
+use cli::progress::Progress;
 use serde_json::json;
 
 use crate::cli::bulk::Import;
@@ -14,7 +15,7 @@ use crate::cli::{Form, Target};
 use crate::connect::{self, connect, usage};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::Progress;
+use crate::output;
 use crate::records::InputFormat;
 use crate::run::{Done, read_failure};
 use crate::signals::interrupt;
@@ -33,7 +34,7 @@ struct Job<'j> {
 }
 
 pub(super) async fn run(target: &Target, args: &Import) -> Result<Done, Failure> {
-    let progress = Progress::new(target.verbosity());
+    let progress = output::progress(target.verbosity());
     let mut job = Job { target, args, progress, stored: args.skip, has_sent_more: false };
     let result = tokio::select! {
         biased;

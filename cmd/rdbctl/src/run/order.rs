@@ -14,7 +14,7 @@ use crate::cli::{ChangeFlags, Form};
 use crate::dev;
 use crate::exit::Exit;
 use crate::failure::{Asked, Failure, again_hint, silence};
-use crate::output::Progress;
+use crate::output;
 use crate::run::cluster::WAIT_PAUSE;
 use crate::run::{Contact, Done, deliver};
 use crate::sheet::visible;
@@ -57,7 +57,7 @@ pub(super) async fn carry_out(
         given = &mut give => given?,
     };
     if let (Asked::NewGroup, Some(gid), false) = (asked, plan.group, flags.dry_run) {
-        Progress::new(contact.verbosity).note(&format!("made group {gid}"));
+        output::progress(contact.verbosity).note(&format!("made group {gid}"));
     }
     let done = async {
         if !waits || *order == Order::BalanceLeaders && plan.handovers.is_empty() {
@@ -118,8 +118,8 @@ async fn follow(
     plan: &Plan,
     is_own_removal: bool,
 ) -> Result<Option<String>, Failure> {
-    let mut progress = Progress::new(contact.verbosity);
-    progress.tell(&visible(&steps_left(&plan.steps).unwrap_or_default()));
+    let mut progress = output::progress(contact.verbosity);
+    progress.update(&visible(&steps_left(&plan.steps).unwrap_or_default()));
     let mut warned = BTreeSet::new();
     let mut heard = Instant::now();
     loop {
@@ -147,14 +147,14 @@ async fn follow(
                     return Ok(None);
                 }
                 let left = change::left(&overview, order);
-                progress.tell(&visible(left.as_deref().unwrap_or("waiting for the cluster")));
+                progress.update(&visible(left.as_deref().unwrap_or("waiting for the cluster")));
             }
             Err(error) => {
                 let what = visible(&format!("no endpoint answers: {}", silence(&error)));
                 if heard.elapsed() > SILENCE_MAX {
                     return Err(unfinished(&what));
                 }
-                progress.tell(&what);
+                progress.update(&what);
             }
         }
         sleep(WAIT_PAUSE).await;
