@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, future};
 
 use certificates::{Files, Reloading};
@@ -15,6 +14,7 @@ use crate::config::check::named_address;
 use crate::config::{Log, LogFormat, seeds};
 use crate::exit::{Exit, Failure};
 use crate::node::descriptors;
+use crate::reload::{self, Debounce};
 use crate::runtime;
 use crate::signals::StopSignals;
 use crate::telemetry;
@@ -25,9 +25,6 @@ const PROTOCOLS: [&[u8]; 1] = [b"h2"];
 /// The longest name of an abstract socket. HAProxy fills up shorter ones with zeros, and the
 /// system takes those for a part of the name.
 const ABSTRACT_BYTES: usize = 107;
-
-/// How often `--nodes-file` is read.
-const READ_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The arguments of `rdb gateway`.
 #[derive(Clone, Debug, Args)]
@@ -84,22 +81,16 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
 /// Publishes each change of the file. One that cannot be used changes nothing.
 async fn follow(file: Option<PathBuf>, listed: watch::Sender<Vec<Node>>) -> Infallible {
     let Some(file) = file else { return future::pending().await };
-    let mut last = Ok(listed.borrow().clone());
-    loop {
-        tokio::time::sleep(READ_INTERVAL).await;
-        let file = file.clone();
-        let now = tokio::task::spawn_blocking(move || read(&file)).await;
-        let now = now.unwrap_or_else(|error| Err(error.to_string()));
-        match &now {
-            _ if now == last => {}
-            Ok(nodes) => {
-                listed.send_replace(nodes.clone());
-                tracing::info!(nodes = nodes.len(), "a new list of nodes is in use");
-            }
-            Err(reason) => tracing::warn!(reason, "the old list of nodes stays: mend the file"),
+    let initial = listed.borrow().clone();
+    let on_change = |result: Result<Vec<Node>, String>| match result {
+        Ok(nodes) => {
+            let count = nodes.len();
+            listed.send_replace(nodes);
+            tracing::info!(nodes = count, "a new list of nodes is in use");
         }
-        last = now;
-    }
+        Err(reason) => tracing::warn!(reason, "the old list of nodes stays: mend the file"),
+    };
+    reload::poll(initial, Debounce::Off, move || read(&file), on_change).await
 }
 
 fn read(file: &Path) -> Result<Vec<Node>, String> {

@@ -10,6 +10,7 @@
 //! * [`gateway`] keeps requests of the proxy until some node has answered them.
 //! * [`inspect`] shows what is in a data directory.
 //! * `restore` founds a cluster from a backup, and `recover` from the nodes that survive.
+//! * `reload` polls the files that may change while a node or gateway runs.
 //! * `signals` stops any verb on SIGTERM or SIGINT.
 //! * [`exit`] is the promise to scripts: which code means what.
 //!
@@ -27,6 +28,7 @@ pub mod node;
 mod output;
 pub mod rebuild;
 mod recover;
+mod reload;
 mod restore;
 mod runtime;
 mod signals;

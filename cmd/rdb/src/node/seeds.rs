@@ -1,34 +1,19 @@
 //! Seeds: takes up changed seeds while the node runs.
 
-use std::time::Duration;
-
 use crate::config::seeds::{SeedSources, Seeds};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+use crate::reload::{self, Debounce};
 
 /// Polls the files for as long as the process lives, and gives changed seeds to `take`.
 pub(super) async fn follow(sources: SeedSources, first: Seeds, take: impl Fn(Seeds)) {
-    let mut handled = Ok(first);
-    let mut previous = handled.clone();
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        // A disk that stands still must not hold up the node's other tasks.
-        let sources = sources.clone();
-        let Ok(read) = disk::blocking::run(move || sources.read()).await else { return };
-        let read = read.map_err(|problems| problems.to_string());
-        // Only what was read twice counts: half of a file that is being written may be valid.
-        if read == previous && read != handled {
-            match &read {
-                Ok(seeds) => {
-                    tracing::info!(?seeds, "new seeds are in use");
-                    take(seeds.clone());
-                }
-                Err(error) => tracing::warn!(error, "new seeds cannot be used, the old ones stay"),
-            }
-            handled.clone_from(&read);
+    let read = move || sources.read().map_err(|problems| problems.to_string());
+    let on_change = move |result: Result<Seeds, String>| match result {
+        Ok(seeds) => {
+            tracing::info!(?seeds, "new seeds are in use");
+            take(seeds);
         }
-        previous = read;
-    }
+        Err(error) => tracing::warn!(error, "new seeds cannot be used, the old ones stay"),
+    };
+    match reload::poll(first, Debounce::On, read, on_change).await {}
 }
 
 #[cfg(test)]
@@ -60,7 +45,7 @@ mod tests {
             (&config, "[peer]\nseeds = ['a=h:1', 'd=h:4']", "acd"),
         ] {
             fs::write(path, text).unwrap();
-            tokio::time::sleep(5 * POLL_INTERVAL).await;
+            tokio::time::sleep(5 * reload::POLL_INTERVAL).await;
             assert_eq!(taken.try_iter().flat_map(Seeds::into_keys).collect::<String>(), names);
         }
     }
