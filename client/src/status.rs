@@ -10,11 +10,16 @@ pub use api::status::{
 };
 
 use reqwest::{Method, StatusCode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::answer::json;
-use crate::attempt::{refused, wrong_status};
+use crate::attempt::{Failed, Received, refused, wrong_status};
 use crate::calls::Client;
 use crate::error::Error;
+
+const PATH: &str = "/v1/status";
 
 /// What an endpoint said when it was asked for the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,23 +34,36 @@ impl Client {
     /// What each endpoint knows of the cluster, in the order they were given. All
     /// are asked at once and none twice: who does not answer is part of the answer.
     pub async fn statuses(&self) -> Vec<Seen> {
-        self.diagnose().await.into_iter().map(|(seen, _)| seen).collect()
+        let responses = self.shared.ask_path(Method::GET, PATH, parse::<Status>).await;
+        responses.map(|(endpoint, status)| Seen { endpoint, status }).collect()
     }
 
     /// Like [`statuses`](Self::statuses), and adds each node's diagnostics. They are empty if the
     /// endpoint gives no status, or runs an older release.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
-        let all = self.shared.ask_path(Method::GET, "/v1/status", |it| match it.status {
-            StatusCode::OK => Ok(json(&it.body).and_then(|status| Ok((status, json(&it.body)?)))),
-            status if it.headers.contains_key("rdb-error") => {
-                Err(refused(status, &it.headers, &it.body))
-            }
-            status => Ok(Err(wrong_status(status).into_error(false))),
-        });
-        let all = all.await.map(|(endpoint, response)| match response {
+        let responses = self.shared.ask_path(Method::GET, PATH, parse::<Value>).await;
+        let all = responses.map(|(endpoint, body)| match body.and_then(split) {
             Ok((status, diagnostics)) => (Seen { endpoint, status: Ok(status) }, diagnostics),
             Err(error) => (Seen { endpoint, status: Err(error) }, Diagnostics::default()),
         });
         all.collect()
     }
+}
+
+/// Parses the body of a successful response.
+fn parse<T: DeserializeOwned>(response: Received) -> Result<Result<T, Error>, Failed> {
+    let Received { status, headers, body } = response;
+    match status {
+        StatusCode::OK => Ok(json(&body)),
+        _ if headers.contains_key("rdb-error") => Err(refused(status, &headers, &body)),
+        _ => Ok(Err(wrong_status(status).into_error(false))),
+    }
+}
+
+/// Reads both types from one object. `#[serde(flatten)]` cannot do that, because it does not
+/// convert the keys of [`Diagnostics::recent_elections`] to numbers.
+fn split(body: Value) -> Result<(Status, Diagnostics), Error> {
+    let garbled = |error: serde_json::Error| Error::Garbled { message: error.to_string() };
+    let diagnostics = Diagnostics::deserialize(&body).map_err(garbled)?;
+    Ok((Status::deserialize(body).map_err(garbled)?, diagnostics))
 }

@@ -13,5 +13,6 @@ mod endpoints;
 mod names;
 mod orders;
 mod retries;
+mod status;
 mod streams;
 mod throttling;
