@@ -47,8 +47,8 @@ pub struct InspectArgs {
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000)]
     pub limit: usize,
     /// How to show it.
-    #[arg(short, long, value_enum, default_value_t = Form::Table)]
-    pub output: Form,
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    pub output: OutputFormat,
 }
 
 /// What to show.
@@ -70,7 +70,7 @@ pub enum What {
 
 /// How to show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum OutputFormat {
     /// For people.
     Table,
     /// For programs: one JSON object.

@@ -18,7 +18,7 @@ use self::salvage::Salvage;
 use self::scratch::Scratch;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
-use crate::inspect::Form;
+use crate::inspect::OutputFormat;
 use crate::{output, restore};
 
 /// The arguments of `rdb recover`.
@@ -44,7 +44,7 @@ pub(crate) struct RecoverArgs {
     keep_tokens: bool,
     /// How to show the groups.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Form,
+    output: OutputFormat,
 }
 
 impl RecoverArgs {

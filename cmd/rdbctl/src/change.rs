@@ -9,16 +9,16 @@ use client::cluster::{
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::Form;
+use crate::cli::OutputFormat;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::overview::setting;
 use crate::sharding;
-use crate::sheet::{Sheet, or_dash, visible};
+use crate::sheet::{Table, escape_field, or_dash};
 
 /// Why waiting for the order is in vain, by an overview that knows of it.
 #[must_use]
-pub fn overtaken(overview: &Overview, order: &Order, plan: &Plan) -> Option<Failure> {
+pub fn overtaken(overview: &Overview, order: &Order, plan: &Plan) -> Option<CommandError> {
     use NodeState::{Active, Drained, Draining, Joining, Leaving, Spare};
     let node = overview.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
     let state = node.map(|node| node.state);
@@ -37,14 +37,14 @@ pub fn overtaken(overview: &Overview, order: &Order, plan: &Plan) -> Option<Fail
             return group_overtaken(overview, order, plan.group?);
         }
     };
-    is_taken_back.then(|| Failure {
+    is_taken_back.then(|| CommandError {
         exit: Exit::Conflict,
         message: "the change was taken back by a later one".to_owned(),
         hint: "`rdbctl node list` and `rdbctl cluster show` say what holds".to_owned(),
     })
 }
 
-fn group_overtaken(overview: &Overview, order: &Order, gid: u32) -> Option<Failure> {
+fn group_overtaken(overview: &Overview, order: &Order, gid: u32) -> Option<CommandError> {
     let state = overview.groups.iter().find(|group| group.gid == gid).map(|group| group.state);
     let fate = match (order, state) {
         (Order::RemoveGroup { .. }, Some(GroupState::Active)) => "stays: a later order has kept it",
@@ -57,7 +57,7 @@ fn group_overtaken(overview: &Overview, order: &Order, gid: u32) -> Option<Failu
         }
         _ => return None,
     };
-    Some(Failure {
+    Some(CommandError {
         exit: Exit::Conflict,
         message: format!("group {gid} {fate}"),
         hint: "`rdbctl group list` says what holds".to_owned(),
@@ -66,7 +66,7 @@ fn group_overtaken(overview: &Overview, order: &Order, gid: u32) -> Option<Failu
 
 /// Whether the shards have reached the group that they are pinned `to`, if any. Fails if their
 /// pins are others.
-pub fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, Failure> {
+pub fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, CommandError> {
     let target = map.groups.iter().find(|group| Some(group.gid) == to);
     let strays = match to {
         Some(_) => target.map_or(shards, |group| shards - group.pinned),
@@ -75,8 +75,8 @@ pub fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool
     repinned(strays).map_or(Ok(target.is_none_or(|it| (shards - it.shards).is_empty())), Err)
 }
 
-fn repinned(shards: ShardSet) -> Option<Failure> {
-    (!shards.is_empty()).then(|| Failure {
+fn repinned(shards: ShardSet) -> Option<CommandError> {
+    (!shards.is_empty()).then(|| CommandError {
         exit: Exit::Conflict,
         message: format!("a later order has changed the pins of shards {shards}"),
         hint: "`rdbctl map` says what holds".to_owned(),
@@ -141,7 +141,7 @@ pub fn obstacles(overview: &Overview) -> Vec<String> {
         .filter(|node| !node.reachable && node.replicas.iter().any(is_coming))
         .map(|node| format!("{} is to take replicas and does not answer: start it", node.name));
     let all = overview.warnings.iter().map(|warning| warning.message.clone()).chain(silent);
-    all.map(|message| format!("warning: {}", visible(&message))).collect()
+    all.map(|message| format!("warning: {}", escape_field(&message))).collect()
 }
 
 #[derive(Serialize)]
@@ -155,11 +155,11 @@ struct Outcome<'p> {
 
 /// What was done, is being done or would be done.
 #[must_use]
-pub fn render(order: &Order, plan: &Plan, done: bool, form: Form) -> String {
+pub fn render(order: &Order, plan: &Plan, done: bool, format: OutputFormat) -> String {
     let (action, participle, subject) = words(order, plan);
-    let (mover, sheet) = work(order, plan);
-    match form {
-        Form::Json | Form::Ndjson => {
+    let (mover, table) = work(order, plan);
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => {
             let is_node = matches!(
                 order,
                 Order::Drain(_) | Order::Shrink(_) | Order::Undrain(_) | Order::Remove(_)
@@ -167,20 +167,20 @@ pub fn render(order: &Order, plan: &Plan, done: bool, form: Form) -> String {
             let node = is_node.then_some(&*subject);
             format!("{}\n", json!(Outcome { action, node, done, plan }))
         }
-        Form::Plain => sheet.plain(),
-        Form::Table if *order == Order::BalanceLeaders && sheet.is_empty() => {
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Table if *order == Order::BalanceLeaders && table.is_empty() => {
             "no leader moves\n".to_owned()
         }
-        Form::Table if done => format!("{participle} {subject}\n"),
-        Form::Table => {
+        OutputFormat::Table if done => format!("{participle} {subject}\n"),
+        OutputFormat::Table => {
             let when = if plan.dry_run { "dry run: would" } else { "the cluster will" };
             let loss = match order {
                 Order::RemoveGroup { last: Some(_), .. } => ", and delete every row if it is last",
                 _ => "",
             };
-            match sheet.is_empty() {
+            match table.is_empty() {
                 true => format!("{when} {action} {subject}{loss}; no {mover} moves\n"),
-                false => format!("{when} {action} {subject}{loss}\n\n{}", sheet.table()),
+                false => format!("{when} {action} {subject}{loss}\n\n{}", table.aligned()),
             }
         }
     }
@@ -212,33 +212,33 @@ pub fn moves_nothing(order: &Order, plan: &Plan) -> bool {
 }
 
 /// What kind of thing the order moves, and which.
-fn work(order: &Order, plan: &Plan) -> (&'static str, Sheet) {
+fn work(order: &Order, plan: &Plan) -> (&'static str, Table) {
     match order {
         Order::Drain(_)
         | Order::Shrink(_)
         | Order::Undrain(_)
         | Order::Remove(_)
         | Order::Set(_) => {
-            let mut sheet = Sheet::new(["GROUP", "ACTION", "NODE", "ID"]);
+            let mut table = Table::new(["GROUP", "ACTION", "NODE", "ID"]);
             for Step { gid, node, node_id, action } in &plan.steps {
-                sheet.add([gid.to_string(), action.to_string(), node.clone(), node_id.to_string()]);
+                table.add([gid.to_string(), action.to_string(), node.clone(), node_id.to_string()]);
             }
-            ("replica", sheet)
+            ("replica", table)
         }
         Order::BalanceLeaders => {
-            let mut sheet = Sheet::new(["GROUP", "FROM", "TO"]);
+            let mut table = Table::new(["GROUP", "FROM", "TO"]);
             for Handover { gid, from, to } in &plan.handovers {
-                sheet.add([gid.to_string(), from.clone(), to.clone()]);
+                table.add([gid.to_string(), from.clone(), to.clone()]);
             }
-            ("leader", sheet)
+            ("leader", table)
         }
         _ => {
-            let mut sheet = Sheet::new(["FROM", "TO", "COUNT", "SHARDS"]);
+            let mut table = Table::new(["FROM", "TO", "COUNT", "SHARDS"]);
             for Transfer { from, to, shards, .. } in &plan.transfers {
                 let count = shards.len().to_string();
-                sheet.add([from.to_string(), to.to_string(), count, shards.to_string()]);
+                table.add([from.to_string(), to.to_string(), count, shards.to_string()]);
             }
-            ("shard", sheet)
+            ("shard", table)
         }
     }
 }

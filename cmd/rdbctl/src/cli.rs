@@ -25,10 +25,11 @@ pub use cluster::{
     Bench, ClusterVerb, Health, InspectKey, Snapshot, SpreadKind, Status, Wait, Watch, WorkloadKind,
 };
 pub use data::{
-    Collections, Consistency, DataVerb, Find, Fresh, Get, Once, Order, Part, Put, Scan,
+    Collections, Consistency, ConsistencyFlags, DataVerb, Find, Get, IdempotencyFlags, PageFlags,
+    Put, Scan, SortOrder,
 };
 pub use sharding::{GroupVerb, LeadersVerb, ShardVerb};
-pub use target::{Form, Target, Verbosity};
+pub use target::{GlobalFlags, OutputFormat, Verbosity};
 pub use tool::ToolVerb;
 
 use crate::exit::CODES;
@@ -57,7 +58,7 @@ A value given as `-` is read from stdin. Data goes to stdout, everything else to
 pub struct Cli {
     /// Whom to ask, and how to answer.
     #[command(flatten)]
-    pub target: Target,
+    pub global: GlobalFlags,
     /// What to do.
     #[command(subcommand)]
     pub verb: Verb,

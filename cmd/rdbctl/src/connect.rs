@@ -6,51 +6,51 @@ use std::{env, fs};
 use client::stream::Stream;
 use client::{BuildError, Builder, Client, Step};
 
-use crate::cli::{Target, Verbosity};
+use crate::cli::{GlobalFlags, Verbosity};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output;
-use crate::sheet::visible;
+use crate::sheet::escape_field;
 
 /// Has the token. It is no flag, since anybody on the machine can read those.
 pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 
 /// A client for what the flags name.
-pub(crate) fn connect(target: &Target) -> Result<Client, Failure> {
-    builder(target)?.build().map_err(unbuilt)
+pub(crate) fn connect(global: &GlobalFlags) -> Result<Client, CommandError> {
+    builder(global)?.build().map_err(unbuilt)
 }
 
 /// A stream to the same. Needs a runtime.
-pub(crate) fn stream(target: &Target) -> Result<Stream, Failure> {
-    builder(target)?.stream().map_err(unbuilt)
+pub(crate) fn stream(global: &GlobalFlags) -> Result<Stream, CommandError> {
+    builder(global)?.stream().map_err(unbuilt)
 }
 
-fn unbuilt(error: BuildError) -> Failure {
+fn unbuilt(error: BuildError) -> CommandError {
     usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
 }
 
-fn builder(target: &Target) -> Result<Builder, Failure> {
-    let mut builder = Client::builder().endpoints(&target.endpoints).timeout(target.timeout);
-    if let Some(path) = &target.cacert {
+fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
+    let mut builder = Client::builder().endpoints(&global.endpoints).timeout(global.timeout);
+    if let Some(path) = &global.cacert {
         let hint = "--cacert or RDBCTL_CACERT names a file with the cluster's authority";
         builder = builder.ca_pem(read(path, hint)?);
     }
-    if let (Some(cert), Some(key)) = (&target.cert, &target.key) {
+    if let (Some(cert), Some(key)) = (&global.cert, &global.key) {
         let hint = "--cert and --key, or RDBCTL_CERT and RDBCTL_KEY, name your own certificate";
         builder = builder.identity_pem(read(cert, hint)?, read(key, hint)?);
     }
-    if let Some(path) = &target.token_file {
+    if let Some(path) = &global.token_file {
         builder =
             builder.token(&secret(path, "--token-file names a file with nothing but a token")?);
     } else if let Some(token) = token_of_environment() {
         builder = builder.token(&token);
     }
-    if target.insecure_skip_verify {
+    if global.insecure_skip_verify {
         output::note("warning: nobody's certificate is verified; do not send secrets");
         builder = builder.insecure_skip_verify();
     }
-    if target.verbosity() == Verbosity::Verbose {
-        builder = builder.trace(|step| output::note(visible(&trace_line(step))));
+    if global.verbosity() == Verbosity::Verbose {
+        builder = builder.trace(|step| output::note(escape_field(&trace_line(step))));
     }
     Ok(builder)
 }
@@ -62,7 +62,7 @@ pub(crate) fn token_of_environment() -> Option<String> {
 }
 
 /// The one word in a file, without the byte order mark and the line end that editors add.
-pub(crate) fn secret(path: &Path, hint: &str) -> Result<String, Failure> {
+pub(crate) fn secret(path: &Path, hint: &str) -> Result<String, CommandError> {
     let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
     let word = text.trim_start_matches('\u{feff}').trim();
     if word.is_empty() || !word.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -85,12 +85,12 @@ fn trace_line(step: Step<'_>) -> String {
     }
 }
 
-fn read(path: &Path, hint: &str) -> Result<Vec<u8>, Failure> {
+fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
     fs::read(path).map_err(|error| usage(format!("read {}: {error}", path.display()), hint))
 }
 
-pub(crate) fn usage(message: String, hint: &str) -> Failure {
-    Failure { exit: Exit::Usage, message, hint: hint.to_owned() }
+pub(crate) fn usage(message: String, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Usage, message, hint: hint.to_owned() }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Consent: asks for confirmation before data is destroyed.
 
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// Succeeds if `--yes` was given, or if the user answers `ask` with the `name` of what is to be
 /// destroyed. `ask` is `None` without a terminal, and silence is no consent.
@@ -10,11 +10,11 @@ pub fn confirm(
     what: &str,
     name: &str,
     ask: Option<impl FnOnce(&str) -> String>,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
-    let ask = ask.ok_or_else(|| Failure {
+    let ask = ask.ok_or_else(|| CommandError {
         exit: Exit::Usage,
         message: format!("{what} cannot be undone and nobody is there to ask"),
         hint: "add --yes if that is what you want".to_owned(),
@@ -23,7 +23,7 @@ pub fn confirm(
     if line.trim_end_matches(['\r', '\n']) == name {
         return Ok(());
     }
-    Err(Failure {
+    Err(CommandError {
         exit: Exit::Failure,
         message: "nothing was done: that is not its name".to_owned(),
         hint: "--yes goes on without asking".to_owned(),

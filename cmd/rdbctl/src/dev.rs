@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::cli::target::{ENDPOINT_DEFAULT, Target};
+use crate::cli::target::{ENDPOINT_DEFAULT, GlobalFlags};
 use crate::output;
 
 /// Where `rdb dev` describes its cluster while it runs.
@@ -30,21 +30,21 @@ struct Node {
 
 /// Fills in the dev cluster's authority, and its nodes unless `endpoints_given`. Does nothing if
 /// the user chose whom to trust, or named an endpoint that is not one of those nodes.
-pub(crate) fn discover(target: &mut Target, endpoints_given: bool) {
-    if target.cacert.is_some() || target.insecure_skip_verify {
+pub(crate) fn discover(global: &mut GlobalFlags, endpoints_given: bool) {
+    if global.cacert.is_some() || global.insecure_skip_verify {
         return;
     }
     let Some(Cluster { ca, nodes }) = read() else { return };
     let is_node = |url: &str| nodes.iter().any(|node| local_port(&node.https) == local_port(url));
     if !endpoints_given {
-        if !is_node(ENDPOINT_DEFAULT) && !target.quiet {
+        if !is_node(ENDPOINT_DEFAULT) && !global.quiet {
             output::note(format_args!("note: using the nodes in {FILE}, not {ENDPOINT_DEFAULT}"));
         }
-        target.endpoints = nodes.iter().map(|node| node.https.clone()).collect();
+        global.endpoints = nodes.iter().map(|node| node.https.clone()).collect();
     }
-    if target.endpoints.iter().all(|url| is_node(url)) {
-        target.cacert = Some(ca);
-        target.is_dev = true;
+    if global.endpoints.iter().all(|url| is_node(url)) {
+        global.cacert = Some(ca);
+        global.is_dev = true;
     }
 }
 

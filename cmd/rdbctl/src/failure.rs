@@ -15,7 +15,7 @@ pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards wait fo
 /// Why a verb did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error: {message}\nhint: {hint}")]
-pub struct Failure {
+pub struct CommandError {
     /// What the script sees.
     pub exit: Exit,
     /// What happened.
@@ -26,18 +26,18 @@ pub struct Failure {
 
 /// What was asked when it failed: it decides what a failure means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked<'a> {
+pub enum RequestKind<'a> {
     /// Nothing that could change a row.
     Read,
     /// A change, under this idempotency key.
     Write(&'a str),
     /// A change of the cluster, which may be repeated as it is.
-    Order,
+    Admin,
     /// One more group, every time.
     NewGroup,
 }
 
-impl Failure {
+impl CommandError {
     /// There is no such row.
     #[must_use]
     pub fn not_found() -> Self {
@@ -51,7 +51,7 @@ impl Failure {
 
     /// What an error of the client library means to the user.
     #[must_use]
-    pub fn of(error: &Error, asked: Asked<'_>) -> Self {
+    pub fn from_client(error: &Error, kind: RequestKind<'_>) -> Self {
         let (exit, hint) = match error {
             Error::Conflict { present } => {
                 let version = present.as_ref().map(|row| row.version.unwrap_or(0));
@@ -59,12 +59,12 @@ impl Failure {
             }
             Error::Rejected { status, code, .. } => rejected(*status, code),
             Error::NotApplied { code, message } => not_applied(code, message),
-            Error::Unknown { .. } => (Exit::Unknown, again_hint(asked)),
-            Error::Garbled { .. } => match asked {
-                Asked::Write(_) | Asked::Order | Asked::NewGroup => {
-                    (Exit::Unknown, again_hint(asked))
+            Error::Unknown { .. } => (Exit::Unknown, retry_hint(kind)),
+            Error::Garbled { .. } => match kind {
+                RequestKind::Write(_) | RequestKind::Admin | RequestKind::NewGroup => {
+                    (Exit::Unknown, retry_hint(kind))
                 }
-                Asked::Read => (
+                RequestKind::Read => (
                     Exit::Failure,
                     "is every endpoint a node, or a proxy that asks one?".to_owned(),
                 ),
@@ -95,7 +95,7 @@ fn cause(message: &str) -> &str {
 
 /// Why an endpoint did not answer a read, without the "not applied" that only writes need.
 #[must_use]
-pub fn silence(error: &Error) -> String {
+pub fn error_reason(error: &Error) -> String {
     match error {
         Error::NotApplied { message, .. } => cause(message).to_owned(),
         other => message(other),
@@ -186,14 +186,16 @@ fn is_certificate_error(message: &str) -> bool {
 }
 
 /// What to do when the outcome is unknown.
-pub(crate) fn again_hint(asked: Asked<'_>) -> String {
-    match asked {
-        Asked::Read => STATUS.to_owned(),
-        Asked::Order => format!("the same command is safe to repeat; {STATUS}"),
-        Asked::NewGroup => "look at `rdbctl group list` first: a group may have been made, and \
+pub(crate) fn retry_hint(kind: RequestKind<'_>) -> String {
+    match kind {
+        RequestKind::Read => STATUS.to_owned(),
+        RequestKind::Admin => format!("the same command is safe to repeat; {STATUS}"),
+        RequestKind::NewGroup => {
+            "look at `rdbctl group list` first: a group may have been made, and \
                             the same command adds one more"
-            .to_owned(),
-        Asked::Write(key) => format!(
+                .to_owned()
+        }
+        RequestKind::Write(key) => format!(
             "the same command with --idempotency-key {key} within {} minutes \
              takes effect at most once",
             CLIENT_ID_TTL.as_secs() / 60,
@@ -207,8 +209,8 @@ mod tests {
 
     use super::*;
 
-    fn of(error: Error) -> Failure {
-        Failure::of(&error, Asked::Write("k1"))
+    fn of(error: Error) -> CommandError {
+        CommandError::from_client(&error, RequestKind::Write("k1"))
     }
 
     fn rejected(status: u16, code: &str) -> Exit {
@@ -216,7 +218,7 @@ mod tests {
         of(Error::Rejected { status, code: code.to_owned(), message }).exit
     }
 
-    fn not_applied(code: &str, message: &str) -> Failure {
+    fn not_applied(code: &str, message: &str) -> CommandError {
         of(Error::NotApplied { code: code.to_owned(), message: message.to_owned() })
     }
 
@@ -246,7 +248,7 @@ mod tests {
         );
         let garbled = Error::Garbled { message: "no JSON".to_owned() };
         assert_eq!(of(garbled.clone()).exit, Exit::Unknown);
-        assert_eq!(Failure::of(&garbled, Asked::Read).exit, Exit::Failure);
+        assert_eq!(CommandError::from_client(&garbled, RequestKind::Read).exit, Exit::Failure);
     }
 
     #[test]
@@ -284,6 +286,9 @@ mod tests {
         let failure = not_applied("unreachable", chain);
         assert_eq!(failure.message, "cannot connect: tcp connect error: refused");
         let (code, message) = ("unreachable".to_owned(), chain.to_owned());
-        assert_eq!(silence(&Error::NotApplied { code, message }), "tcp connect error: refused");
+        assert_eq!(
+            error_reason(&Error::NotApplied { code, message }),
+            "tcp connect error: refused"
+        );
     }
 }

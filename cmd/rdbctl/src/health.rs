@@ -3,9 +3,9 @@
 use client::health::{Checkup, Health, Probe};
 use serde_json::{Value, json};
 
-use crate::cli::Form;
-use crate::failure::silence;
-use crate::sheet::Sheet;
+use crate::cli::OutputFormat;
+use crate::failure::error_reason;
+use crate::sheet::Table;
 
 /// Whether every endpoint says that it is well.
 #[must_use]
@@ -15,7 +15,7 @@ pub fn all_well(healths: &[Health]) -> bool {
 
 /// What the endpoints said, or only those that are not well.
 #[must_use]
-pub fn render(healths: &[Health], probe: Probe, ill_only: bool, form: Form) -> String {
+pub fn render(healths: &[Health], probe: Probe, ill_only: bool, format: OutputFormat) -> String {
     let shown = || healths.iter().filter(|health| !(ill_only && is_well(health)));
     if ill_only && all_well(healths) {
         return String::new();
@@ -24,12 +24,12 @@ pub fn render(healths: &[Health], probe: Probe, ill_only: bool, form: Form) -> S
         Probe::Live => "LIVE",
         Probe::Ready => "READY",
     };
-    let mut sheet = Sheet::new(["ENDPOINT", question, "WHY NOT"]);
+    let mut table = Table::new(["ENDPOINT", question, "WHY NOT"]);
     for health in shown() {
         let answer = if is_well(health) { "yes" } else { "no" };
-        sheet.add([health.endpoint.clone(), answer.to_owned(), why_not(health)]);
+        table.add([health.endpoint.clone(), answer.to_owned(), why_not(health)]);
     }
-    sheet.render(form, || shown().map(object).collect())
+    table.render(format, || shown().map(object).collect())
 }
 
 fn is_well(health: &Health) -> bool {
@@ -39,7 +39,7 @@ fn is_well(health: &Health) -> bool {
 fn why_not(health: &Health) -> String {
     match &health.checkup {
         Ok(checkup) => failures(checkup).join(", "),
-        Err(error) => format!("no answer: {}", silence(error)),
+        Err(error) => format!("no answer: {}", error_reason(error)),
     }
 }
 
@@ -61,7 +61,7 @@ fn object(health: &Health) -> Value {
             json!({"endpoint": endpoint, "well": checkup.well, "checks": checks, "silence": null})
         }
         Err(error) => {
-            json!({"endpoint": endpoint, "well": false, "checks": [], "silence": silence(error)})
+            json!({"endpoint": endpoint, "well": false, "checks": [], "silence": error_reason(error)})
         }
     }
 }
@@ -101,16 +101,16 @@ https://a:1  yes
 https://a:1  no     storage: disk is full
 https://b:1  no     no answer: refused
 ";
-        assert_eq!(render(&all, Probe::Ready, false, Form::Table), expected);
-        let ill = render(&all, Probe::Live, true, Form::Plain);
+        assert_eq!(render(&all, Probe::Ready, false, OutputFormat::Table), expected);
+        let ill = render(&all, Probe::Live, true, OutputFormat::Plain);
         assert_eq!(ill.lines().count(), 2, "{ill}");
-        assert_eq!(render(&[says(None)], Probe::Ready, true, Form::Json), "");
+        assert_eq!(render(&[says(None)], Probe::Ready, true, OutputFormat::Json), "");
     }
 
     #[test]
     fn programs_get_every_check() {
         let line = "{\"checks\":[{\"check\":\"storage\",\"failure\":\"full\"}],\
                     \"endpoint\":\"https://a:1\",\"silence\":null,\"well\":false}\n";
-        assert_eq!(render(&[says(Some("full"))], Probe::Ready, false, Form::Ndjson), line);
+        assert_eq!(render(&[says(Some("full"))], Probe::Ready, false, OutputFormat::Ndjson), line);
     }
 }

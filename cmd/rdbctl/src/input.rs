@@ -14,17 +14,17 @@ use std::path::Path;
 use api::limits::VALUE_BYTES_HARD_MAX;
 
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// What stands for stdin.
 pub const STDIN: &str = "-";
 
 /// The file, or stdin for `-`.
-pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, Failure> {
+pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
     if path == Path::new(STDIN) {
         return Ok(Box::new(io::stdin()));
     }
-    let file = File::open(path).map_err(|error| Failure {
+    let file = File::open(path).map_err(|error| CommandError {
         exit: Exit::Usage,
         message: format!("cannot open {}: {error}", path.display()),
         hint: "name a file, or `-` for stdin".to_owned(),
@@ -33,11 +33,11 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, Failure> {
 }
 
 /// Replaces the one value that is `-` by what `stdin` has.
-pub fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), Failure> {
+pub fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), CommandError> {
     let mut wanted = values.into_iter().filter(|value| *value == STDIN);
     let Some(value) = wanted.next() else { return Ok(()) };
     if wanted.next().is_some() {
-        return Err(Failure {
+        return Err(CommandError {
             exit: Exit::Usage,
             message: "two values cannot both be read from stdin".to_owned(),
             hint: "give `-` for one of them only".to_owned(),
@@ -47,29 +47,29 @@ pub fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), Fa
     Ok(())
 }
 
-fn read(stdin: &mut impl Read) -> Result<String, Failure> {
+fn read(stdin: &mut impl Read) -> Result<String, CommandError> {
     let most = VALUE_BYTES_HARD_MAX;
     let mut bytes = Vec::new();
-    stdin.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|error| Failure {
+    stdin.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|error| CommandError {
         exit: Exit::Failure,
         message: format!("read stdin: {error}"),
         hint: "give the value on the command line".to_owned(),
     })?;
     if bytes.len() > most {
-        return Err(Failure {
+        return Err(CommandError {
             exit: Exit::Limit,
             message: format!("stdin has more than {most} bytes: no value may be longer"),
             hint: "keep it in an object store and its address here".to_owned(),
         });
     }
     if bytes.is_empty() {
-        return Err(Failure {
+        return Err(CommandError {
             exit: Exit::Usage,
             message: "stdin is empty, and an empty value is none".to_owned(),
             hint: "did the command before the pipe fail?".to_owned(),
         });
     }
-    String::from_utf8(bytes).map_err(|error| Failure {
+    String::from_utf8(bytes).map_err(|error| CommandError {
         exit: Exit::Usage,
         message: format!("stdin is no text in UTF-8: {}", error.utf8_error()),
         hint: "encode it first, for example with `base64`".to_owned(),

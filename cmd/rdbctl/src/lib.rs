@@ -45,4 +45,4 @@ pub mod wait;
 
 pub use crate::cli::Cli;
 pub use exit::Exit;
-pub use failure::Failure;
+pub use failure::CommandError;

@@ -3,9 +3,9 @@
 use client::{Held, Located, Row};
 use serde_json::{Value, json};
 
-use crate::cli::Form;
-use crate::failure::silence;
-use crate::sheet::{Sheet, or_dash};
+use crate::cli::OutputFormat;
+use crate::failure::error_reason;
+use crate::sheet::{Table, or_dash};
 
 /// Where a row lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,25 +36,25 @@ impl Location {
 
 /// Shows the location.
 #[must_use]
-pub fn render(location: &Location, form: Form) -> String {
-    match form {
-        Form::Table => {
+pub fn render(location: &Location, format: OutputFormat) -> String {
+    match format {
+        OutputFormat::Table => {
             let replicas =
-                location.held.as_deref().map(|held| replica_sheet(location, held).table());
-            fields(location).table()
+                location.held.as_deref().map(|held| replica_table(location, held).aligned());
+            fields(location).aligned()
                 + &replicas.map(|table| format!("\n{table}")).unwrap_or_default()
         }
-        Form::Plain => {
+        OutputFormat::Plain => {
             let held = location.held.as_deref().unwrap_or_default();
-            fields(location).plain() + &replica_sheet(location, held).plain()
+            fields(location).plain() + &replica_table(location, held).plain()
         }
-        Form::Json | Form::Ndjson => format!("{}\n", object(location)),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", object(location)),
     }
 }
 
-fn fields(location: &Location) -> Sheet {
+fn fields(location: &Location) -> Table {
     let Located { row, shard, group, served_by } = &location.located;
-    let mut sheet = Sheet::new(["WHAT", "IS"]);
+    let mut table = Table::new(["WHAT", "IS"]);
     for (what, is) in [
         ("collection", Some(location.collection.clone())),
         ("key", Some(location.key.clone())),
@@ -65,21 +65,21 @@ fn fields(location: &Location) -> Sheet {
         ("bytes", bytes(row.as_ref()).map(|bytes| bytes.to_string())),
         ("answered by", served_by.clone()),
     ] {
-        sheet.add([what.to_owned(), or_dash(is)]);
+        table.add([what.to_owned(), or_dash(is)]);
     }
-    sheet
+    table
 }
 
-fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
-    let mut sheet = Sheet::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
+fn replica_table(location: &Location, held: &[Held]) -> Table {
+    let mut table = Table::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
     for Held { endpoint, located } in held {
         let found = located.as_ref().ok();
         let row = found.and_then(|located| located.row.as_ref());
         let state = match located {
             Ok(located) => location.state_at(located).to_owned(),
-            Err(error) => silence(error),
+            Err(error) => error_reason(error),
         };
-        sheet.add([
+        table.add([
             endpoint.clone(),
             or_dash(found.and_then(|located| located.served_by.clone())),
             or_dash(version(row)),
@@ -87,7 +87,7 @@ fn replica_sheet(location: &Location, held: &[Held]) -> Sheet {
             state,
         ]);
     }
-    sheet
+    table
 }
 
 /// What a stale read has, beside a linearizable one that was made before it.
@@ -135,7 +135,7 @@ fn replica_object(location: &Location, held: &Held) -> Value {
             "bytes": bytes(located.row.as_ref()),
             "state": location.state_at(located),
         }),
-        Err(error) => json!({"endpoint": endpoint, "silence": silence(error)}),
+        Err(error) => json!({"endpoint": endpoint, "silence": error_reason(error)}),
     }
 }
 
@@ -202,25 +202,26 @@ https://a:1  a     7        5      same
 https://b:1  b     6        3      behind
 https://c:1  -     -        -      refused
 ";
-        assert_eq!(render(&with_replicas(), Form::Table), expected);
-        let alone = render(&location(), Form::Table);
+        assert_eq!(render(&with_replicas(), OutputFormat::Table), expected);
+        let alone = render(&location(), OutputFormat::Table);
         assert!(expected.starts_with(&alone) && !alone.contains("ENDPOINT"), "{alone}");
     }
 
     #[test]
     fn a_node_without_a_replica_is_not_behind() {
         let location = Location { holders: Some(vec!["a".to_owned()]), ..with_replicas() };
-        let text = render(&location, Form::Plain);
+        let text = render(&location, OutputFormat::Plain);
         assert!(text.contains("a\t7\t5\tsame\n") && text.contains("3\tno replica\n"), "{text}");
     }
 
     #[test]
     fn programs_get_the_same() {
-        let json: Value = serde_json::from_str(&render(&with_replicas(), Form::Json)).unwrap();
+        let json: Value =
+            serde_json::from_str(&render(&with_replicas(), OutputFormat::Json)).unwrap();
         assert_eq!(json["version"], 7);
         assert_eq!(json["replicas"][1]["state"], "behind");
         assert_eq!(json["replicas"][2]["silence"], "refused");
-        assert!(render(&location(), Form::Plain).contains("answered by\ta\n"));
+        assert!(render(&location(), OutputFormat::Plain).contains("answered by\ta\n"));
     }
 
     #[test]

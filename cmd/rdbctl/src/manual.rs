@@ -10,7 +10,7 @@ use clap_mangen::Man;
 
 use crate::cli::Cli;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// A script that lets `shell` complete the command line.
 #[must_use]
@@ -29,8 +29,8 @@ pub fn page() -> String {
 }
 
 /// Writes a page for the program and for every verb into `dir`.
-pub fn write_pages(dir: &Path) -> Result<(), Failure> {
-    let refused = |error: io::Error| Failure {
+pub fn write_pages(dir: &Path) -> Result<(), CommandError> {
+    let refused = |error: io::Error| CommandError {
         exit: Exit::Failure,
         message: format!("write pages into {}: {error}", dir.display()),
         hint: "name a directory that you may write to".to_owned(),

@@ -6,8 +6,8 @@ use client::cluster::{Group, Node, Overview, Role, Setting, Settings};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::Form;
-use crate::sheet::{Sheet, or_dash};
+use crate::cli::OutputFormat;
+use crate::sheet::{Table, or_dash};
 
 /// Enough of a boot id to tell machines apart.
 const MACHINE_CHARS: usize = 8;
@@ -22,22 +22,22 @@ struct Member<'o> {
 
 /// The nodes, by name and id.
 #[must_use]
-pub fn nodes(overview: &Overview, form: Form) -> String {
+pub fn nodes(overview: &Overview, format: OutputFormat) -> String {
     let members = overview.nodes.iter().map(|node| Member { node, leads: leads(overview, node) });
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|member| (&member.node.name, member.node.node_id));
     let identity = ["NODE", "ID", "MACHINE", "STATE", "REACHABLE"];
-    let mut sheet =
-        Sheet::new(identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]));
+    let mut table =
+        Table::new(identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]));
     for Member { node, leads } in &members {
         let held = |roles: &[Role]| {
             list(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
         };
-        let machine = node.machine.as_ref().map(|id| match form {
-            Form::Table => id.chars().take(MACHINE_CHARS).collect(),
+        let machine = node.machine.as_ref().map(|id| match format {
+            OutputFormat::Table => id.chars().take(MACHINE_CHARS).collect(),
             _ => id.clone(),
         });
-        sheet.add([
+        table.add([
             node.name.clone(),
             node.node_id.to_string(),
             or_dash(machine),
@@ -49,7 +49,7 @@ pub fn nodes(overview: &Overview, form: Form) -> String {
             held(&[Role::Copying, Role::Waiting]),
         ]);
     }
-    sheet.render(form, || members.iter().map(|member| json!(member)).collect())
+    table.render(format, || members.iter().map(|member| json!(member)).collect())
 }
 
 fn leads(overview: &Overview, node: &Node) -> Vec<u32> {
@@ -73,15 +73,15 @@ struct Placed<'o> {
 
 /// The groups, by id.
 #[must_use]
-pub fn groups(overview: &Overview, form: Form) -> String {
-    let mut sheet = Sheet::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
+pub fn groups(overview: &Overview, format: OutputFormat) -> String {
+    let mut table = Table::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
     let mut objects = Vec::new();
     for group in &overview.groups {
         let holds = |node: &&Node| node.replicas.iter().any(|it| it.gid == group.gid);
         let nodes = Vec::from_iter(overview.nodes.iter().filter(holds).map(|it| &*it.name));
-        sheet.add([
-            match (group.gid, form) {
-                (0, Form::Table) => "0 (meta)".to_owned(),
+        table.add([
+            match (group.gid, format) {
+                (0, OutputFormat::Table) => "0 (meta)".to_owned(),
                 (gid, _) => gid.to_string(),
             },
             group.state.to_string(),
@@ -91,19 +91,19 @@ pub fn groups(overview: &Overview, form: Form) -> String {
         ]);
         objects.push(json!(Placed { group, nodes }));
     }
-    sheet.render(form, || objects)
+    table.render(format, || objects)
 }
 
 /// The settings.
 #[must_use]
-pub fn settings(settings: Settings, form: Form) -> String {
-    let mut sheet = Sheet::new(["SETTING", "VALUE"]);
-    sheet.add(["cluster.replicas".to_owned(), or_dash(settings.replicas)]);
-    sheet.add(setting(Setting::ReplaceAfterMs(settings.replace_after_ms)));
-    match form {
-        Form::Table => sheet.table(),
-        Form::Plain => sheet.plain(),
-        Form::Json | Form::Ndjson => format!("{}\n", json!(settings)),
+pub fn settings(settings: Settings, format: OutputFormat) -> String {
+    let mut table = Table::new(["SETTING", "VALUE"]);
+    table.add(["cluster.replicas".to_owned(), or_dash(settings.replicas)]);
+    table.add(setting(Setting::ReplaceAfterMs(settings.replace_after_ms)));
+    match format {
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(settings)),
     }
 }
 

@@ -20,24 +20,26 @@ use client::{Client, Error};
 use serde_json::json;
 
 use crate::cli::bulk::{Backup, BackupVerb};
-use crate::cli::{BulkVerb, Cli, Collections, DataVerb, Form, Target, ToolVerb, Verb, Verbosity};
+use crate::cli::{
+    BulkVerb, Cli, Collections, DataVerb, GlobalFlags, OutputFormat, ToolVerb, Verb, Verbosity,
+};
 use crate::connect::connect;
 use crate::consent::confirm;
 use crate::exit::Exit;
-use crate::failure::{Asked, Failure};
+use crate::failure::{CommandError, RequestKind};
 use crate::{dev, input, manual, output, settings, signals};
 
 /// A cluster, and how to answer.
-struct Contact {
+struct Connection {
     client: Client,
-    form: Option<Form>,
+    format: Option<OutputFormat>,
     verbosity: Verbosity,
     is_dev: bool,
 }
 
 /// What a verb that worked has to say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Done {
+struct Output {
     text: String,
     /// Whether a pipe or file must get `text` byte for byte.
     is_raw: bool,
@@ -45,16 +47,16 @@ struct Done {
     exit: Exit,
 }
 
-impl From<String> for Done {
+impl From<String> for Output {
     fn from(text: String) -> Self {
         Self { text, ..Self::default() }
     }
 }
 
-impl Done {
+impl Output {
     /// Text whose plain form is a bare value or file name.
-    fn raw_if_plain(text: String, form: Form) -> Self {
-        Self { is_raw: form == Form::Plain, ..text.into() }
+    fn raw_if_plain(text: String, format: OutputFormat) -> Self {
+        Self { is_raw: format == OutputFormat::Plain, ..text.into() }
     }
 }
 
@@ -77,7 +79,7 @@ pub fn run() -> Exit {
             return Exit::Usage;
         }
     };
-    let verbosity = cli.target.verbosity();
+    let verbosity = cli.global.verbosity();
     match execute(cli, &matches).and_then(|done| tell(done, verbosity)) {
         Ok(exit) => exit,
         Err(failure) => {
@@ -87,7 +89,7 @@ pub fn run() -> Exit {
     }
 }
 
-fn tell(done: Done, verbosity: Verbosity) -> Result<Exit, Failure> {
+fn tell(done: Output, verbosity: Verbosity) -> Result<Exit, CommandError> {
     let print = if done.is_raw { output::raw } else { output::text };
     let _read_or_not = print(&done.text).map_err(undelivered)?;
     if let Some(note) = done.note.filter(|_| verbosity != Verbosity::Quiet) {
@@ -97,68 +99,72 @@ fn tell(done: Done, verbosity: Verbosity) -> Result<Exit, Failure> {
 }
 
 /// Prints data. `Break`: nobody reads any more.
-fn deliver(text: &str) -> Result<ControlFlow<()>, Failure> {
+fn deliver(text: &str) -> Result<ControlFlow<()>, CommandError> {
     output::text(text).map_err(undelivered)
 }
 
-fn undelivered(error: io::Error) -> Failure {
-    Failure {
+fn undelivered(error: io::Error) -> CommandError {
+    CommandError {
         exit: Exit::Failure,
         message: format!("it was done, but stdout does not take the answer: {error}"),
         hint: "is the disk behind it full?".to_owned(),
     }
 }
 
-fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Done, Failure> {
+fn execute(mut cli: Cli, matches: &ArgMatches) -> Result<Output, CommandError> {
     input::resolve(cli.verb.values_mut(), &mut io::stdin().lock())?;
-    let Cli { mut target, verb } = cli;
+    let Cli { mut global, verb } = cli;
     if let Verb::Bulk(BulkVerb::Backup(Backup {
         verb: Some(BackupVerb::Verify { file }), ..
     })) = &verb
     {
-        return backup::verify(&target, file);
+        return backup::verify(&global, file);
     }
     if !matches!(&verb, Verb::Tool(tool) if !matches!(tool, ToolVerb::Config)) {
         let given = matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
-        dev::discover(&mut target, given);
+        dev::discover(&mut global, given);
     }
     match verb {
         Verb::Data(verb) => {
-            let contact = Contact::new(&target)?;
+            let connection = Connection::new(&global)?;
             if let DataVerb::Collections(Collections::Drop { name, yes, .. }) = &verb {
                 consent(*yes, &format!("dropping collection `{name}` with all its rows"), name)?;
             }
-            block_on(data::perform(&contact, &verb))
+            block_on(data::perform(&connection, &verb))
         }
-        Verb::Cluster(verb) => block_on(cluster::perform(&Contact::new(&target)?, &verb)),
+        Verb::Cluster(verb) => block_on(cluster::perform(&Connection::new(&global)?, &verb)),
         Verb::Bulk(BulkVerb::Backup(args)) => {
-            block_on(backup::take(&Contact::new(&target)?, &args.to.unwrap_or_default()))
+            block_on(backup::take(&Connection::new(&global)?, &args.to.unwrap_or_default()))
         }
-        Verb::Bulk(BulkVerb::Export(args)) => block_on(export::run(&Contact::new(&target)?, &args)),
-        Verb::Bulk(BulkVerb::Import(args)) => block_on(import::run(&target, &args)),
-        Verb::Auth(verb) => block_on(auth::perform(&Contact::new(&target)?, &verb)),
-        Verb::Tool(verb) => tool(&verb, &target, matches),
+        Verb::Bulk(BulkVerb::Export(args)) => {
+            block_on(export::run(&Connection::new(&global)?, &args))
+        }
+        Verb::Bulk(BulkVerb::Import(args)) => block_on(import::run(&global, &args)),
+        Verb::Auth(verb) => block_on(auth::perform(&Connection::new(&global)?, &verb)),
+        Verb::Tool(verb) => tool(&verb, &global, matches),
     }
 }
 
-impl Contact {
-    fn new(target: &Target) -> Result<Self, Failure> {
+impl Connection {
+    fn new(global: &GlobalFlags) -> Result<Self, CommandError> {
         Ok(Self {
-            client: connect(target)?,
-            form: target.output,
-            verbosity: target.verbosity(),
-            is_dev: target.is_dev,
+            client: connect(global)?,
+            format: global.output,
+            verbosity: global.verbosity(),
+            is_dev: global.is_dev,
         })
     }
 
-    fn form_or(&self, default: Form) -> Form {
-        self.form.unwrap_or(default)
+    fn format_or(&self, default: OutputFormat) -> OutputFormat {
+        self.format.unwrap_or(default)
     }
 }
 
-fn block_on(work: impl Future<Output = Result<Done, Failure>>) -> Result<Done, Failure> {
+fn block_on(
+    work: impl Future<Output = Result<Output, CommandError>>,
+) -> Result<Output, CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure {
+    let runtime = runtime.map_err(|error| CommandError {
         exit: Exit::Failure,
         message: format!("start a runtime: {error}"),
         hint: "the system may be out of file descriptors".to_owned(),
@@ -170,7 +176,7 @@ fn block_on(work: impl Future<Output = Result<Done, Failure>>) -> Result<Done, F
 }
 
 /// Goes on if the user agrees to lose `name`.
-fn consent(yes: bool, what: &str, name: &str) -> Result<(), Failure> {
+fn consent(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
     confirm(yes, what, name, io::stdin().is_terminal().then_some(ask))
 }
 
@@ -182,28 +188,32 @@ fn ask(question: &str) -> String {
     line
 }
 
-fn tool(verb: &ToolVerb, target: &Target, matches: &ArgMatches) -> Result<Done, Failure> {
-    let form = target.output.unwrap_or(Form::Table);
+fn tool(
+    verb: &ToolVerb,
+    global: &GlobalFlags,
+    matches: &ArgMatches,
+) -> Result<Output, CommandError> {
+    let format = global.output.unwrap_or(OutputFormat::Table);
     Ok(match verb {
         ToolVerb::Completion { shell } => manual::completion(*shell).into(),
         ToolVerb::Man { dir: None } => manual::page().into(),
         ToolVerb::Man { dir: Some(dir) } => {
             manual::write_pages(dir)?;
-            Done::default()
+            Output::default()
         }
-        ToolVerb::Version => version(form).into(),
-        ToolVerb::Config => settings::render(target, matches, form).into(),
+        ToolVerb::Version => version(format).into(),
+        ToolVerb::Config => settings::render(global, matches, format).into(),
     })
 }
 
-fn version(form: Form) -> String {
+fn version(format: OutputFormat) -> String {
     let version = env!("CARGO_PKG_VERSION");
-    match form {
-        Form::Table | Form::Plain => format!("rdbctl {version}\n"),
-        Form::Json | Form::Ndjson => format!("{}\n", json!({"rdbctl": version})),
+    match format {
+        OutputFormat::Table | OutputFormat::Plain => format!("rdbctl {version}\n"),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!({"rdbctl": version})),
     }
 }
 
-fn read_failure(error: Error) -> Failure {
-    Failure::of(&error, Asked::Read)
+fn read_error(error: Error) -> CommandError {
+    CommandError::from_client(&error, RequestKind::Read)
 }

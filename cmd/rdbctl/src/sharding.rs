@@ -6,8 +6,8 @@ use client::cluster::{
 };
 use serde_json::json;
 
-use crate::cli::Form;
-use crate::sheet::{Sheet, or_dash, plain_line, visible};
+use crate::cli::OutputFormat;
+use crate::sheet::{Table, escape_field, or_dash, plain_line};
 use crate::size::shown;
 
 /// What groups and shards have left to do, on one line; `None` if they are at rest.
@@ -38,26 +38,26 @@ fn count(shards: ShardSet) -> String {
 
 /// A line per move, and for people the totals.
 #[must_use]
-pub fn moves(moves: &Moves, form: Form) -> String {
-    let mut sheet =
-        Sheet::new(["FROM", "TO", "SHARDS", "STAGE", "ROWS", "COPIED", "BYTES", "WAITS FOR"]);
+pub fn moves(moves: &Moves, format: OutputFormat) -> String {
+    let mut table =
+        Table::new(["FROM", "TO", "SHARDS", "STAGE", "ROWS", "COPIED", "BYTES", "WAITS FOR"]);
     for Progress { transfer, size, copied, waits_for } in &moves.moves {
-        sheet.add([
+        table.add([
             transfer.from.to_string(),
             transfer.to.to_string(),
             transfer.shards.to_string(),
             transfer.stage.to_string(),
             or_dash(size.map(|it| it.rows)),
             or_dash(copied.map(|it| it.rows)),
-            or_dash(size.map(|it| shown(it.bytes, form))),
+            or_dash(size.map(|it| shown(it.bytes, format))),
             waits_for.clone(),
         ]);
     }
-    match form {
-        Form::Json | Form::Ndjson => format!("{}\n", json!(moves)),
-        Form::Plain => sheet.plain(),
-        Form::Table if moves.moves.is_empty() => "no shard is moving\n".to_owned(),
-        Form::Table => format!("{}\n{}", totals(moves), sheet.table()),
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(moves)),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Table if moves.moves.is_empty() => "no shard is moving\n".to_owned(),
+        OutputFormat::Table => format!("{}\n{}", totals(moves), table.aligned()),
     }
 }
 
@@ -75,24 +75,26 @@ fn totals(moves: &Moves) -> String {
 
 /// A paragraph per group: a table would cut long lists of shards.
 #[must_use]
-pub fn map(map: &Map, form: Form) -> String {
+pub fn map(map: &Map, format: OutputFormat) -> String {
     let list = |shards: &ShardSet| or_dash((!shards.is_empty()).then_some(shards));
     let groups = map.groups.iter().map(|MapGroup { gid, nodes, shards, pinned }| {
         let (count, nodes) = (count(*shards), nodes.join(","));
         let (shards, pinned) = (list(shards), list(pinned));
-        match form {
-            Form::Plain => plain_line(&["group".into(), gid.to_string(), nodes, shards, pinned]),
+        match format {
+            OutputFormat::Plain => {
+                plain_line(&["group".into(), gid.to_string(), nodes, shards, pinned])
+            }
             _ => format!(
                 "\ngroup {gid}: {count}\n  nodes   {}\n  shards  {shards}\n  pinned  {pinned}\n",
-                visible(&nodes)
+                escape_field(&nodes)
             ),
         }
     });
     let number = map.number;
-    match form {
-        Form::Json | Form::Ndjson => format!("{}\n", json!(map)),
-        Form::Plain => format!("map\t{number}\n{}", String::from_iter(groups)),
-        Form::Table if map.groups.is_empty() => format!("map {number} has no data group\n"),
-        Form::Table => format!("map {number}\n{}", String::from_iter(groups)),
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(map)),
+        OutputFormat::Plain => format!("map\t{number}\n{}", String::from_iter(groups)),
+        OutputFormat::Table if map.groups.is_empty() => format!("map {number} has no data group\n"),
+        OutputFormat::Table => format!("map {number}\n{}", String::from_iter(groups)),
     }
 }

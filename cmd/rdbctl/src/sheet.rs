@@ -6,7 +6,7 @@
 use api::terminal::{Text, escape};
 use serde_json::Value;
 
-use crate::cli::Form;
+use crate::cli::OutputFormat;
 
 /// The longest cell of a table for people; the other forms are whole.
 const CELL_CHARS_MAX: usize = 80;
@@ -16,12 +16,12 @@ const CUT: &str = "...";
 
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sheet {
+pub struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
-impl Sheet {
+impl Table {
     /// No rows yet.
     #[must_use]
     pub fn new(columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
@@ -43,19 +43,19 @@ impl Sheet {
 
     /// The rows in the form asked for; `objects` are the same rows for programs.
     #[must_use]
-    pub fn render(&self, form: Form, objects: impl FnOnce() -> Vec<Value>) -> String {
-        match form {
-            Form::Table => self.table(),
-            Form::Plain => self.plain(),
-            Form::Json => format!("{}\n", Value::Array(objects())),
-            Form::Ndjson => objects().iter().map(|object| format!("{object}\n")).collect(),
+    pub fn render(&self, format: OutputFormat, objects: impl FnOnce() -> Vec<Value>) -> String {
+        match format {
+            OutputFormat::Table => self.aligned(),
+            OutputFormat::Plain => self.plain(),
+            OutputFormat::Json => format!("{}\n", Value::Array(objects())),
+            OutputFormat::Ndjson => objects().iter().map(|object| format!("{object}\n")).collect(),
         }
     }
 
     /// The rows under a heading, in columns as wide as their widest cell.
     #[must_use]
-    pub fn table(&self) -> String {
-        let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(visible(cell))));
+    pub fn aligned(&self) -> String {
+        let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(escape_field(cell))));
         cli::table::align(&self.columns, rows, 0)
     }
 
@@ -68,7 +68,7 @@ impl Sheet {
 
 /// The fields on one line, separated by tabs.
 pub(crate) fn plain_line(fields: &[String]) -> String {
-    fields.iter().map(|field| visible(field)).collect::<Vec<_>>().join("\t") + "\n"
+    fields.iter().map(|field| escape_field(field)).collect::<Vec<_>>().join("\t") + "\n"
 }
 
 /// The cell for a value that may be missing.
@@ -78,7 +78,7 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
 
 /// The text on one line: backslashes and control characters as escapes.
 #[must_use]
-pub fn visible(text: &str) -> String {
+pub fn escape_field(text: &str) -> String {
     escape(text, Text::Field)
 }
 
@@ -93,38 +93,38 @@ fn cut(cell: String) -> String {
 mod tests {
     use super::*;
 
-    fn sheet() -> Sheet {
-        let mut sheet = Sheet::new(["KEY", "VALUE"]);
-        sheet.add(["alice".to_owned(), "a\tb\n\u{1b}[2J\\".to_owned()]);
-        sheet.add(["b".to_owned(), String::new()]);
-        sheet
+    fn table() -> Table {
+        let mut table = Table::new(["KEY", "VALUE"]);
+        table.add(["alice".to_owned(), "a\tb\n\u{1b}[2J\\".to_owned()]);
+        table.add(["b".to_owned(), String::new()]);
+        table
     }
 
     #[test]
     fn a_table_is_aligned_and_harmless() {
         let expected = "KEY    VALUE\nalice  a\\tb\\n\\u{1b}[2J\\\\\nb\n";
-        assert_eq!(sheet().table(), expected);
-        assert_eq!(Sheet::new(["KEY"]).table(), "KEY\n");
+        assert_eq!(table().aligned(), expected);
+        assert_eq!(Table::new(["KEY"]).aligned(), "KEY\n");
     }
 
     #[test]
     fn plain_fields_are_separated_by_tabs() {
-        assert_eq!(sheet().plain(), "alice\ta\\tb\\n\\u{1b}[2J\\\\\nb\t\n");
+        assert_eq!(table().plain(), "alice\ta\\tb\\n\\u{1b}[2J\\\\\nb\t\n");
     }
 
     #[test]
     fn programs_get_one_array_or_an_object_per_line() {
         let objects = || vec![Value::from(1), Value::from("x")];
-        assert_eq!(sheet().render(Form::Json, objects), "[1,\"x\"]\n");
-        assert_eq!(sheet().render(Form::Ndjson, objects), "1\n\"x\"\n");
-        assert_eq!(sheet().render(Form::Ndjson, Vec::new), "");
+        assert_eq!(table().render(OutputFormat::Json, objects), "[1,\"x\"]\n");
+        assert_eq!(table().render(OutputFormat::Ndjson, objects), "1\n\"x\"\n");
+        assert_eq!(table().render(OutputFormat::Ndjson, Vec::new), "");
     }
 
     #[test]
     fn only_tables_cut_long_cells() {
-        let mut sheet = Sheet::new(["V"]);
-        sheet.add(["x".repeat(81)]);
-        assert_eq!(sheet.table(), format!("V\n{}...\n", "x".repeat(77)));
-        assert_eq!(sheet.plain(), format!("{}\n", "x".repeat(81)));
+        let mut table = Table::new(["V"]);
+        table.add(["x".repeat(81)]);
+        assert_eq!(table.aligned(), format!("V\n{}...\n", "x".repeat(77)));
+        assert_eq!(table.plain(), format!("{}\n", "x".repeat(81)));
     }
 }

@@ -1,13 +1,13 @@
 //! Size: formats numbers of bytes. Pure.
 
-use crate::cli::Form;
+use crate::cli::OutputFormat;
 
 /// The bytes as that form shows them: short for people, exact for programs.
 #[must_use]
-pub fn shown(bytes: u64, form: Form) -> String {
-    match form {
-        Form::Table => cli::size::approximate(bytes),
-        Form::Plain | Form::Json | Form::Ndjson => bytes.to_string(),
+pub fn shown(bytes: u64, format: OutputFormat) -> String {
+    match format {
+        OutputFormat::Table => cli::size::approximate(bytes),
+        OutputFormat::Plain | OutputFormat::Json | OutputFormat::Ndjson => bytes.to_string(),
     }
 }
 
@@ -17,7 +17,7 @@ mod tests {
 
     #[test]
     fn programs_get_bytes() {
-        assert_eq!(shown(1024, Form::Plain), "1024");
-        assert_eq!(shown(1024, Form::Table), "1.0 KiB");
+        assert_eq!(shown(1024, OutputFormat::Plain), "1024");
+        assert_eq!(shown(1024, OutputFormat::Table), "1.0 KiB");
     }
 }

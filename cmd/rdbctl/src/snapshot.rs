@@ -9,9 +9,9 @@ use client::snapshots::Asked;
 use client::status::{Seen, SnapshotStatus};
 use serde_json::{Value, json};
 
-use crate::cli::Form;
-use crate::failure::silence;
-use crate::sheet::{Sheet, visible};
+use crate::cli::OutputFormat;
+use crate::failure::error_reason;
+use crate::sheet::{Table, escape_field};
 use crate::size::shown;
 
 /// The progress of one request for snapshots.
@@ -53,7 +53,7 @@ impl Round {
                         wanted.index = wanted.index.max(goal.index);
                     }
                 }
-                Err(error) => round.failed.push(format!("{endpoint}: {}", silence(error))),
+                Err(error) => round.failed.push(format!("{endpoint}: {}", error_reason(error))),
             }
         }
         round
@@ -99,14 +99,14 @@ impl Round {
             let met = if self.met.contains(node) { "" } else { ", which did not answer" };
             format!("; missing: group {} of {node}{met}", gids.join(", "))
         });
-        visible(&(text + &missing.collect::<String>()))
+        escape_field(&(text + &missing.collect::<String>()))
     }
 
     /// What was not done, and what to do about it; `None`: everything was.
     #[must_use]
     pub fn shortfall(&self) -> Option<(String, &'static str)> {
         let failed =
-            self.failed.iter().map(|failed| format!("; took no note: {}", visible(failed)));
+            self.failed.iter().map(|failed| format!("; took no note: {}", escape_field(failed)));
         let what = self.progress() + &failed.collect::<String>();
         let unmet = self.by_node().keys().any(|node| !self.met.contains(*node));
         let hint = if unmet && self.silence {
@@ -129,7 +129,7 @@ impl Round {
     pub fn note(&self) -> Option<String> {
         let asked: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
         let others = self.known.iter().filter(|name| !asked.contains(name));
-        let others: Vec<_> = others.map(|name| visible(name)).collect();
+        let others: Vec<_> = others.map(|name| escape_field(name)).collect();
         (!others.is_empty()).then(|| {
             format!("not asked: {}; --endpoints takes the address of each node", others.join(", "))
         })
@@ -137,15 +137,15 @@ impl Round {
 
     /// The snapshots, by node and group.
     #[must_use]
-    pub fn render(&self, form: Form) -> String {
-        let mut sheet = Sheet::new(["NODE", "GROUP", "INDEX", "BYTES", "FILE"]);
+    pub fn render(&self, format: OutputFormat) -> String {
+        let mut table = Table::new(["NODE", "GROUP", "INDEX", "BYTES", "FILE"]);
         for ((node, gid), Wanted { taken, .. }) in &self.wanted {
             let file = taken.as_ref().map_or(["-"; 3].map(str::to_owned), |taken| {
-                [taken.index.to_string(), shown(taken.bytes, form), taken.file.clone()]
+                [taken.index.to_string(), shown(taken.bytes, format), taken.file.clone()]
             });
-            sheet.add([node.clone(), gid.to_string()].into_iter().chain(file));
+            table.add([node.clone(), gid.to_string()].into_iter().chain(file));
         }
-        sheet.render(form, || self.wanted.iter().map(object).collect())
+        table.render(format, || self.wanted.iter().map(object).collect())
     }
 
     fn left(&self) -> impl Iterator<Item = &(String, u32)> {
@@ -227,7 +227,7 @@ a     0      5      2.0 KiB  state_5.gz
 a     1      9      2.0 KiB  state_9.gz
 b     1      12     2.0 KiB  state_12.gz
 ";
-        assert_eq!(round.render(Form::Table), expected);
+        assert_eq!(round.render(OutputFormat::Table), expected);
     }
 
     #[test]
@@ -245,10 +245,10 @@ b     1      12     2.0 KiB  state_12.gz
     fn what_is_missing_is_shown_as_such() {
         let mut round = Round::of(&[noted("a", &[(1, 9)])]);
         round.look(&[has("a", &[(1, 3)])]);
-        assert_eq!(round.render(Form::Plain), "a\t1\t-\t-\t-\n");
+        assert_eq!(round.render(OutputFormat::Plain), "a\t1\t-\t-\t-\n");
         let object = "{\"bytes\":null,\"file\":null,\"group\":1,\"index\":null,\
                       \"node\":\"a\",\"wanted\":9}\n";
-        assert_eq!(round.render(Form::Ndjson), object);
+        assert_eq!(round.render(OutputFormat::Ndjson), object);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use client::cluster::{GroupState, NodeState, WarningCode};
 use serde_json::json;
 
 use crate::change::steps_left;
-use crate::cli::Form;
-use crate::sheet::visible;
+use crate::cli::OutputFormat;
+use crate::sheet::escape_field;
 use crate::status::Report;
 use crate::status::report::Node;
 
@@ -21,7 +21,7 @@ pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
         .or_else(|| steps_left(&report.steps).filter(|_| nodes.is_none()))
         .or_else(|| report.resharding().filter(|_| nodes.is_none()))
         .as_deref()
-        .map(visible)
+        .map(escape_field)
 }
 
 fn cluster(report: &Report) -> Option<String> {
@@ -39,14 +39,14 @@ fn cluster(report: &Report) -> Option<String> {
 
 /// What was waited for, now that it is there.
 #[must_use]
-pub fn render(report: &Report, waited_ms: u128, form: Form) -> String {
+pub fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
     let (ready, known) = (ready(report), report.nodes.len());
     let groups = report.groups.iter().filter(|group| group.leader.is_some()).count();
-    match form {
-        Form::Table | Form::Plain => {
+    match format {
+        OutputFormat::Table | OutputFormat::Plain => {
             format!("{ready} of {known} nodes are ready, {groups} groups have leaders\n")
         }
-        Form::Json | Form::Ndjson => {
+        OutputFormat::Json | OutputFormat::Ndjson => {
             let json =
                 json!({"ready": ready, "nodes": known, "groups": groups, "waited_ms": waited_ms});
             format!("{json}\n")
@@ -156,9 +156,9 @@ mod tests {
         assert_eq!(missing(&whole(), None), None);
         assert_eq!(missing(&whole(), Some(3)), None);
         let text = "3 of 3 nodes are ready, 3 groups have leaders\n";
-        assert_eq!(render(&whole(), 7, Form::Table), text);
+        assert_eq!(render(&whole(), 7, OutputFormat::Table), text);
         let json = "{\"groups\":3,\"nodes\":3,\"ready\":3,\"waited_ms\":7}\n";
-        assert_eq!(render(&whole(), 7, Form::Json), json);
+        assert_eq!(render(&whole(), 7, OutputFormat::Json), json);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::dev::roster::Roster;
 use crate::dev::status::{self, StatusClient};
 use crate::dev::{authority, port, process};
 use crate::exit::{Exit, Failure};
-use crate::inspect::Form;
+use crate::inspect::OutputFormat;
 use crate::output;
 use crate::runtime;
 use crate::signals::StopSignals;
@@ -50,8 +50,8 @@ pub struct AddArgs {
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub timeout: Duration,
     /// How to show the node.
-    #[arg(short, long, value_enum, default_value_t = Form::Table)]
-    pub output: Form,
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    pub output: OutputFormat,
 }
 
 /// The node that this run is about.
@@ -255,7 +255,7 @@ async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<N
 fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, args: &AddArgs) {
     let node = &choice.node;
     let (name, https, peer, data) = (&node.name, node.url(), node.peer(), node.data.display());
-    if args.output == Form::Json {
+    if args.output == OutputFormat::Json {
         let shown = json!({
             "name": name,
             "node_id": member.map(|member| member.node_id),

@@ -9,7 +9,7 @@ use raft::node::storage::{LOG_FOLDER, STATE_FOLDER};
 use serde_json::Value;
 
 use crate::dev::process;
-use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::sheet::{Findings, Table};
 use crate::inspect::topology;
 
 /// A node's data directory.
@@ -57,8 +57,8 @@ impl Directory {
 
     /// Shows the identity with its topology, and the pid of the node if it runs.
     pub fn describe(&self, findings: &mut Findings) {
-        let mut sheet = Sheet::new("identity", &["field", "value"]);
-        sheet.add(["process".into(), process::holder(&self.path).into()]);
+        let mut table = Table::new("identity", &["field", "value"]);
+        table.add(["process".into(), process::holder(&self.path).into()]);
         let path = self.path.join("identity");
         let read = disk::sealed::read(&path).map_err(|fault| fault.to_string());
         let identity = read.and_then(|text| {
@@ -70,12 +70,12 @@ impl Directory {
             Ok(Some(mut identity)) => {
                 let adopted = identity.get_mut("adopted").and_then(Value::as_object_mut);
                 recorded = adopted.and_then(|adopted| adopted.remove("topology"));
-                fields("", &identity, &mut sheet);
+                fields("", &identity, &mut table);
             }
-            Ok(None) => sheet.add(["identity".into(), Value::Null]),
+            Ok(None) => table.add(["identity".into(), Value::Null]),
             Err(error) => findings.problem("identity", None, error),
         }
-        findings.add(sheet);
+        findings.add(table);
         match recorded.map(serde_json::from_value) {
             Some(Ok(recorded)) => topology::show(&recorded, self, findings),
             Some(Err(error)) => findings.problem("identity", None, error),
@@ -85,20 +85,20 @@ impl Directory {
 }
 
 /// Adds a row per field, those of nested objects under their path.
-fn fields(prefix: &str, value: &Value, sheet: &mut Sheet) {
+fn fields(prefix: &str, value: &Value, table: &mut Table) {
     match value {
         Value::Object(object) => {
             for (name, value) in object {
                 let path =
                     if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
-                fields(&path, value, sheet);
+                fields(&path, value, table);
             }
         }
         Value::Array(items) => {
             for (n, item) in items.iter().enumerate() {
-                fields(&format!("{prefix}.{n}"), item, sheet);
+                fields(&format!("{prefix}.{n}"), item, table);
             }
         }
-        simple => sheet.add([prefix.into(), simple.clone()]),
+        simple => table.add([prefix.into(), simple.clone()]),
     }
 }

@@ -72,7 +72,7 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
     let (kind, commands, detail) = match content {
         Content::Commands(forms) => {
             let shown: Result<Vec<_>, _> =
-                forms.iter().take(COMMANDS_SHOWN).map(|form| command(group, form)).collect();
+                forms.iter().take(COMMANDS_SHOWN).map(|format| command(group, format)).collect();
             let more = if forms.len() > COMMANDS_SHOWN { "; ..." } else { "" };
             ("commands", forms.len(), format!("{}{more}", shown?.join("; ")))
         }
@@ -98,9 +98,9 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
     Ok(Described { time_ms: Some(time_ms), kind, commands, detail, ..Described::default() })
 }
 
-fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
+fn command(group: GroupId, format: &Bytes) -> Result<String, Malformed> {
     if group == GroupId::META {
-        let command = MetaCommand::decode(form.clone())?;
+        let command = MetaCommand::decode(format.clone())?;
         return Ok(match command.operation {
             MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
@@ -127,7 +127,7 @@ fn command(group: GroupId, form: &Bytes) -> Result<String, Malformed> {
             }
         });
     }
-    let Command { header, operation } = Command::decode(form.clone())?;
+    let Command { header, operation } = Command::decode(format.clone())?;
     let (verb, key) = (operation.name(), operation.key().escape_ascii());
     let value = operation.value().map(|value| format!(" {} bytes", value.len()));
     let (value, shard, collection) = (value.unwrap_or_default(), header.shard, header.collection);
@@ -159,8 +159,8 @@ mod tests {
         };
         let (key, value) = (Bytes::from_static(b"k\xff"), Bytes::from_static(b"secret"));
         let operation = Operation::Put { key, value, condition: Condition::Always };
-        let form = Command { header, operation }.encode();
-        let payload = Payload::encode(50, &Content::Commands(vec![form; 5]));
+        let format = Command { header, operation }.encode();
+        let payload = Payload::encode(50, &Content::Commands(vec![format; 5]));
         let body = body(peer::entry::Content::Payload(payload.0));
         let described = describe(GroupId(1), &body).unwrap();
         assert_eq!(

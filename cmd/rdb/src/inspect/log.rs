@@ -13,14 +13,14 @@ use wal::record::BadRecord;
 use crate::inspect::InspectArgs;
 use crate::inspect::directory::Directory;
 use crate::inspect::entry;
-use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::sheet::{Findings, Table};
 
 const PART: &str = "log";
 
 /// A line per group: how far its log goes. A deleted replica has only its vote left, and no line.
 pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "first", "last", "entries", "bytes", "purged", "committed"];
-    let mut sheet = Sheet::new("log", columns);
+    let mut table = Table::new("log", columns);
     with_log(directory, findings, |log, gid, findings| {
         let found = log.summary(gid)?;
         let has_state = directory.groups().iter().any(|(held, _)| *held == gid);
@@ -29,7 +29,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
         }
         let purged = index(gid, found.purged, findings);
         let committed = index(gid, found.committed, findings);
-        sheet.add([
+        table.add([
             gid.0.into(),
             found.first.into(),
             found.last.into(),
@@ -40,35 +40,35 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
         ]);
         Ok(())
     });
-    findings.add(sheet);
+    findings.add(table);
 }
 
 /// A line per group: its vote.
 pub fn votes(directory: &Directory, findings: &mut Findings) {
-    let mut sheet = Sheet::new("votes", &["group", "term", "node", "committed"]);
+    let mut table = Table::new("votes", &["group", "term", "node", "committed"]);
     with_log(directory, findings, |log, gid, findings| {
         let vote = log.summary(gid)?.vote.map(|body| {
             let body = body.map_err(|bad| bad.to_string())?;
             peer::Vote::decode(body).map_err(|error| error.to_string())
         });
         match vote {
-            None => sheet.add([gid.0.into(), Value::Null, Value::Null, Value::Null]),
+            None => table.add([gid.0.into(), Value::Null, Value::Null, Value::Null]),
             Some(Ok(vote)) => {
-                sheet.add([gid.0.into(), vote.term.into(), vote.node.into(), vote.committed.into()])
+                table.add([gid.0.into(), vote.term.into(), vote.node.into(), vote.committed.into()])
             }
             Some(Err(error)) => findings.problem(PART, Some(gid.0), format!("vote: {error}")),
         }
         Ok(())
     });
-    findings.add(sheet);
+    findings.add(table);
 }
 
 /// A line per entry, from an index on, up to a limit per group.
 pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Findings) {
     let columns =
         &["group", "index", "term", "node", "time_ms", "kind", "commands", "bytes", "detail"];
-    let mut sheet = Sheet::new("entries", columns);
-    let mut cut = Sheet::new("continue", &["group", "from"]);
+    let mut table = Table::new("entries", columns);
+    let mut cut = Table::new("continue", &["group", "from"]);
     with_log(directory, findings, |log, gid, findings| {
         let mut shown = 0;
         log.records(gid, args.from..u64::MAX, &mut |record| {
@@ -83,7 +83,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
                 findings.problem(PART, Some(gid.0), format!("entry {}: {error}", record.index));
                 entry::Described { kind: "bad", detail: error, ..entry::Described::default() }
             });
-            sheet.add([
+            table.add([
                 gid.0.into(),
                 record.index.into(),
                 described.term.into(),
@@ -97,7 +97,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
             ControlFlow::Continue(())
         })
     });
-    findings.add(sheet);
+    findings.add(table);
     if !cut.is_empty() {
         findings.add(cut);
     }
@@ -105,7 +105,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
 
 /// Checks every record, and that every entry can be read.
 pub fn verify(directory: &Directory, findings: &mut Findings) {
-    let mut sheet = Sheet::new("verified log", &["groups", "entries", "bytes", "problems"]);
+    let mut table = Table::new("verified log", &["groups", "entries", "bytes", "problems"]);
     let Some(log) = open(directory, findings) else { return };
     let verified = log.verify(&mut |problem| {
         if directory.selects(problem.gid) {
@@ -113,7 +113,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         }
     });
     match verified {
-        Ok(verified) => sheet.add([
+        Ok(verified) => table.add([
             verified.groups.into(),
             verified.entries.into(),
             verified.bytes.into(),
@@ -132,7 +132,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
             ControlFlow::Continue(())
         })
     });
-    findings.add(sheet);
+    findings.add(table);
 }
 
 fn open(directory: &Directory, findings: &mut Findings) -> Option<Inspector> {

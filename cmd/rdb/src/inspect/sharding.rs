@@ -6,12 +6,12 @@ use api::payload::Prepare;
 use api::reshard::Reshard;
 use state::MetaState;
 
-use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::sheet::{Findings, Table};
 use crate::inspect::topology::ids;
 
 /// A line per data group, and a line per move that is not over.
 pub fn show(meta: &MetaState, findings: &mut Findings) {
-    let mut shards = Sheet::new("shards", &["group", "count", "pinned", "owned"]);
+    let mut shards = Table::new("shards", &["group", "count", "pinned", "owned"]);
     for (gid, _) in meta.topology.data_groups() {
         let owned = meta.owned_by(gid);
         shards.add([
@@ -21,7 +21,7 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
             owned.to_string().into(),
         ]);
     }
-    let mut moves = Sheet::new("moves", &["id", "from", "to", "committed", "finished", "shards"]);
+    let mut moves = Table::new("moves", &["id", "from", "to", "committed", "finished", "shards"]);
     for (id, it) in &meta.sharding.moves {
         moves.add([
             id.0.into(),
@@ -32,7 +32,7 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
             it.shards.to_string().into(),
         ]);
     }
-    [shards, moves].into_iter().for_each(|sheet| findings.add(sheet));
+    [shards, moves].into_iter().for_each(|table| findings.add(table));
 }
 
 /// What an entry of the meta group proposes.

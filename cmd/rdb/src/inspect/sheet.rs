@@ -3,11 +3,11 @@
 use api::terminal::{Text, escape};
 use serde_json::{Map, Value};
 
-use crate::inspect::Form;
+use crate::inspect::OutputFormat;
 
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sheet {
+pub struct Table {
     /// What the rows are.
     pub name: &'static str,
     columns: &'static [&'static str],
@@ -17,11 +17,11 @@ pub struct Sheet {
 /// Everything that was found, and everything that is wrong with it.
 #[derive(Debug, Default)]
 pub struct Findings {
-    sheets: Vec<Sheet>,
+    tables: Vec<Table>,
     problems: Vec<Vec<Value>>,
 }
 
-impl Sheet {
+impl Table {
     /// No rows yet.
     #[must_use]
     pub fn new(name: &'static str, columns: &'static [&'static str]) -> Self {
@@ -40,7 +40,7 @@ impl Sheet {
         self.rows.is_empty()
     }
 
-    fn table(&self) -> String {
+    fn aligned(&self) -> String {
         let header = self.columns.iter().map(|column| column.to_uppercase());
         cli::table::align(header, self.rows.iter().map(|row| row.iter().map(cell)), 1)
     }
@@ -56,8 +56,8 @@ impl Sheet {
 
 impl Findings {
     /// Adds a finished sheet.
-    pub fn add(&mut self, sheet: Sheet) {
-        self.sheets.push(sheet);
+    pub fn add(&mut self, table: Table) {
+        self.tables.push(table);
     }
 
     /// Adds a problem, once: in which part, in which group, what.
@@ -76,21 +76,21 @@ impl Findings {
 
     /// Everything as text, problems last.
     #[must_use]
-    pub fn render(&self, form: Form) -> String {
-        let problems = Sheet {
+    pub fn render(&self, format: OutputFormat) -> String {
+        let problems = Table {
             name: "problems",
             columns: &["part", "group", "problem"],
             rows: self.problems.clone(),
         };
-        match form {
-            Form::Table => {
-                let shown = self.sheets.iter().chain((!self.is_sound()).then_some(&problems));
-                let tables = shown.map(|sheet| format!("{}\n{}", sheet.name, sheet.table()));
+        match format {
+            OutputFormat::Table => {
+                let shown = self.tables.iter().chain((!self.is_sound()).then_some(&problems));
+                let tables = shown.map(|table| format!("{}\n{}", table.name, table.aligned()));
                 tables.collect::<Vec<_>>().join("\n")
             }
-            Form::Json => {
-                let sheets = self.sheets.iter().chain([&problems]);
-                let named = sheets.map(|sheet| (sheet.name.to_owned(), sheet.json()));
+            OutputFormat::Json => {
+                let tables = self.tables.iter().chain([&problems]);
+                let named = tables.map(|table| (table.name.to_owned(), table.json()));
                 format!("{:#}\n", Value::Object(named.collect::<Map<_, _>>()))
             }
         }
@@ -112,10 +112,10 @@ mod tests {
     use super::*;
 
     fn findings() -> Findings {
-        let mut sheet = Sheet::new("votes", &["group", "term"]);
-        sheet.add([1.into(), Value::Null]);
+        let mut table = Table::new("votes", &["group", "term"]);
+        table.add([1.into(), Value::Null]);
         let mut findings = Findings::default();
-        findings.add(sheet);
+        findings.add(table);
         findings
     }
 
@@ -123,15 +123,18 @@ mod tests {
     fn tables_show_problems_only_if_there_are_any() {
         let mut findings = findings();
         let lines = |text: String| text.lines().map(|l| l.trim().to_owned()).collect::<Vec<_>>();
-        assert_eq!(lines(findings.render(Form::Table)), ["votes", "GROUP  TERM", "1      -"]);
+        assert_eq!(
+            lines(findings.render(OutputFormat::Table)),
+            ["votes", "GROUP  TERM", "1      -"]
+        );
         findings.problem("log", Some(1), "bad");
-        assert!(findings.render(Form::Table).contains("problems\n"));
+        assert!(findings.render(OutputFormat::Table).contains("problems\n"));
         assert!(!findings.is_sound());
     }
 
     #[test]
     fn json_has_a_list_of_objects_per_sheet_and_always_the_problems() {
-        let json: Value = serde_json::from_str(&findings().render(Form::Json)).unwrap();
+        let json: Value = serde_json::from_str(&findings().render(OutputFormat::Json)).unwrap();
         let expected = serde_json::json!({
             "votes": [{"group": 1, "term": null}],
             "problems": [],

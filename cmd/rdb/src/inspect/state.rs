@@ -5,7 +5,7 @@ use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
 
 use crate::inspect::directory::Directory;
-use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::sheet::{Findings, Table};
 use crate::inspect::{entry, sharding, topology};
 
 const PART: &str = "state";
@@ -15,14 +15,14 @@ const SNAPSHOT: &str = "snapshot";
 pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns =
         &["group", "applied", "term", "voters", "rows", "used_bytes", "clean", "snapshots"];
-    let mut sheet = Sheet::new("state", columns);
+    let mut table = Table::new("state", columns);
     each(directory, Depth::Glance, findings, |gid, report, _| {
         let environment = report.environment.as_ref();
         let applied = environment.and_then(|environment| environment.applied.as_ref());
         let rows = environment.and_then(|environment| {
             environment.tables.iter().find(|table| table.name == "rows").map(|rows| rows.entries)
         });
-        sheet.add([
+        table.add([
             gid.0.into(),
             applied.map(|id| id.index).into(),
             applied.map(|id| id.leader_id.term).into(),
@@ -33,19 +33,19 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
             report.snapshots.len().into(),
         ]);
     });
-    findings.add(sheet);
+    findings.add(table);
 }
 
 /// Sizes, members, tables and collections, without reading any rows.
 pub fn details(directory: &Directory, findings: &mut Findings) {
     groups(directory, findings);
-    let mut sizes = Sheet::new(
+    let mut sizes = Table::new(
         "environments",
         &["group", "cluster", "group_time_ms", "used_bytes", "file_bytes", "incarnation"],
     );
-    let mut members = Sheet::new("members", &["group", "id", "name", "peer"]);
-    let mut tables = Sheet::new("tables", &["group", "table", "entries", "depth", "bytes"]);
-    let mut collections = Sheet::new("collections", &["name", "id", "dropping", "indexed"]);
+    let mut members = Table::new("members", &["group", "id", "name", "peer"]);
+    let mut tables = Table::new("tables", &["group", "table", "entries", "depth", "bytes"]);
+    let mut collections = Table::new("collections", &["name", "id", "dropping", "indexed"]);
     each(directory, Depth::Glance, findings, |gid, report, findings| {
         let Some(environment) = &report.environment else { return };
         if let Some(meta) = &environment.meta {
@@ -87,13 +87,13 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
             ]);
         }
     });
-    [sizes, members, tables, collections].into_iter().for_each(|sheet| findings.add(sheet));
+    [sizes, members, tables, collections].into_iter().for_each(|table| findings.add(table));
 }
 
 /// Checks every row and every snapshot.
 pub fn verify(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "rows", "bytes", "digest", "dedup_items", "problems"];
-    let mut sheet = Sheet::new("verified state", columns);
+    let mut table = Table::new("verified state", columns);
     each(directory, Depth::Verify, findings, |gid, report, findings| {
         let environment = report.environment.as_ref();
         let Some(scrub) = environment.and_then(|environment| environment.scrub.as_ref()) else {
@@ -106,7 +106,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         if silent > 0 {
             findings.problem(PART, Some(gid.0), format!("{silent} more"));
         }
-        sheet.add([
+        table.add([
             gid.0.into(),
             scrub.total.rows.into(),
             scrub.total.bytes.into(),
@@ -115,22 +115,22 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
             scrub.problems.into(),
         ]);
     });
-    findings.add(sheet);
+    findings.add(table);
     snapshots(directory, Depth::Verify, findings);
 }
 
 /// A line per snapshot file.
 pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
     let columns = &["group", "file", "bytes", "raw_bytes", "last", "term", "checked"];
-    let mut sheet = Sheet::new("snapshots", columns);
+    let mut table = Table::new("snapshots", columns);
     each(directory, Depth::Glance, findings, |gid, report, findings| {
         for found in &report.snapshots {
             // The environment is read once; only the file is read whole.
             let found = state::inspect::look_at_snapshot(&found.path, depth);
-            sheet.add(snapshot_row(gid, &found, findings));
+            table.add(snapshot_row(gid, &found, findings));
         }
     });
-    findings.add(sheet);
+    findings.add(table);
 }
 
 fn snapshot_row(gid: GroupId, found: &SnapshotReport, findings: &mut Findings) -> [Value; 7] {

@@ -9,18 +9,18 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::inspect::directory::Directory;
-use crate::inspect::sheet::{Findings, Sheet};
+use crate::inspect::sheet::{Findings, Table};
 
 /// Level and settings, and a line per node, group and replica.
 pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {
-    let mut cluster = Sheet::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
+    let mut cluster = Table::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
     cluster.add([
         topology.version.into(),
         topology.level.into(),
         topology.settings.replicas.into(),
         topology.settings.replace_after_ms.into(),
     ]);
-    let mut nodes = Sheet::new("nodes", &["id", "name", "peer", "state", "incarnation"]);
+    let mut nodes = Table::new("nodes", &["id", "name", "peer", "state", "incarnation"]);
     for (id, node) in &topology.nodes {
         nodes.add([
             id.0.into(),
@@ -30,9 +30,9 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             node.member.incarnation.to_string().into(),
         ]);
     }
-    let mut groups = Sheet::new("groups", &["group", "life", "size"]);
+    let mut groups = Table::new("groups", &["group", "life", "size"]);
     let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
-    let mut replicas = Sheet::new("replicas", columns);
+    let mut replicas = Table::new("replicas", columns);
     for (gid, placement) in topology.groups.iter().filter(|(gid, _)| directory.selects(**gid)) {
         groups.add([gid.0.into(), json!(placement.life), placement.size.into()]);
         for (id, replica) in &placement.replicas {
@@ -46,7 +46,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             ]);
         }
     }
-    [cluster, nodes, groups, replicas].into_iter().for_each(|sheet| findings.add(sheet));
+    [cluster, nodes, groups, replicas].into_iter().for_each(|table| findings.add(table));
 }
 
 /// What an entry of the meta group proposes.

@@ -18,7 +18,7 @@ use state::data::backup::Selection;
 
 use super::survivor::Remains;
 use crate::exit::Failure;
-use crate::inspect::Form;
+use crate::inspect::OutputFormat;
 use crate::output;
 
 pub(super) struct Salvage {
@@ -95,10 +95,10 @@ impl Salvage {
         members.filter(|name| !self.remains.names.contains(name)).collect()
     }
 
-    pub(super) fn report(&self, form: Form) -> String {
+    pub(super) fn report(&self, format: OutputFormat) -> String {
         let Self { groups, lost, nameless_rows, .. } = self;
         let cluster = self.manifest.cluster;
-        if form == Form::Json {
+        if format == OutputFormat::Json {
             let report = json!({
                 "cluster": cluster, "groups": groups, "lost_shards": lost,
                 "nameless_rows": nameless_rows, "other_nodes": self.others(),

@@ -6,15 +6,15 @@ use load::tally::Calls;
 use load::{Ran, Tally};
 use serde_json::{Map, Value, json};
 
-use crate::cli::{Bench, Form, value};
-use crate::sheet::Sheet;
+use crate::cli::{Bench, OutputFormat, value};
+use crate::sheet::Table;
 
 /// Shows what became of the calls.
 #[must_use]
-pub fn render<F>(bench: &Bench, ran: &Ran<F>, form: Form) -> String {
+pub fn render<F>(bench: &Bench, ran: &Ran<F>, format: OutputFormat) -> String {
     let Ran { tally, elapsed } = ran;
     let mut calls =
-        Sheet::new(["OPERATION", "OK", "FAILED", "PER SECOND", "P50", "P99", "P99.9", "MAX"]);
+        Table::new(["OPERATION", "OK", "FAILED", "PER SECOND", "P50", "P99", "P99.9", "MAX"]);
     for (action, side) in &tally.calls {
         calls.add([
             action.name().to_owned(),
@@ -27,13 +27,13 @@ pub fn render<F>(bench: &Bench, ran: &Ran<F>, form: Form) -> String {
             millis(side.ok.max()),
         ]);
     }
-    match form {
-        Form::Table => {
+    match format {
+        OutputFormat::Table => {
             let head = headline(bench, *elapsed);
-            format!("{head}\n\n{}{}{}", calls.table(), missed(tally), failures(tally))
+            format!("{head}\n\n{}{}{}", calls.aligned(), missed(tally), failures(tally))
         }
-        Form::Plain => calls.plain(),
-        Form::Json | Form::Ndjson => {
+        OutputFormat::Plain => calls.plain(),
+        OutputFormat::Json | OutputFormat::Ndjson => {
             let object = |(action, side): (&load::Action, &Calls)| {
                 (action.name().to_owned(), object(side, *elapsed))
             };
@@ -84,11 +84,11 @@ fn failures<F>(tally: &Tally<F>) -> String {
     if tally.failures.is_empty() {
         return String::new();
     }
-    let mut sheet = Sheet::new(["FAILURE", "TIMES"]);
+    let mut table = Table::new(["FAILURE", "TIMES"]);
     for (kind, times) in &tally.failures {
-        sheet.add([kind.clone(), times.to_string()]);
+        table.add([kind.clone(), times.to_string()]);
     }
-    format!("\n{}", sheet.table())
+    format!("\n{}", table.aligned())
 }
 
 fn object(side: &Calls, elapsed: Duration) -> Value {
@@ -157,7 +157,7 @@ get        0   1       0.0         -        -        -        -
 FAILURE             TIMES
 busy (not applied)  1
 ";
-        assert_eq!(render(&bench(), &ran(), Form::Table), expected);
+        assert_eq!(render(&bench(), &ran(), OutputFormat::Table), expected);
     }
 
     #[test]
@@ -165,7 +165,7 @@ busy (not applied)  1
         let mut ran = ran();
         ran.tally.missed = 3;
         let bench = Bench { rate: Some(100), ..bench() };
-        let table = render(&bench, &ran, Form::Table);
+        let table = render(&bench, &ran, OutputFormat::Table);
         assert!(table.contains("8 clients, 100 calls a second, "), "{table}");
         assert!(table.contains("\n3 calls were due and no client was free for them\n"), "{table}");
     }
@@ -174,21 +174,22 @@ busy (not applied)  1
     fn clients_that_think_are_told_of() {
         let think = Some(Duration::from_millis(100)..Duration::from_millis(500));
         let bench = Bench { think, ..bench() };
-        let table = render(&bench, &ran(), Form::Table);
+        let table = render(&bench, &ran(), OutputFormat::Table);
         assert!(table.contains(", 8 clients that think for 100ms..500ms, "), "{table}");
-        let json: Value = serde_json::from_str(&render(&bench, &ran(), Form::Json)).unwrap();
+        let json: Value =
+            serde_json::from_str(&render(&bench, &ran(), OutputFormat::Json)).unwrap();
         assert_eq!(json["think_ms"], json!([100.0, 500.0]));
     }
 
     #[test]
     fn programs_get_numbers() {
-        let text = render(&bench(), &ran(), Form::Json);
+        let text = render(&bench(), &ran(), OutputFormat::Json);
         let json: Value = serde_json::from_str(&text).unwrap();
         assert_eq!(json["calls"]["put"]["ok"], 2);
         assert_eq!(json["calls"]["put"]["p99_us"], 2_000.0);
         assert_eq!(json["calls"]["get"]["p50_us"], Value::Null);
         assert_eq!(json["failures"]["busy (not applied)"], 1);
-        let plain = render(&bench(), &ran(), Form::Plain);
+        let plain = render(&bench(), &ran(), OutputFormat::Plain);
         assert!(plain.starts_with("put\t2\t0\t0.5\t2.00 ms\t"), "{plain}");
     }
 }

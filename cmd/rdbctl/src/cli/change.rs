@@ -94,7 +94,7 @@ pub struct ChangeFlags {
     pub no_wait: bool,
     /// How long to wait; then exit code 8, and the work goes on [default: until it is done].
     #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
-    pub patience: Option<Duration>,
+    pub max_wait: Option<Duration>,
 }
 
 /// The arguments of `cluster set`.

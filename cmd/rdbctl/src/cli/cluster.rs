@@ -194,7 +194,7 @@ pub struct Wait {
         value_parser = duration,
         default_value = "60s"
     )]
-    pub patience: Duration,
+    pub max_wait: Duration,
 }
 
 /// The arguments of `snapshot`.
@@ -207,7 +207,7 @@ pub struct Snapshot {
         value_parser = duration,
         default_value = "2m"
     )]
-    pub patience: Duration,
+    pub max_wait: Duration,
 }
 
 /// The arguments of `inspect-key`.

@@ -94,7 +94,7 @@ pub struct Put {
     pub member: Option<String>,
     /// What makes it safe to repeat.
     #[command(flatten)]
-    pub once: Once,
+    pub idempotency: IdempotencyFlags,
 }
 
 /// The arguments of `get`.
@@ -113,7 +113,7 @@ pub struct Get {
     pub no_newline: bool,
     /// How fresh the answer must be.
     #[command(flatten)]
-    pub fresh: Fresh,
+    pub fresh: ConsistencyFlags,
 }
 
 /// The arguments of `del`.
@@ -132,7 +132,7 @@ pub struct Del {
     pub if_version: Option<u64>,
     /// What makes it safe to repeat.
     #[command(flatten)]
-    pub once: Once,
+    pub idempotency: IdempotencyFlags,
 }
 
 /// The arguments of `append`.
@@ -147,7 +147,7 @@ pub struct Append {
     pub value: String,
     /// What makes it safe to repeat.
     #[command(flatten)]
-    pub once: Once,
+    pub idempotency: IdempotencyFlags,
 }
 
 /// The arguments of `increment`.
@@ -162,7 +162,7 @@ pub struct Increment {
     pub by: i64,
     /// What makes it safe to repeat.
     #[command(flatten)]
-    pub once: Once,
+    pub idempotency: IdempotencyFlags,
 }
 
 /// The arguments of `cas`.
@@ -180,7 +180,7 @@ pub struct Cas {
     pub condition: Condition,
     /// What makes it safe to repeat.
     #[command(flatten)]
-    pub once: Once,
+    pub idempotency: IdempotencyFlags,
 }
 
 /// What a `cas` expects; exactly one of them.
@@ -204,8 +204,8 @@ pub struct Scan {
     /// The collection.
     pub collection: String,
     /// What orders and bounds the rows.
-    #[arg(long, value_enum, default_value_t = Order::Key)]
-    pub by: Order,
+    #[arg(long, value_enum, default_value_t = SortOrder::Key)]
+    pub by: SortOrder,
     /// The first key (or value) that may be in it.
     #[arg(long, value_name = "START", default_value = "", hide_default_value = true)]
     pub start: String,
@@ -217,15 +217,15 @@ pub struct Scan {
     pub prefix: Option<String>,
     /// How much of it.
     #[command(flatten)]
-    pub part: Part,
+    pub part: PageFlags,
     /// How fresh the answer must be.
     #[command(flatten)]
-    pub fresh: Fresh,
+    pub fresh: ConsistencyFlags,
 }
 
 /// What orders and bounds the rows of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Order {
+pub enum SortOrder {
     /// Their keys.
     Key,
     /// Their values.
@@ -242,15 +242,15 @@ pub struct Find {
     pub value: String,
     /// How much of it.
     #[command(flatten)]
-    pub part: Part,
+    pub part: PageFlags,
     /// How fresh the answer must be.
     #[command(flatten)]
-    pub fresh: Fresh,
+    pub fresh: ConsistencyFlags,
 }
 
 /// How much of a list.
 #[derive(Debug, Args)]
-pub struct Part {
+pub struct PageFlags {
     /// Rows at most.
     #[arg(long, value_name = "ROWS", default_value_t = RANGE_ROWS_DEFAULT, value_parser = rows)]
     pub limit: usize,
@@ -270,7 +270,7 @@ pub enum Collections {
         name: String,
         /// What makes it safe to repeat.
         #[command(flatten)]
-        once: Once,
+        idempotency: IdempotencyFlags,
     },
     /// Drop a collection with all its rows.
     Drop {
@@ -281,13 +281,13 @@ pub enum Collections {
         yes: bool,
         /// What makes it safe to repeat.
         #[command(flatten)]
-        once: Once,
+        idempotency: IdempotencyFlags,
     },
 }
 
 /// What makes a change safe to repeat.
 #[derive(Clone, Debug, Args)]
-pub struct Once {
+pub struct IdempotencyFlags {
     /// Names the change: repeated under the same key within ten minutes, it takes effect once.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub idempotency_key: Option<String>,
@@ -295,7 +295,7 @@ pub struct Once {
 
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Fresh {
+pub struct ConsistencyFlags {
     /// How fresh the answer must be.
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
     pub consistency: Consistency,

@@ -13,7 +13,7 @@ pub(crate) const ENDPOINT_DEFAULT: &str = "https://localhost:8443";
 /// The flags of every verb.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Options of every verb")]
-pub struct Target {
+pub struct GlobalFlags {
     /// Nodes, or the proxy, to ask; any one will do, more survive a loss. https if nothing is said.
     #[arg(
         short,
@@ -67,7 +67,7 @@ pub struct Target {
     pub timeout: Duration,
     /// How to answer [default: plain for `get` and `del`, table for the rest].
     #[arg(short, long, global = true, value_enum)]
-    pub output: Option<Form>,
+    pub output: Option<OutputFormat>,
     /// Say only what was asked for and what failed: no notes, no progress.
     #[arg(short, long, global = true, conflicts_with = "verbose")]
     pub quiet: bool,
@@ -81,7 +81,7 @@ pub struct Target {
 
 /// How to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum OutputFormat {
     /// For people: aligned, with a heading; long cells are cut.
     Table,
     /// For pipes: a line per row, its fields separated by tabs.
@@ -103,7 +103,7 @@ pub enum Verbosity {
     Verbose,
 }
 
-impl Target {
+impl GlobalFlags {
     /// The level that `--quiet` and `--verbose` select.
     #[must_use]
     pub fn verbosity(&self) -> Verbosity {

@@ -23,12 +23,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::cli::{Form, Target};
+use crate::cli::{GlobalFlags, OutputFormat};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::input;
 use crate::output;
-use crate::run::{Contact, Done, read_failure};
+use crate::run::{Connection, Output, read_error};
 use crate::signals::interrupt;
 
 /// How long to wait for a release, and after a signal for the id of the cut to release.
@@ -49,10 +49,10 @@ struct Download<'a> {
     written_at: Cell<Instant>,
 }
 
-pub(super) async fn take(contact: &Contact, to: &Path) -> Result<Done, Failure> {
-    let (client, form) = (&contact.client, contact.form_or(Form::Table));
+pub(super) async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
+    let (client, format) = (&connection.client, connection.format_or(OutputFormat::Table));
     let (stream, draft) = interruptible(destination::open(to)).await?;
-    let mut cutting = pin!(async { client.cut().await.map_err(read_failure) });
+    let mut cutting = pin!(async { client.cut().await.map_err(read_error) });
     let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
         Ok(cut) => cut?,
         Err(interrupted) => {
@@ -63,18 +63,20 @@ pub(super) async fn take(contact: &Contact, to: &Path) -> Result<Done, Failure> 
         }
     };
     let id = cut.manifest.id;
-    let summary = interruptible(fetch(contact, cut, stream, to)).await;
+    let summary = interruptible(fetch(connection, cut, stream, to)).await;
     release(client, id).await;
     let summary = summary?;
     let Some(draft) = draft else {
-        let note = shown(&summary, to, form).trim_end().to_owned();
-        return Ok(Done { note: Some(note), ..Done::default() });
+        let note = shown(&summary, to, format).trim_end().to_owned();
+        return Ok(Output { note: Some(note), ..Output::default() });
     };
     let file = interruptible(draft.keep(to, summary.taken_ms)).await?;
-    Ok(Done::raw_if_plain(shown(&summary, &file, form), form))
+    Ok(Output::raw_if_plain(shown(&summary, &file, format), format))
 }
 
-async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn interruptible<T>(
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
     tokio::select! {
         biased;
         () = interrupt() => Err(failed("interrupted: there is no backup", "take another one")),
@@ -87,13 +89,13 @@ async fn release(client: &Client, id: BackupId) {
 }
 
 async fn fetch(
-    contact: &Contact,
+    connection: &Connection,
     Cut { manifest, spools }: Cut,
     to: impl Write + Send + 'static,
     name: &Path,
-) -> Result<Summary, Failure> {
+) -> Result<Summary, CommandError> {
     let download = Download {
-        client: &contact.client,
+        client: &connection.client,
         id: manifest.id,
         open: RefCell::new(spools.iter().map(|spool| (*spool, 0)).collect()),
         written_at: Cell::new(Instant::now()),
@@ -101,7 +103,7 @@ async fn fetch(
     let (chunks, received) = mpsc::channel(1);
     let writer = spawn_blocking(move || write(to, &manifest, spools.len(), received));
     tokio::select! {
-        read = download.read(chunks, output::progress(contact.verbosity)) => read?,
+        read = download.read(chunks, output::progress(connection.verbosity)) => read?,
         never = download.keep_alive() => match never {},
     }
     writer.await.expect("writing does not panic").map_err(|error| written(error, name))
@@ -127,10 +129,14 @@ fn write(
 
 impl Download<'_> {
     /// Reads the spools in turn, until all are written or the writer has failed.
-    async fn read(&self, to: mpsc::Sender<Chunk>, mut progress: Progress) -> Result<(), Failure> {
+    async fn read(
+        &self,
+        to: mpsc::Sender<Chunk>,
+        mut progress: Progress,
+    ) -> Result<(), CommandError> {
         let next = || self.open.borrow().front().copied();
         while let Some((spool, offset)) = next() {
-            let frames = self.client.frames(self.id, spool, offset).await.map_err(read_failure)?;
+            let frames = self.client.frames(self.id, spool, offset).await.map_err(read_error)?;
             let (offset, (reply, replied)) = (offset + frames.len() as u64, oneshot::channel());
             drop(to.send((frames, reply)).await);
             let Ok((is_last, rows)) = replied.await else { break };
@@ -157,24 +163,24 @@ impl Download<'_> {
     }
 }
 
-pub(super) fn verify(target: &Target, file: &Path) -> Result<Done, Failure> {
-    let mut progress = output::progress(target.verbosity());
+pub(super) fn verify(global: &GlobalFlags, file: &Path) -> Result<Output, CommandError> {
+    let mut progress = output::progress(global.verbosity());
     let tell = |rows| progress.count(|| format!("checked {rows} rows"));
     let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
         failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
     })?;
-    let form = target.output.unwrap_or(Form::Table);
-    Ok(Done::raw_if_plain(shown(&summary, file, form), form))
+    let format = global.output.unwrap_or(OutputFormat::Table);
+    Ok(Output::raw_if_plain(shown(&summary, file, format), format))
 }
 
-fn shown(summary: &Summary, file: &Path, form: Form) -> String {
+fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
     let Summary { cluster, taken_ms, collections, rows, bytes, rights, .. } = summary;
-    match form {
-        Form::Json | Form::Ndjson => {
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => {
             format!("{}\n", json!({"file": file.to_string_lossy(), "backup": summary}))
         }
-        Form::Plain => format!("{}\n", file.display()),
-        Form::Table => format!(
+        OutputFormat::Plain => format!("{}\n", file.display()),
+        OutputFormat::Table => format!(
             "{}: {rows} rows ({}) in {collections} collections, rights {}\n\
              cluster {cluster} as of {}\n",
             file.display(),
@@ -185,7 +191,7 @@ fn shown(summary: &Summary, file: &Path, form: Form) -> String {
     }
 }
 
-fn written(error: backup::Error, to: &Path) -> Failure {
+fn written(error: backup::Error, to: &Path) -> CommandError {
     match error {
         backup::Error::Io(error) => failed(
             &format!("no backup: cannot write {}: {error}", to.display()),
@@ -197,6 +203,6 @@ fn written(error: backup::Error, to: &Path) -> Failure {
     }
 }
 
-pub(super) fn failed(message: &str, hint: &str) -> Failure {
-    Failure { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
+pub(super) fn failed(message: &str, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
 }

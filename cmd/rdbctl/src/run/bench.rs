@@ -10,22 +10,26 @@ use tokio::time::interval;
 
 use crate::bench::report;
 use crate::bench::rows::{self, Failed, Rows};
-use crate::cli::{Bench, Form, SpreadKind};
+use crate::cli::{Bench, OutputFormat, SpreadKind};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output;
-use crate::run::{Contact, Done, consent, read_failure};
+use crate::run::{Connection, Output, consent, read_error};
 use crate::signals;
 
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Puts the load on the cluster and shows how it did.
-pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Result<Done, Failure> {
-    let Contact { client, verbosity, .. } = contact;
+pub(super) async fn perform(
+    connection: &Connection,
+    bench: &Bench,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let Connection { client, verbosity, .. } = connection;
     let collections = bench.collection_names();
     for name in &collections {
-        if rows::is_foreign(client, name).await.map_err(read_failure)? {
+        if rows::is_foreign(client, name).await.map_err(read_error)? {
             let what = if bench.keep { "writing into" } else { "writing into and then dropping" };
             consent(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
         }
@@ -35,34 +39,34 @@ pub(super) async fn perform(contact: &Contact, bench: &Bench, form: Form) -> Res
     let ran = async {
         prepare(&mut target, bench, collections).await?;
         let ran = ask(&target, &bench.plan(), &mut output::progress(*verbosity)).await;
-        ran.map_err(|Failed(error)| read_failure(error))
+        ran.map_err(|Failed(error)| read_error(error))
     };
     let ran = ran.await;
     let note = if bench.keep { None } else { drop_all(&target).await };
     let ran = ran?;
     let Ran { tally, .. } = &ran;
     if let (0, Some(Failed(error))) = (tally.ok(), &tally.example) {
-        return Err(read_failure(error.clone()));
+        return Err(read_error(error.clone()));
     }
     let exit = if tally.failed() == 0 { Exit::Success } else { Exit::Unhealthy };
-    Ok(Done { note, exit, ..report::render(bench, &ran, form).into() })
+    Ok(Output { note, exit, ..report::render(bench, &ran, format).into() })
 }
 
 /// Makes the collections. `target` has those that were made, also after a failure.
-async fn prepare(target: &mut Rows, bench: &Bench, names: Vec<String>) -> Result<(), Failure> {
+async fn prepare(target: &mut Rows, bench: &Bench, names: Vec<String>) -> Result<(), CommandError> {
     for name in names {
         if signals::is_interrupted() {
-            return Err(Failure {
+            return Err(CommandError {
                 exit: Exit::Interrupted,
                 message: "interrupted before the load began".to_owned(),
                 hint: "the same command starts over".to_owned(),
             });
         }
-        rows::mark(&target.client, &name).await.map_err(read_failure)?;
+        rows::mark(&target.client, &name).await.map_err(read_error)?;
         target.collections.push(name.clone());
         if bench.spread == SpreadKind::OneRead {
             let written = rows::write_first(&target.client, &name, bench.value_bytes).await;
-            written.map_err(read_failure)?;
+            written.map_err(read_error)?;
         }
     }
     Ok(())

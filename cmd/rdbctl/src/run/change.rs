@@ -3,48 +3,52 @@
 use client::cluster::{Order, Overview};
 
 use crate::change::obstacles;
-use crate::cli::{Form, GroupVerb, NodeVerb, SettingsVerb, ShardVerb};
+use crate::cli::{GroupVerb, NodeVerb, OutputFormat, SettingsVerb, ShardVerb};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::overview;
-use crate::run::order::carry_out;
-use crate::run::{Contact, Done, read_failure};
+use crate::run::order::execute;
+use crate::run::{Connection, Output, read_error};
 
-pub(super) async fn node(contact: &Contact, verb: &NodeVerb, form: Form) -> Result<Done, Failure> {
+pub(super) async fn node(
+    connection: &Connection,
+    verb: &NodeVerb,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
     let (order, args) = match verb {
-        NodeVerb::List => return list(contact, |it| overview::nodes(it, form)).await,
+        NodeVerb::List => return list(connection, |it| overview::nodes(it, format)).await,
         NodeVerb::Drain { change, shrink: false } => (Order::Drain(change.name.clone()), change),
         NodeVerb::Drain { change, shrink: true } => (Order::Shrink(change.name.clone()), change),
         NodeVerb::Undrain(args) => (Order::Undrain(args.name.clone()), args),
         NodeVerb::Remove(args) => (Order::Remove(args.name.clone()), args),
     };
-    carry_out(contact, &order, &args.flags, form).await
+    execute(connection, &order, &args.flags, format).await
 }
 
 pub(super) async fn settings(
-    contact: &Contact,
+    connection: &Connection,
     verb: &SettingsVerb,
-    form: Form,
-) -> Result<Done, Failure> {
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
     let SettingsVerb::Set(args) = verb else {
-        let overview = contact.client.overview().await.map_err(read_failure)?;
-        return Ok(overview::settings(overview.settings, form).into());
+        let overview = connection.client.overview().await.map_err(read_error)?;
+        return Ok(overview::settings(overview.settings, format).into());
     };
-    let settings = args.settings().map_err(|message| Failure {
+    let settings = args.settings().map_err(|message| CommandError {
         exit: Exit::Usage,
         message,
         hint: "there are two settings: `rdbctl cluster set replicas=5 replace_after=10m`".into(),
     })?;
-    carry_out(contact, &Order::Set(settings), &args.flags, form).await
+    execute(connection, &Order::Set(settings), &args.flags, format).await
 }
 
 pub(super) async fn group(
-    contact: &Contact,
+    connection: &Connection,
     verb: &GroupVerb,
-    form: Form,
-) -> Result<Done, Failure> {
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
     let (order, flags) = match verb {
-        GroupVerb::List => return list(contact, |it| overview::groups(it, form)).await,
+        GroupVerb::List => return list(connection, |it| overview::groups(it, format)).await,
         GroupVerb::Add { replicas, flags } => (Order::AddGroup { replicas: *replicas }, flags),
         GroupVerb::Remove { change, last, confirm } => {
             let last = confirm.clone().filter(|_| *last);
@@ -52,23 +56,26 @@ pub(super) async fn group(
         }
         GroupVerb::Keep(change) => (Order::KeepGroup(change.group), &change.flags),
     };
-    carry_out(contact, &order, flags, form).await
+    execute(connection, &order, flags, format).await
 }
 
 pub(super) async fn shard(
-    contact: &Contact,
+    connection: &Connection,
     verb: &ShardVerb,
-    form: Form,
-) -> Result<Done, Failure> {
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
     let (order, flags) = match verb {
         ShardVerb::Move { shards, to, flags } => (Order::Pin { shards: *shards, to: *to }, flags),
         ShardVerb::Unpin { shards, flags } => (Order::Unpin(*shards), flags),
     };
-    carry_out(contact, &order, flags, form).await
+    execute(connection, &order, flags, format).await
 }
 
-async fn list(contact: &Contact, show: impl Fn(&Overview) -> String) -> Result<Done, Failure> {
-    let overview = contact.client.overview().await.map_err(read_failure)?;
+async fn list(
+    connection: &Connection,
+    show: impl Fn(&Overview) -> String,
+) -> Result<Output, CommandError> {
+    let overview = connection.client.overview().await.map_err(read_error)?;
     let note = Some(obstacles(&overview).join("\n")).filter(|note| !note.is_empty());
-    Ok(Done { note, ..show(&overview).into() })
+    Ok(Output { note, ..show(&overview).into() })
 }

@@ -7,25 +7,31 @@ use client::{Client, Error, Expected, Page, Row, Written};
 
 use crate::cli::data::{Append, Cas, Del, Increment};
 use crate::cli::{
-    Collections, Consistency, DataVerb, Find, Form, Fresh, Get, Once, Order, Part, Put, Scan,
+    Collections, Consistency, ConsistencyFlags, DataVerb, Find, Get, IdempotencyFlags,
+    OutputFormat, PageFlags, Put, Scan, SortOrder,
 };
 use crate::exit::Exit;
-use crate::failure::{Asked, Failure};
+use crate::failure::{CommandError, RequestKind};
 use crate::rows;
-use crate::run::{Contact, Done, deliver, read_failure};
+use crate::run::{Connection, Output, deliver, read_error};
 
 /// Does what a verb says.
-pub(super) async fn perform(contact: &Contact, verb: &DataVerb) -> Result<Done, Failure> {
-    let client = &contact.client;
-    let listed = contact.form_or(Form::Table);
-    let alone = contact.form_or(Form::Plain);
+pub(super) async fn perform(
+    connection: &Connection,
+    verb: &DataVerb,
+) -> Result<Output, CommandError> {
+    let client = &connection.client;
+    let listed = connection.format_or(OutputFormat::Table);
+    let alone = connection.format_or(OutputFormat::Plain);
     match verb {
-        DataVerb::Put(args) => Writer::new(client, &args.once).put(args, listed).await,
+        DataVerb::Put(args) => Writer::new(client, &args.idempotency).put(args, listed).await,
         DataVerb::Get(args) => get(client, args, alone).await,
-        DataVerb::Del(args) => Writer::new(client, &args.once).del(args, alone).await,
-        DataVerb::Append(args) => Writer::new(client, &args.once).append(args, listed).await,
-        DataVerb::Increment(args) => Writer::new(client, &args.once).increment(args, alone).await,
-        DataVerb::Cas(args) => Writer::new(client, &args.once).cas(args, listed).await,
+        DataVerb::Del(args) => Writer::new(client, &args.idempotency).del(args, alone).await,
+        DataVerb::Append(args) => Writer::new(client, &args.idempotency).append(args, listed).await,
+        DataVerb::Increment(args) => {
+            Writer::new(client, &args.idempotency).increment(args, alone).await
+        }
+        DataVerb::Cas(args) => Writer::new(client, &args.idempotency).cas(args, listed).await,
         DataVerb::Scan(args) => scan(client, args, listed).await,
         DataVerb::Find(args) => find(client, args, listed).await,
         DataVerb::Collections(args) => collections(client, args, listed).await,
@@ -40,48 +46,52 @@ struct Writer {
 }
 
 impl Writer {
-    fn new(client: &Client, once: &Once) -> Self {
+    fn new(client: &Client, idempotency: &IdempotencyFlags) -> Self {
         let made = || format!("{:032x}", rand::random::<u128>());
-        let key = once.idempotency_key.clone().unwrap_or_else(made);
+        let key = idempotency.idempotency_key.clone().unwrap_or_else(made);
         Self { client: client.with_idempotency_key(&key), key }
     }
 
-    fn judge<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
-        done.map_err(|error| Failure::of(&error, Asked::Write(&self.key)))
+    fn check<T>(&self, done: Result<T, Error>) -> Result<T, CommandError> {
+        done.map_err(|error| CommandError::from_client(&error, RequestKind::Write(&self.key)))
     }
 
-    async fn put(&self, args: &Put, form: Form) -> Result<Done, Failure> {
+    async fn put(&self, args: &Put, format: OutputFormat) -> Result<Output, CommandError> {
         let Put { collection, key, value, member, .. } = args;
         let done = match (key, value, member) {
             (Some(key), Some(value), _) => self.client.put(collection, key, value).await,
             (_, _, Some(member)) => self.client.put_value(collection, member).await,
             _ => return Err(neither()),
         };
-        Ok(rows::written(&self.judge(done)?, form).into())
+        Ok(rows::written(&self.check(done)?, format).into())
     }
 
-    async fn append(&self, args: &Append, form: Form) -> Result<Done, Failure> {
+    async fn append(&self, args: &Append, format: OutputFormat) -> Result<Output, CommandError> {
         let done = self.client.append(&args.collection, &args.key, &args.value).await;
-        Ok(rows::written(&self.judge(done)?, form).into())
+        Ok(rows::written(&self.check(done)?, format).into())
     }
 
-    async fn increment(&self, args: &Increment, form: Form) -> Result<Done, Failure> {
+    async fn increment(
+        &self,
+        args: &Increment,
+        format: OutputFormat,
+    ) -> Result<Output, CommandError> {
         let done = self.client.increment(&args.collection, &args.key, args.by).await;
-        let Written { key, value, version, .. } = self.judge(done)?;
-        Ok(rows::one(&Row { key, value, version: Some(version) }, form).into())
+        let Written { key, value, version, .. } = self.check(done)?;
+        Ok(rows::one(&Row { key, value, version: Some(version) }, format).into())
     }
 
-    async fn cas(&self, args: &Cas, form: Form) -> Result<Done, Failure> {
+    async fn cas(&self, args: &Cas, format: OutputFormat) -> Result<Output, CommandError> {
         let expected = match (&args.condition.expect, args.condition.if_version) {
             (Some(value), _) => Expected::Value(value),
             (None, Some(version)) => Expected::Version(version),
             (None, None) => Expected::Absent,
         };
         let done = self.client.cas(&args.collection, &args.key, &args.value, expected).await;
-        Ok(rows::written(&self.judge(done)?, form).into())
+        Ok(rows::written(&self.check(done)?, format).into())
     }
 
-    async fn del(&self, args: &Del, form: Form) -> Result<Done, Failure> {
+    async fn del(&self, args: &Del, format: OutputFormat) -> Result<Output, CommandError> {
         let Del { collection, key, member, if_version, .. } = args;
         let done = match (key, member, if_version) {
             (Some(key), _, Some(version)) => {
@@ -91,34 +101,34 @@ impl Writer {
             (None, Some(member), _) => self.client.delete_value(collection, member).await,
             (None, None, _) => return Err(neither()),
         };
-        let row = self.judge(done)?.ok_or_else(Failure::not_found)?;
+        let row = self.check(done)?.ok_or_else(CommandError::not_found)?;
         let note = row.value.is_none().then(|| "note: removed; its value is not shown".to_owned());
-        Ok(Done { note, ..Done::raw_if_plain(rows::one(&row, form), form) })
+        Ok(Output { note, ..Output::raw_if_plain(rows::one(&row, format), format) })
     }
 }
 
-async fn get(client: &Client, args: &Get, form: Form) -> Result<Done, Failure> {
+async fn get(client: &Client, args: &Get, format: OutputFormat) -> Result<Output, CommandError> {
     let client = fresh(client, args.fresh);
     let found = match (&args.key, &args.member) {
         (Some(key), _) => client.get(&args.collection, key).await,
         (None, Some(member)) => client.get_value(&args.collection, member).await,
         (None, None) => return Err(neither()),
     };
-    let row = found.map_err(read_failure)?.ok_or_else(Failure::not_found)?;
+    let row = found.map_err(read_error)?.ok_or_else(CommandError::not_found)?;
     let Some(value) = &row.value else {
-        return Err(Failure {
+        return Err(CommandError {
             exit: Exit::Failure,
             message: "the row has a value that is no text".to_owned(),
             hint: "read it by the interface that wrote it".to_owned(),
         });
     };
-    let is_bare = args.no_newline && form == Form::Plain;
-    Ok(Done::raw_if_plain(if is_bare { value.clone() } else { rows::one(&row, form) }, form))
+    let is_bare = args.no_newline && format == OutputFormat::Plain;
+    Ok(Output::raw_if_plain(if is_bare { value.clone() } else { rows::one(&row, format) }, format))
 }
 
-async fn scan(client: &Client, args: &Scan, form: Form) -> Result<Done, Failure> {
+async fn scan(client: &Client, args: &Scan, format: OutputFormat) -> Result<Output, CommandError> {
     let client = fresh(client, args.fresh);
-    list(&args.part, form, async |limit, cursor| {
+    list(&args.part, format, async |limit, cursor| {
         let range = client::Range {
             start: &args.start,
             end: args.end.as_deref(),
@@ -127,16 +137,16 @@ async fn scan(client: &Client, args: &Scan, form: Form) -> Result<Done, Failure>
             cursor,
         };
         match args.by {
-            Order::Key => client.range_by_key(&args.collection, range).await,
-            Order::Value => client.range(&args.collection, range).await,
+            SortOrder::Key => client.range_by_key(&args.collection, range).await,
+            SortOrder::Value => client.range(&args.collection, range).await,
         }
     })
     .await
 }
 
-async fn find(client: &Client, args: &Find, form: Form) -> Result<Done, Failure> {
+async fn find(client: &Client, args: &Find, format: OutputFormat) -> Result<Output, CommandError> {
     let client = fresh(client, args.fresh);
-    list(&args.part, form, async |limit, cursor| {
+    list(&args.part, format, async |limit, cursor| {
         client.find(&args.collection, &args.value, Some(limit), cursor).await
     })
     .await
@@ -145,26 +155,26 @@ async fn find(client: &Client, args: &Find, form: Form) -> Result<Done, Failure>
 /// Reads pages until there are as many rows as were asked for, or no more.
 /// Forms without a whole to complete are printed page by page.
 async fn list(
-    part: &Part,
-    form: Form,
+    part: &PageFlags,
+    format: OutputFormat,
     page: impl AsyncFn(usize, Option<&str>) -> Result<Page, Error>,
-) -> Result<Done, Failure> {
+) -> Result<Output, CommandError> {
     let mut kept = Vec::new();
     let mut count = 0;
     let mut cursor = part.cursor.clone();
     loop {
         let wanted = part.limit.saturating_sub(count).min(RANGE_ROWS_MAX);
         let Page { rows, cursor: next } =
-            page(wanted, cursor.as_deref()).await.map_err(read_failure)?;
+            page(wanted, cursor.as_deref()).await.map_err(read_error)?;
         cursor = next;
         count += rows.len();
         // A page without rows ends the loop even if a cursor says that there is more.
         let ends = rows.is_empty() || cursor.is_none() || count >= part.limit;
-        match form {
-            Form::Table | Form::Json => kept.extend(rows),
-            Form::Plain | Form::Ndjson => {
-                if deliver(&rows::many(&rows, None, form))? == ControlFlow::Break(()) {
-                    return Ok(Done::default());
+        match format {
+            OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
+            OutputFormat::Plain | OutputFormat::Ndjson => {
+                if deliver(&rows::many(&rows, None, format))? == ControlFlow::Break(()) {
+                    return Ok(Output::default());
                 }
             }
         }
@@ -174,33 +184,37 @@ async fn list(
     }
     let more = |cursor| format!("note: there may be more: the same with --cursor={cursor}");
     let note = cursor.as_ref().map(more);
-    let text = match form {
-        Form::Table | Form::Json => rows::many(&kept, cursor.as_deref(), form),
-        Form::Plain | Form::Ndjson => String::new(),
+    let text = match format {
+        OutputFormat::Table | OutputFormat::Json => rows::many(&kept, cursor.as_deref(), format),
+        OutputFormat::Plain | OutputFormat::Ndjson => String::new(),
     };
-    Ok(Done { text, note, ..Done::default() })
+    Ok(Output { text, note, ..Output::default() })
 }
 
-async fn collections(client: &Client, verb: &Collections, form: Form) -> Result<Done, Failure> {
+async fn collections(
+    client: &Client,
+    verb: &Collections,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
     Ok(match verb {
         Collections::List => {
-            let names = client.list_collections().await.map_err(read_failure)?;
-            rows::collections(&names, form).into()
+            let names = client.list_collections().await.map_err(read_error)?;
+            rows::collections(&names, format).into()
         }
-        Collections::Create { name, once } => {
-            let writer = Writer::new(client, once);
-            writer.judge(writer.client.create_collection(name).await)?;
-            rows::collection(name, "there", form).into()
+        Collections::Create { name, idempotency } => {
+            let writer = Writer::new(client, idempotency);
+            writer.check(writer.client.create_collection(name).await)?;
+            rows::collection(name, "there", format).into()
         }
-        Collections::Drop { name, once, .. } => {
-            let writer = Writer::new(client, once);
-            writer.judge(writer.client.drop_collection(name).await)?;
-            rows::collection(name, "dropped", form).into()
+        Collections::Drop { name, idempotency, .. } => {
+            let writer = Writer::new(client, idempotency);
+            writer.check(writer.client.drop_collection(name).await)?;
+            rows::collection(name, "dropped", format).into()
         }
     })
 }
 
-fn fresh(client: &Client, fresh: Fresh) -> Client {
+fn fresh(client: &Client, fresh: ConsistencyFlags) -> Client {
     match fresh.consistency {
         Consistency::Linearizable => client.clone(),
         Consistency::Stale => client.stale(),
@@ -208,8 +222,8 @@ fn fresh(client: &Client, fresh: Fresh) -> Client {
 }
 
 /// The command line grammar asks for one of them; this says so a second time.
-fn neither() -> Failure {
-    Failure {
+fn neither() -> CommandError {
+    CommandError {
         exit: Exit::Usage,
         message: "neither a key nor a value".to_owned(),
         hint: "give a key, or --value".to_owned(),

@@ -14,14 +14,14 @@ use client::{Client, Error};
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::cli::Form;
+use crate::cli::OutputFormat;
 use crate::cli::bulk::Export;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output;
 use crate::records::{Format, Record};
 use crate::run::backup::failed;
-use crate::run::{Contact, Done, read_failure};
+use crate::run::{Connection, Output, read_error};
 use crate::signals::interrupt;
 
 /// One run of the command.
@@ -39,15 +39,15 @@ struct Job<'j> {
     incomplete: Vec<String>,
 }
 
-pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failure> {
+pub(super) async fn run(connection: &Connection, args: &Export) -> Result<Output, CommandError> {
     let ending = args.file.as_deref().and_then(Path::extension);
     let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
     let mut job = Job {
         args,
-        client: contact.client.wait_when_throttled(),
+        client: connection.client.wait_when_throttled(),
         format: args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl }),
         to: None,
-        progress: output::progress(contact.verbosity),
+        progress: output::progress(connection.verbosity),
         rows: 0,
         forbidden: Vec::new(),
         incomplete: Vec::new(),
@@ -56,7 +56,7 @@ pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failur
         biased;
         () = interrupt() => {
             let failure = failed("interrupted", "the export is incomplete");
-            Err(resumable(Failure { exit: Exit::Interrupted, ..failure }, args))
+            Err(resumable(CommandError { exit: Exit::Interrupted, ..failure }, args))
         }
         flow = job.run() => flow,
     };
@@ -67,7 +67,7 @@ pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failur
         output::note(format!("warning: left out collection {name:?}: the role may not read it"));
     }
     if flow?.is_break() {
-        return Ok(Done::default());
+        return Ok(Output::default());
     }
     if !incomplete.is_empty() {
         let message = format!(
@@ -76,17 +76,17 @@ pub(super) async fn run(contact: &Contact, args: &Export) -> Result<Done, Failur
         );
         return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
     }
-    Ok(match (&args.file, contact.form) {
-        (Some(_), Some(Form::Json | Form::Ndjson)) => {
+    Ok(match (&args.file, connection.format) {
+        (Some(_), Some(OutputFormat::Json | OutputFormat::Ndjson)) => {
             format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
         }
-        _ => Done { note: Some(format!("exported {rows} rows")), ..Done::default() },
+        _ => Output { note: Some(format!("exported {rows} rows")), ..Output::default() },
     })
 }
 
 impl Job<'_> {
     /// Returns `Break` if the output's reader has gone.
-    async fn run(&mut self) -> Result<ControlFlow<()>, Failure> {
+    async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
         let names = names(&self.client, &self.args.collections).await?;
         let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
         let opened = detached(move || open(path, format, resume)).await;
@@ -111,7 +111,7 @@ impl Job<'_> {
         &mut self,
         name: &str,
         after: Option<&[u8]>,
-    ) -> Result<ControlFlow<()>, Failure> {
+    ) -> Result<ControlFlow<()>, CommandError> {
         let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
         let mut next = Some(None::<String>);
         while let Some(cursor) = next {
@@ -147,7 +147,7 @@ impl Job<'_> {
         name: &str,
         is_first_page: bool,
         error: Error,
-    ) -> Result<ControlFlow<()>, Failure> {
+    ) -> Result<ControlFlow<()>, CommandError> {
         let may_skip = self.args.collections.is_empty() && is_first_page;
         match &error {
             Error::Rejected { code, .. } if code == "forbidden" && may_skip => {
@@ -156,12 +156,12 @@ impl Job<'_> {
             Error::Rejected { code, .. } if code == "not_text" => {
                 self.incomplete.push(name.to_owned())
             }
-            _ => return Err(resumable(read_failure(error), self.args)),
+            _ => return Err(resumable(read_error(error), self.args)),
         }
         Ok(ControlFlow::Continue(()))
     }
 
-    fn write_failure(&self, error: &io::Error) -> Result<ControlFlow<()>, Failure> {
+    fn write_failure(&self, error: &io::Error) -> Result<ControlFlow<()>, CommandError> {
         if error.kind() == ErrorKind::BrokenPipe {
             return Ok(ControlFlow::Break(()));
         }
@@ -179,10 +179,10 @@ pub(super) async fn detached<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 }
 
 /// The collections that were asked for, or all.
-async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, Failure> {
-    let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_failure)?);
+async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, CommandError> {
+    let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_error)?);
     if let Some(name) = asked.iter().find(|name| !all.contains(*name)) {
-        return Err(Failure {
+        return Err(CommandError {
             exit: Exit::NotFound,
             message: format!("there is no collection {name:?}"),
             hint: "`rdbctl collections list` shows them; --file names the file".to_owned(),
@@ -213,7 +213,7 @@ fn open(
     Ok((to, last))
 }
 
-fn resumable(failure: Failure, args: &Export) -> Failure {
+fn resumable(failure: CommandError, args: &Export) -> CommandError {
     let more = if args.file.is_some() { "; the same command with --resume continues" } else { "" };
-    Failure { hint: format!("{}{more}", failure.hint), ..failure }
+    CommandError { hint: format!("{}{more}", failure.hint), ..failure }
 }

@@ -11,20 +11,20 @@ use cli::progress::Progress;
 use serde_json::json;
 
 use crate::cli::bulk::Import;
-use crate::cli::{Form, Target};
+use crate::cli::{GlobalFlags, OutputFormat};
 use crate::connect::{self, connect, usage};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output;
 use crate::records::InputFormat;
-use crate::run::{Done, read_failure};
+use crate::run::{Output, read_error};
 use crate::signals::interrupt;
 use source::{Source, Summary};
 use writer::Writer;
 
 /// One run of the command.
 struct Job<'j> {
-    target: &'j Target,
+    global: &'j GlobalFlags,
     args: &'j Import,
     progress: Progress,
     /// The number of leading rows that are stored or skipped.
@@ -33,12 +33,12 @@ struct Job<'j> {
     has_sent_more: bool,
 }
 
-pub(super) async fn run(target: &Target, args: &Import) -> Result<Done, Failure> {
-    let progress = output::progress(target.verbosity());
-    let mut job = Job { target, args, progress, stored: args.skip, has_sent_more: false };
+pub(super) async fn run(global: &GlobalFlags, args: &Import) -> Result<Output, CommandError> {
+    let progress = output::progress(global.verbosity());
+    let mut job = Job { global, args, progress, stored: args.skip, has_sent_more: false };
     let result = tokio::select! {
         biased;
-        () = interrupt() => Err(Failure { exit: Exit::Unknown, ..usage("interrupted".into(), "") }),
+        () = interrupt() => Err(CommandError { exit: Exit::Unknown, ..usage("interrupted".into(), "") }),
         result = job.run() => result,
     };
     let Summary { name, rows, format, notes } = result.map_err(|failure| job.explain(failure))?;
@@ -46,8 +46,8 @@ pub(super) async fn run(target: &Target, args: &Import) -> Result<Done, Failure>
         job.progress.note(&format!("read {name} as {}", format.description()));
     }
     notes.iter().for_each(|note| job.progress.note(&format!("note: {note}")));
-    Ok(Done::from(match target.output {
-        Some(Form::Json | Form::Ndjson) => {
+    Ok(Output::from(match global.output {
+        Some(OutputFormat::Json | OutputFormat::Ndjson) => {
             let format = format.map(InputFormat::name);
             format!("{}\n", json!({"rows": rows, "dry_run": args.dry_run, "format": format}))
         }
@@ -57,10 +57,10 @@ pub(super) async fn run(target: &Target, args: &Import) -> Result<Done, Failure>
 }
 
 impl Job<'_> {
-    async fn run(&mut self) -> Result<Summary, Failure> {
+    async fn run(&mut self) -> Result<Summary, CommandError> {
         let source = Source::open(self.args).await?;
         // An invalid file is reported, and a dry run works, even if there is no cluster.
-        let client = connect(self.target).map(|client| client.wait_when_throttled());
+        let client = connect(self.global).map(|client| client.wait_when_throttled());
         let known = match &client {
             Ok(client) => client.try_limits().await,
             Err(_) => None,
@@ -80,7 +80,7 @@ impl Job<'_> {
         }
         let limit = match known {
             Some(limits) => limits.value_bytes_max,
-            None => client?.limits().await.map_err(read_failure)?.value_bytes_max,
+            None => client?.limits().await.map_err(read_error)?.value_bytes_max,
         };
         if source.is_file() && limit < assumed {
             self.validate(&source, limit).await?;
@@ -88,7 +88,7 @@ impl Job<'_> {
         self.store(&source, limit, total).await
     }
 
-    async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, Failure> {
+    async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, CommandError> {
         let (mut scan, mut rows) = (source.scan(limit), 0);
         while let Some(batch) = scan.next().await {
             rows += batch.len();
@@ -103,8 +103,8 @@ impl Job<'_> {
         source: &Source,
         limit: usize,
         total: Option<u64>,
-    ) -> Result<Summary, Failure> {
-        let mut writer = Writer::new(&connect::stream(self.target)?);
+    ) -> Result<Summary, CommandError> {
+        let mut writer = Writer::new(&connect::stream(self.global)?);
         let of = total.map(|total| format!(" of {total}")).unwrap_or_default();
         let mut scan = source.scan(limit);
         while let Some(batch) = scan.next().await {
@@ -122,7 +122,7 @@ impl Job<'_> {
     }
 
     /// Adds what is stored, and how to continue.
-    fn explain(&self, failure: Failure) -> Failure {
+    fn explain(&self, failure: CommandError) -> CommandError {
         let stored = self.stored;
         let next = if failure.hint.is_empty() { "" } else { "fix the cause and " };
         let next = format!("{next}go on with --skip {stored}");
@@ -137,6 +137,6 @@ impl Job<'_> {
             "" => state,
             hint => format!("{hint}\nhint: {state}"),
         };
-        Failure { hint, ..failure }
+        CommandError { hint, ..failure }
     }
 }

@@ -10,77 +10,87 @@ use client::status::Seen;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::change::{self, obstacles, render, steps_left};
-use crate::cli::{ChangeFlags, Form};
+use crate::cli::{ChangeFlags, OutputFormat};
 use crate::dev;
 use crate::exit::Exit;
-use crate::failure::{Asked, Failure, again_hint, silence};
+use crate::failure::{CommandError, RequestKind, error_reason, retry_hint};
 use crate::output;
-use crate::run::cluster::WAIT_PAUSE;
-use crate::run::{Contact, Done, deliver};
-use crate::sheet::visible;
+use crate::run::cluster::POLL_INTERVAL;
+use crate::run::{Connection, Output, deliver};
+use crate::sheet::escape_field;
 use crate::signals::interrupt;
 
 /// How long a wait goes on while no endpoint answers: enough for a node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// How long `rdb dev` may take to notice a removal.
-const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
+const UNLIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long an interrupted `group add` still listens for the number of its group.
-const NUMBER_PATIENCE: Duration = Duration::from_secs(2);
+const NEW_GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn carry_out(
-    contact: &Contact,
+pub(super) async fn execute(
+    connection: &Connection,
     order: &Order,
     flags: &ChangeFlags,
-    form: Form,
-) -> Result<Done, Failure> {
-    let asked =
-        if matches!(order, Order::AddGroup { .. }) { Asked::NewGroup } else { Asked::Order };
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let kind = if matches!(order, Order::AddGroup { .. }) {
+        RequestKind::NewGroup
+    } else {
+        RequestKind::Admin
+    };
     let waits = !flags.dry_run && !flags.no_wait;
     let mut interrupt = pin!(interrupt());
     let mut give = pin!(async {
-        let is_own_removal = waits && removes_only_contact(contact, order).await;
-        let taken = contact.client.order(order, flags.dry_run).await;
-        taken.map(|plan| (plan, is_own_removal)).map_err(|error| Failure::of(&error, asked))
+        let is_own_removal = waits && removes_only_endpoint(connection, order).await;
+        let taken = connection.client.order(order, flags.dry_run).await;
+        taken
+            .map(|plan| (plan, is_own_removal))
+            .map_err(|error| CommandError::from_client(&error, kind))
     });
     let (plan, is_own_removal) = tokio::select! {
         biased;
         () = &mut interrupt, if !flags.dry_run => {
-            let patience = if asked == Asked::NewGroup { NUMBER_PATIENCE } else { Duration::ZERO };
+            let max_wait = if kind == RequestKind::NewGroup { NEW_GROUP_TIMEOUT } else { Duration::ZERO };
             let failure = unfinished("interrupted");
-            return Err(match timeout(patience, give).await {
-                Ok(given) => broken_off(failure, order, &given?.0, form),
-                Err(_) => Failure { hint: again_hint(asked), ..failure },
+            return Err(match timeout(max_wait, give).await {
+                Ok(given) => with_new_group(failure, order, &given?.0, format),
+                Err(_) => CommandError { hint: retry_hint(kind), ..failure },
             });
         }
         given = &mut give => given?,
     };
-    if let (Asked::NewGroup, Some(gid), false) = (asked, plan.group, flags.dry_run) {
-        output::progress(contact.verbosity).note(&format!("made group {gid}"));
+    if let (RequestKind::NewGroup, Some(gid), false) = (kind, plan.group, flags.dry_run) {
+        output::progress(connection.verbosity).note(&format!("made group {gid}"));
     }
     let done = async {
         if !waits || *order == Order::BalanceLeaders && plan.handovers.is_empty() {
-            return Ok(at_once(contact, order, &plan, form).await);
+            return Ok(at_once(connection, order, &plan, format).await);
         }
-        let patience = flags.patience.unwrap_or(Duration::MAX);
-        let followed = timeout(patience, follow(contact, order, &plan, is_own_removal)).await;
-        let note = followed.map_err(|_| unfinished(&format!("not done after {patience:?}")))??;
-        until_unlisted(contact, order).await;
-        Ok(Done { note, ..render(order, &plan, true, form).into() })
+        let max_wait = flags.max_wait.unwrap_or(Duration::MAX);
+        let followed = timeout(max_wait, follow(connection, order, &plan, is_own_removal)).await;
+        let note = followed.map_err(|_| unfinished(&format!("not done after {max_wait:?}")))??;
+        until_unlisted(connection, order).await;
+        Ok(Output { note, ..render(order, &plan, true, format).into() })
     };
     let done = tokio::select! {
         biased;
         () = interrupt, if !flags.dry_run => Err(unfinished("interrupted")),
         done = done => done,
     };
-    done.map_err(|failure| broken_off(failure, order, &plan, form))
+    done.map_err(|failure| with_new_group(failure, order, &plan, format))
 }
 
 /// The answer without waiting for any work.
-async fn at_once(contact: &Contact, order: &Order, plan: &Plan, form: Form) -> Done {
+async fn at_once(
+    connection: &Connection,
+    order: &Order,
+    plan: &Plan,
+    format: OutputFormat,
+) -> Output {
     let (mut done, mut note) = (change::moves_nothing(order, plan), None);
-    let overview = async { contact.client.overview().await.ok() };
+    let overview = async { connection.client.overview().await.ok() };
     match order {
         Order::AddGroup { .. } => done = false,
         Order::RemoveGroup { .. } if !plan.dry_run => {
@@ -91,41 +101,41 @@ async fn at_once(contact: &Contact, order: &Order, plan: &Plan, form: Form) -> D
         }
         _ => {}
     }
-    Done { note, ..render(order, plan, done && !plan.dry_run, form).into() }
+    Output { note, ..render(order, plan, done && !plan.dry_run, format).into() }
 }
 
 /// Or the next command would take a removed node from dev.json, and miss its answer.
-async fn until_unlisted(contact: &Contact, order: &Order) {
-    let (Order::Remove(name), true) = (order, contact.is_dev) else { return };
-    let until = Instant::now() + UNLISTED_WITHIN;
+async fn until_unlisted(connection: &Connection, order: &Order) {
+    let (Order::Remove(name), true) = (order, connection.is_dev) else { return };
+    let until = Instant::now() + UNLIST_TIMEOUT;
     while dev::lists(name) && Instant::now() < until {
-        sleep(WAIT_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Whether the order removes the only node that answers, which exits when it is removed.
-async fn removes_only_contact(contact: &Contact, order: &Order) -> bool {
+async fn removes_only_endpoint(connection: &Connection, order: &Order) -> bool {
     let Order::Remove(name) = order else { return false };
-    let seen = contact.client.statuses().await;
+    let seen = connection.client.statuses().await;
     let names = seen.iter().filter_map(|seen| Some(&seen.status.as_ref().ok()?.node));
     names.collect::<BTreeSet<_>>() == BTreeSet::from([name])
 }
 
 /// Shows progress until the order is carried out. Returns a note for the user, if there is one.
 async fn follow(
-    contact: &Contact,
+    connection: &Connection,
     order: &Order,
     plan: &Plan,
     is_own_removal: bool,
-) -> Result<Option<String>, Failure> {
-    let mut progress = output::progress(contact.verbosity);
-    progress.update(&visible(&steps_left(&plan.steps).unwrap_or_default()));
+) -> Result<Option<String>, CommandError> {
+    let mut progress = output::progress(connection.verbosity);
+    progress.update(&escape_field(&steps_left(&plan.steps).unwrap_or_default()));
     let mut warned = BTreeSet::new();
     let mut heard = Instant::now();
     loop {
         let overview = tokio::select! {
-            overview = contact.client.overview() => overview,
-            () = exited(contact), if is_own_removal => {
+            overview = connection.client.overview() => overview,
+            () = exited(connection), if is_own_removal => {
                 let note = "note: the node accepted its own removal and has exited; \
                             `rdbctl node list` at another node confirms it";
                 return Ok(Some(note.to_owned()));
@@ -143,55 +153,58 @@ async fn follow(
                         progress.note(&warning);
                     }
                 }
-                if overview.has_done(order, plan) && map_agrees(contact, &overview, order).await? {
+                if overview.has_done(order, plan)
+                    && map_agrees(connection, &overview, order).await?
+                {
                     return Ok(None);
                 }
                 let left = change::left(&overview, order);
-                progress.update(&visible(left.as_deref().unwrap_or("waiting for the cluster")));
+                progress
+                    .update(&escape_field(left.as_deref().unwrap_or("waiting for the cluster")));
             }
             Err(error) => {
-                let what = visible(&format!("no endpoint answers: {}", silence(&error)));
+                let what = escape_field(&format!("no endpoint answers: {}", error_reason(&error)));
                 if heard.elapsed() > SILENCE_MAX {
                     return Err(unfinished(&what));
                 }
                 progress.update(&what);
             }
         }
-        sleep(WAIT_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Shards at rest may have been pinned anew meanwhile, which only the map tells.
 async fn map_agrees(
-    contact: &Contact,
+    connection: &Connection,
     overview: &Overview,
     order: &Order,
-) -> Result<bool, Failure> {
+) -> Result<bool, CommandError> {
     let (shards, to) = match *order {
         Order::Pin { shards, to } => (shards, Some(to)),
         Order::Unpin(shards) => (shards, None),
         _ => return Ok(true),
     };
-    match contact.client.map(Some(overview.config)).await {
+    match connection.client.map(Some(overview.config)).await {
         Ok(map) => change::have_arrived(&map, shards, to),
         Err(Error::NotApplied { .. }) => Ok(false),
-        Err(error) => Err(unfinished(&visible(&format!("cannot read the map: {error}")))),
+        Err(error) => Err(unfinished(&escape_field(&format!("cannot read the map: {error}")))),
     }
 }
 
 /// Returns when no endpoint takes a connection.
-async fn exited(contact: &Contact) {
+async fn exited(connection: &Connection) {
     let is_closed = |seen: &Seen| match &seen.status {
         Err(Error::NotApplied { code, .. }) => code == "unreachable",
         _ => false,
     };
-    while !contact.client.statuses().await.iter().all(is_closed) {
-        sleep(WAIT_PAUSE).await;
+    while !connection.client.statuses().await.iter().all(is_closed) {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn unfinished(why: &str) -> Failure {
-    Failure {
+fn unfinished(why: &str) -> CommandError {
+    CommandError {
         exit: Exit::Unknown,
         message: format!("{why}; the cluster goes on with what it has accepted"),
         hint: "the same command waits again; `rdbctl status` shows what is left".to_owned(),
@@ -199,15 +212,20 @@ fn unfinished(why: &str) -> Failure {
 }
 
 /// Adds the number of a new group to an unfinished wait, and prints it for programs.
-fn broken_off(failure: Failure, order: &Order, plan: &Plan, form: Form) -> Failure {
+fn with_new_group(
+    failure: CommandError,
+    order: &Order,
+    plan: &Plan,
+    format: OutputFormat,
+) -> CommandError {
     let (Order::AddGroup { .. }, Some(gid), Exit::Unknown) = (order, plan.group, failure.exit)
     else {
         return failure;
     };
-    if matches!(form, Form::Json | Form::Ndjson) {
-        let _also_in_the_message = deliver(&render(order, plan, false, form));
+    if matches!(format, OutputFormat::Json | OutputFormat::Ndjson) {
+        let _also_in_the_message = deliver(&render(order, plan, false, format));
     }
-    Failure {
+    CommandError {
         message: format!("{}: it has made group {gid}", failure.message),
         hint: "`rdbctl wait` waits for its shards; the same command adds one more group".to_owned(),
         ..failure

@@ -3,10 +3,10 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::Form;
-use crate::sheet::{Sheet, or_dash};
+use crate::cli::OutputFormat;
+use crate::sheet::{Table, or_dash};
 use crate::status::report::{Node, Report};
-use crate::status::screen::{free_size, group_sheet, log_size, reachable, ready};
+use crate::status::screen::{free_size, group_table, log_size, reachable, ready};
 
 /// A node, with what its replicas do.
 #[derive(Serialize)]
@@ -32,31 +32,31 @@ impl<'r> Member<'r> {
 
 /// The nodes, by name.
 #[must_use]
-pub fn nodes(report: &Report, form: Form) -> String {
+pub fn nodes(report: &Report, format: OutputFormat) -> String {
     let members: Vec<_> = report.nodes.iter().map(|node| Member::of(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
-    let mut sheet = Sheet::new(state.into_iter().chain(["LOG", "FREE", "WHY NOT"]));
+    let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "WHY NOT"]));
     for Member { node, leads, lag } in &members {
         let leads: Vec<_> = leads.iter().map(ToString::to_string).collect();
-        sheet.add([
+        table.add([
             node.name.clone(),
             or_dash((node.node_id > 0).then_some(node.node_id)),
             ready(node).to_owned(),
             reachable(node).to_owned(),
             or_dash((!leads.is_empty()).then(|| leads.join(","))),
             lag.map_or("?".to_owned(), |lag| lag.to_string()),
-            log_size(node, form),
-            free_size(node, form),
+            log_size(node, format),
+            free_size(node, format),
             node.reason.clone().unwrap_or_default(),
         ]);
     }
-    sheet.render(form, || members.iter().map(object).collect())
+    table.render(format, || members.iter().map(object).collect())
 }
 
 /// The groups, by id.
 #[must_use]
-pub fn groups(report: &Report, form: Form) -> String {
-    group_sheet(report, form).render(form, || report.groups.iter().map(object).collect())
+pub fn groups(report: &Report, format: OutputFormat) -> String {
+    group_table(report, format).render(format, || report.groups.iter().map(object).collect())
 }
 
 fn object(it: &impl Serialize) -> Value {

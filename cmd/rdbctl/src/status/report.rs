@@ -16,7 +16,7 @@ use client::status::{
 };
 use serde::Serialize;
 
-use crate::failure::silence;
+use crate::failure::error_reason;
 use crate::sharding;
 
 /// The cluster, as the endpoints together know it.
@@ -259,7 +259,9 @@ fn endpoint(seen: &Seen, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
             silence: None,
             removed: is_gone(status),
         },
-        Err(error) => Endpoint { address, silence: Some(silence(error)), ..Endpoint::default() },
+        Err(error) => {
+            Endpoint { address, silence: Some(error_reason(error)), ..Endpoint::default() }
+        }
     }
 }
 

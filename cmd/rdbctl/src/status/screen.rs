@@ -8,8 +8,8 @@ use client::status::PeerLatency;
 use serde::Serialize;
 
 use crate::change::steps_left;
-use crate::cli::Form;
-use crate::sheet::{Sheet, or_dash, plain_line, visible};
+use crate::cli::OutputFormat;
+use crate::sheet::{Table, escape_field, or_dash, plain_line};
 use crate::size::shown;
 use crate::status::problem::{Problem, of_warning};
 use crate::status::report::{Group, Node, Report};
@@ -27,14 +27,14 @@ struct Everything<'a> {
 
 /// Shows the cluster.
 #[must_use]
-pub fn render(report: &Report, problems: &[Problem], form: Form) -> String {
-    match form {
-        Form::Table => screen(report, problems),
-        Form::Plain => plain(report, problems),
-        Form::Json | Form::Ndjson => {
+pub fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
+    match format {
+        OutputFormat::Table => screen(report, problems),
+        OutputFormat::Plain => plain(report, problems),
+        OutputFormat::Json | OutputFormat::Ndjson => {
             let everything = Everything { report, spare: report.spare(), problems };
-            let json = match form {
-                Form::Ndjson => serde_json::to_string(&everything),
+            let json = match format {
+                OutputFormat::Ndjson => serde_json::to_string(&everything),
                 _ => serde_json::to_string_pretty(&everything),
             };
             json.expect("texts and numbers make JSON") + "\n"
@@ -48,28 +48,28 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
     let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
     for (steps, what) in [(moving, "are moving"), (blocked, "cannot move without a majority")] {
         if let Some(left) = steps_left(&steps) {
-            text += &format!("replicas {what}; {}\n", visible(&left));
+            text += &format!("replicas {what}; {}\n", escape_field(&left));
         }
     }
     if let Some(left) = report.resharding() {
         let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };
-        text += &format!("{moving}{}\n", visible(&left));
+        text += &format!("{moving}{}\n", escape_field(&left));
     }
     if !report.nodes.is_empty() {
-        text += &format!("\n{}", node_sheet(report).table());
+        text += &format!("\n{}", node_table(report).aligned());
     }
     if !report.groups.is_empty() {
-        text += &format!("\n{}", group_sheet(report, Form::Table).table());
+        text += &format!("\n{}", group_table(report, OutputFormat::Table).aligned());
     }
     if report.nodes.iter().any(|node| !node.peers.is_empty()) {
-        text += &format!("\nround trip / clock offset, in ms:\n{}", peer_sheet(report).table());
+        text += &format!("\nround trip / clock offset, in ms:\n{}", peer_table(report).aligned());
     }
     for problem in problems {
-        let (what, hint) = (visible(&problem.what), visible(&problem.hint));
+        let (what, hint) = (escape_field(&problem.what), escape_field(&problem.hint));
         text += &format!("\nproblem: {what}\n   hint: {hint}\n");
     }
     for (_, warning) in mere_warnings(report) {
-        text += &format!("\nwarning: {}\n", visible(warning));
+        text += &format!("\nwarning: {}\n", escape_field(warning));
     }
     text
 }
@@ -84,7 +84,7 @@ fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
 fn cluster_line(report: &Report) -> String {
     let id = match report.cluster_id.as_str() {
         "" => "(none)".to_owned(),
-        id => visible(id),
+        id => escape_field(id),
     };
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
     let (nodes, groups) = (report.nodes.len(), report.groups.len());
@@ -107,41 +107,41 @@ fn health_line(report: &Report, problems: &[Problem]) -> String {
     format!("{health}; {spare}")
 }
 
-fn node_sheet(report: &Report) -> Sheet {
+fn node_table(report: &Report) -> Table {
     let lagging = || report.groups.iter().take(LAG_COLUMNS_MAX);
     let columns = ["NODE", "ID", "READY", "REACHABLE", "LOG", "FREE"].map(str::to_owned);
     let lags = lagging().map(|group| format!("LAG {}", group.gid));
     let has_states = report.nodes.iter().any(|node| node.state.is_some());
     let state = has_states.then(|| "STATE".to_owned());
-    let mut sheet = Sheet::new(columns.into_iter().chain(lags).chain(state));
+    let mut table = Table::new(columns.into_iter().chain(lags).chain(state));
     for node in &report.nodes {
         let cells = [
             node.name.clone(),
             or_dash((node.node_id > 0).then_some(node.node_id)),
             ready(node).to_owned(),
             reachable(node).to_owned(),
-            log_size(node, Form::Table),
-            free_size(node, Form::Table),
+            log_size(node, OutputFormat::Table),
+            free_size(node, OutputFormat::Table),
         ];
         let role = if node.controller { ", controller" } else { "" };
         let state = has_states.then(|| or_dash(node.state) + role);
-        sheet.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
+        table.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
     }
-    sheet
+    table
 }
 
 /// A row for each node that was asked. The columns go by node id, to fit the screen.
-fn peer_sheet(report: &Report) -> Sheet {
+fn peer_table(report: &Report) -> Table {
     let columns = report.nodes.iter().map(|node| format!("TO {}", node.node_id));
-    let mut sheet = Sheet::new(["FROM".to_owned()].into_iter().chain(columns));
+    let mut table = Table::new(["FROM".to_owned()].into_iter().chain(columns));
     for from in report.nodes.iter().filter(|node| !node.peers.is_empty()) {
         let cells = report.nodes.iter().map(|to| {
             let latency = from.peers.get(&to.name);
             or_dash(latency.map(|it| format!("{}/{:+}", round_trip_ms(it), it.clock_offset_ms)))
         });
-        sheet.add([from.node_id.to_string()].into_iter().chain(cells));
+        table.add([from.node_id.to_string()].into_iter().chain(cells));
     }
-    sheet
+    table
 }
 
 fn round_trip_ms(latency: &PeerLatency) -> String {
@@ -165,13 +165,13 @@ pub(super) fn reachable(node: &Node) -> &'static str {
 }
 
 /// Sizes are a node's own to know.
-pub(super) fn log_size(node: &Node, form: Form) -> String {
+pub(super) fn log_size(node: &Node, format: OutputFormat) -> String {
     let log_bytes = node.storage.and_then(|storage| storage.log_bytes);
-    or_dash(log_bytes.map(|bytes| shown(bytes, form)))
+    or_dash(log_bytes.map(|bytes| shown(bytes, format)))
 }
 
-pub(super) fn free_size(node: &Node, form: Form) -> String {
-    or_dash(node.storage.map(|storage| shown(storage.free_bytes, form)))
+pub(super) fn free_size(node: &Node, format: OutputFormat) -> String {
+    or_dash(node.storage.map(|storage| shown(storage.free_bytes, format)))
 }
 
 /// `-`: no replica there. `?`: nobody who answered can know.
@@ -183,15 +183,15 @@ fn lag(group: &Group, node: &Node) -> String {
 }
 
 /// The cells are as `form` shows them.
-pub(super) fn group_sheet(report: &Report, form: Form) -> Sheet {
+pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
     let positions = ["GROUP", "LEADER", "TERM", "COMMITTED", "APPLIED"];
     let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
-    let mut sheet = Sheet::new(positions.into_iter().chain(extent));
+    let mut table = Table::new(positions.into_iter().chain(extent));
     for group in &report.groups {
         let stays = matches!(group.state, GroupState::Active | GroupState::Unknown);
         let gid = match group.gid {
             0 => "0 (meta)".to_owned(),
-            gid if !stays && form == Form::Table => format!("{gid} ({})", group.state),
+            gid if !stays && format == OutputFormat::Table => format!("{gid} ({})", group.state),
             gid => gid.to_string(),
         };
         let (up, voters) = group.voters_up();
@@ -200,7 +200,7 @@ pub(super) fn group_sheet(report: &Report, form: Form) -> Sheet {
             1 => ", 1 learner".to_owned(),
             many => format!(", {many} learners"),
         };
-        sheet.add([
+        table.add([
             gid,
             or_dash(group.leader.clone()),
             or_dash(group.term),
@@ -208,15 +208,15 @@ pub(super) fn group_sheet(report: &Report, form: Form) -> Sheet {
             or_dash(group.applied),
             group.shards.to_string(),
             format!("{up} of {voters}{learners}"),
-            state_size(group, form),
+            state_size(group, format),
             snapshot(group),
         ]);
     }
-    sheet
+    table
 }
 
-fn state_size(group: &Group, form: Form) -> String {
-    or_dash(group.state_bytes.map(|bytes| shown(bytes, form)))
+fn state_size(group: &Group, format: OutputFormat) -> String {
+    or_dash(group.state_bytes.map(|bytes| shown(bytes, format)))
 }
 
 fn snapshot(group: &Group) -> String {
@@ -236,8 +236,8 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
             node.node_id.to_string(),
             ready(node).to_owned(),
             reachable(node).to_owned(),
-            log_size(node, Form::Plain),
-            free_size(node, Form::Plain),
+            log_size(node, OutputFormat::Plain),
+            free_size(node, OutputFormat::Plain),
         ]);
         lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
         lines.extend(node.controller.then(|| vec!["controller".to_owned(), node.name.clone()]));
@@ -255,7 +255,7 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
             or_dash(group.committed),
             or_dash(group.applied),
             group.shards.to_string(),
-            state_size(group, Form::Plain),
+            state_size(group, OutputFormat::Plain),
             snapshot(group),
         ]);
         for replica in &group.replicas {

@@ -12,7 +12,7 @@ use client::status::{
     SnapshotStatus, Status, StorageStatus,
 };
 
-use crate::cli::Form;
+use crate::cli::OutputFormat;
 use crate::status::problem::{
     LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, UNAPPLIED_ENTRIES_MAX, problems,
 };
@@ -82,9 +82,9 @@ fn silent(name: &str) -> Seen {
     Seen { endpoint: format!("https://{name}:1"), status: Err(error) }
 }
 
-fn shown(seen: &[Seen], form: Form) -> String {
+fn shown(seen: &[Seen], format: OutputFormat) -> String {
     let report = Report::of(seen);
-    render(&report, &problems(&report), form)
+    render(&report, &problems(&report), format)
 }
 
 fn wrongs(seen: &[Seen]) -> Vec<String> {
@@ -111,7 +111,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 0 (meta)  a       2     10         10       0       3 of 3    1.2 MiB  -
 1         a       2     99         99       1024    3 of 3    1.2 MiB  40
 ";
-    assert_eq!(shown(&all, Form::Table), expected);
+    assert_eq!(shown(&all, OutputFormat::Table), expected);
 }
 
 #[test]
@@ -142,7 +142,7 @@ problem: c is not reachable
 problem: https://c:1 gives no status: refused
    hint: is a node there, and does --cacert name the authority of its certificate?
 ";
-    assert_eq!(shown(&rest, Form::Table), expected);
+    assert_eq!(shown(&rest, OutputFormat::Table), expected);
 }
 
 #[test]
@@ -162,12 +162,12 @@ replica\t1\ta\tleader\t-\t-
 replica\t1\tb\tfollower\t99\t0
 replica\t1\tc\tfollower\t-\t-
 ";
-    assert_eq!(shown(&[seen(status("b", &NAMES, 99))], Form::Plain), expected);
+    assert_eq!(shown(&[seen(status("b", &NAMES, 99))], OutputFormat::Plain), expected);
 }
 
 #[test]
 fn json_has_everything_and_what_is_wrong_with_it() {
-    let text = shown(&[seen(status("a", &["b"], 99)), silent("c")], Form::Json);
+    let text = shown(&[seen(status("a", &["b"], 99)), silent("c")], OutputFormat::Json);
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(json["cluster_id"], "c1");
     assert_eq!(json["spare"], 0);
@@ -183,7 +183,7 @@ fn json_has_everything_and_what_is_wrong_with_it() {
 
 #[test]
 fn a_lost_majority_is_said_before_all_else() {
-    let text = shown(&[seen(status("b", &[], 99))], Form::Table);
+    let text = shown(&[seen(status("b", &[], 99))], OutputFormat::Table);
     assert!(text.contains("problems; a group is without a majority\n"), "{text}");
     let wrongs = wrongs(&[seen(status("b", &[], 99))]);
     assert_eq!(wrongs[0], "group 0 has no majority: 1 of 3 replicas are up");
@@ -242,7 +242,7 @@ fn what_an_older_node_does_not_measure_is_a_dash() {
     for group in &mut older.groups {
         (group.state_bytes, group.snapshot) = (None, None);
     }
-    let text = shown(&[seen(older)], Form::Table);
+    let text = shown(&[seen(older)], OutputFormat::Table);
     assert!(text.contains("\na     1   yes        yes        -    -     0      0\n"), "{text}");
     assert!(text.contains("3 of 3    -     -\n"), "{text}");
 }
@@ -271,7 +271,7 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
             "c is not ready: this node's data was wiped",
         ];
         assert_eq!(wrongs(&all), expected);
-        let text = shown(&all, Form::Table);
+        let text = shown(&all, OutputFormat::Table);
         assert!(text.contains("problems; tolerates no further loss\n"), "{text}");
         assert!(text.contains("  2 of 3  "), "{text}");
         assert!(text.contains("hint: runs and takes no part, for the reason below: c\n"), "{text}");
@@ -316,7 +316,7 @@ fn a_node_that_waits_says_why() {
     let mut waiting = status("c", &NAMES, 9);
     waiting.ready = false;
     waiting.reason = Some("catching\nup".to_owned());
-    let text = shown(&[seen(waiting)], Form::Table);
+    let text = shown(&[seen(waiting)], OutputFormat::Table);
     assert!(text.contains("problem: c is not ready: catching\\nup\n"), "{text}");
 }
 
@@ -332,7 +332,7 @@ fn two_clusters_are_not_mixed() {
 #[test]
 fn before_there_is_a_cluster_that_is_the_news() {
     let empty = Status { node: "a".to_owned(), ..Status::default() };
-    let text = shown(&[seen(empty)], Form::Table);
+    let text = shown(&[seen(empty)], OutputFormat::Table);
     let start = "cluster (none): 1 nodes, 0 groups, 0 shards\n2 problems\n";
     assert!(text.starts_with(start), "{text}");
     assert!(text.contains("problem: no node that answered is part of a cluster yet\n"), "{text}");
@@ -391,7 +391,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     
 0 (meta)  a       2     9000       9000     0       3 of 3, 1 learner  2.0 MiB  -
 1         a       -     -          -        1024    3 of 3             -        -
 ";
-    assert_eq!(shown(&seen, Form::Table), expected);
+    assert_eq!(shown(&seen, OutputFormat::Table), expected);
     assert_eq!(missing(&Report::of(&seen), None), None);
 }
 
@@ -427,7 +427,7 @@ fn a_missing_spare_is_a_problem_and_an_upgrade_only_a_warning() {
     let warnings = [WarningCode::NoSpare, WarningCode::UpgradePending].map(warning).into();
     let seen = [knowing("a", &Overview { warnings, ..overview() })];
     assert_eq!(wrongs(&seen), ["no_spare"]);
-    assert!(shown(&seen, Form::Table).ends_with("\nwarning: upgrade_pending\n"));
+    assert!(shown(&seen, OutputFormat::Table).ends_with("\nwarning: upgrade_pending\n"));
 }
 
 #[test]
@@ -440,7 +440,8 @@ fn a_group_that_forms_is_no_problem_and_its_shards_are_waited_for() {
     let shards = "512-1023".parse().unwrap();
     newer.transfers.push(Transfer { from: 1, to: 7, shards, ..<_>::default() });
     let seen = [knowing("d", &newer), knowing("a", &overview()), knowing("b", &overview())];
-    let (text, left) = (shown(&seen, Form::Table), "group 7 is forming; 512 shards left to move");
+    let (text, left) =
+        (shown(&seen, OutputFormat::Table), "group 7 is forming; 512 shards left to move");
     for part in ["\nhealthy; ", "\nshards are moving; ", left, "\n7 (forming) "] {
         assert!(text.contains(part), "{text}");
     }
@@ -466,7 +467,7 @@ fn without_a_majority_nothing_is_said_to_be_replaced_and_the_disks_are_needed() 
     (overview.nodes[1].state, overview.nodes[1].reachable) = (NodeState::Dead, false);
     (overview.nodes[2].state, overview.nodes[2].reachable) = (NodeState::Leaving, false);
     overview.steps.push(Step { gid: 1, node: "d".into(), node_id: 4, action: Action::Copy });
-    let text = shown(&[knowing("a", &overview)], Form::Table);
+    let text = shown(&[knowing("a", &overview)], OutputFormat::Table);
     for misleading in ["being replaced", "are moving", "node remove"] {
         assert!(!text.contains(misleading), "{text}");
     }
@@ -493,14 +494,14 @@ fn diagnosed(offsets_ms: [i64; 2], elections: u32) -> Report {
 #[test]
 fn round_trips_clock_offsets_and_controllers_are_shown() {
     let report = diagnosed([2, -40], 1);
-    let table = render(&report, &[], Form::Table);
+    let table = render(&report, &[], OutputFormat::Table);
     let row = |start: &str| table.lines().rfind(|line| line.starts_with(start)).unwrap();
     assert_eq!(
         Vec::from_iter(row("1 ").split_whitespace())[..4],
         ["1", "-", "0.3/+2", "150.0/-40"]
     );
     assert!(row("c ").ends_with(", controller") && !row("b ").contains("controller"), "{table}");
-    let plain = render(&report, &[], Form::Plain);
+    let plain = render(&report, &[], OutputFormat::Plain);
     assert!(plain.contains("peer\ta\tc\t150.0\t-40\n") && plain.contains("controller\tc\n"));
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 use rdbctl::Cli;
-use rdbctl::cli::{Collections, DataVerb, Form, Order, Verb};
+use rdbctl::cli::{Collections, DataVerb, OutputFormat, SortOrder, Verb};
 
 use crate::process::ran;
 
@@ -65,10 +65,10 @@ fn global_flags_stand_before_and_after_the_verb() {
     let before = ["-e", "a:1,http://b:2", "--timeout", "250ms", "-o", "json", "get", "c", "k"];
     let after = ["get", "c", "k", "--endpoints", "a:1,http://b:2", "--timeout=250ms", "-ojson"];
     for args in [&before[..], &after] {
-        let target = parsed(args).unwrap().target;
-        assert_eq!(target.endpoints, ["https://a:1", "http://b:2"]);
-        assert_eq!(target.timeout, Duration::from_millis(250));
-        assert_eq!(target.output, Some(Form::Json));
+        let global = parsed(args).unwrap().global;
+        assert_eq!(global.endpoints, ["https://a:1", "http://b:2"]);
+        assert_eq!(global.timeout, Duration::from_millis(250));
+        assert_eq!(global.output, Some(OutputFormat::Json));
     }
 }
 
@@ -170,7 +170,7 @@ fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
 fn scans_are_by_key_unless_asked_otherwise() {
     for name in ["scan", "range"] {
         let Verb::Data(DataVerb::Scan(scan)) = parsed(&[name, "c"]).unwrap().verb else { panic!() };
-        assert_eq!((scan.by, &*scan.start, scan.part.limit), (Order::Key, "", 1_000));
+        assert_eq!((scan.by, &*scan.start, scan.part.limit), (SortOrder::Key, "", 1_000));
     }
     let drop = parsed(&["collections", "drop", "c"]).unwrap().verb;
     let Verb::Data(DataVerb::Collections(Collections::Drop { yes, .. })) = drop else { panic!() };

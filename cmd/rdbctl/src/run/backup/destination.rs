@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::written;
 use crate::connect::usage;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::input::STDIN;
 use crate::signals;
 
@@ -27,7 +27,7 @@ pub(super) struct Draft {
 }
 
 /// Returns where to write, and the draft behind it unless that is a stream.
-pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), Failure> {
+pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandError> {
     if to == Path::new(STDIN) {
         if io::stdout().is_terminal() {
             return Err(usage("stdout is a terminal".to_owned(), "name a file, or add a pipe"));
@@ -61,7 +61,7 @@ impl Draft {
     }
 
     /// Syncs the file, and gives it its final name, which it returns.
-    pub(super) async fn keep(self, to: &Path, taken_ms: u64) -> Result<PathBuf, Failure> {
+    pub(super) async fn keep(self, to: &Path, taken_ms: u64) -> Result<PathBuf, CommandError> {
         let time = time_text(taken_ms).replace([':', '-'], "");
         let name = if is_folder(to) { to.join(format!("rdb-{time}.backup")) } else { to.into() };
         let file = self.file.try_clone();
@@ -101,6 +101,6 @@ async fn blocking<T: Send + 'static>(
     spawn_blocking(work).await?
 }
 
-fn unwritten(to: &Path) -> impl FnOnce(io::Error) -> Failure {
+fn unwritten(to: &Path) -> impl FnOnce(io::Error) -> CommandError {
     move |error| written(backup::Error::Io(error), to)
 }

@@ -15,11 +15,11 @@ use tokio::sync::mpsc;
 use crate::cli::bulk::Import;
 use crate::connect::usage;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::input::STDIN;
 use crate::records::{InputFormat, Options, Record, Sink};
 use crate::run::export::detached;
-use crate::sheet::visible;
+use crate::sheet::escape_field;
 
 /// A batch ends at this many rows or bytes. Both fit a principal's default share of the queues.
 pub(super) const BATCH_ROWS: usize = 2_048;
@@ -43,7 +43,7 @@ pub(super) struct Source {
 /// One pass over an input.
 pub(super) struct Scan {
     batches: mpsc::Receiver<Vec<Record>>,
-    thread: JoinHandle<Result<Summary, Failure>>,
+    thread: JoinHandle<Result<Summary, CommandError>>,
 }
 
 /// The result of a complete pass.
@@ -71,7 +71,7 @@ struct Tee<'t, R> {
 }
 
 impl Source {
-    pub(super) async fn open(args: &Import) -> Result<Self, Failure> {
+    pub(super) async fn open(args: &Import) -> Result<Self, CommandError> {
         let (path, is_stdin) = (args.file.clone(), args.file == Path::new(STDIN));
         let name = if is_stdin { "stdin".to_owned() } else { path.display().to_string() };
         // Opening a named pipe waits for its writer.
@@ -105,7 +105,7 @@ impl Source {
         &self,
         limit: usize,
         to: &mpsc::Sender<Vec<Record>>,
-    ) -> Result<Summary, Failure> {
+    ) -> Result<Summary, CommandError> {
         let from = self.reader()?;
         let (mut batch, mut bytes, mut rows) = (Vec::new(), 0, 0_u64);
         let (mut check, mut is_over_limit) = (CollectionCheck::default(), false);
@@ -118,7 +118,7 @@ impl Source {
             if record.value.len() > limit {
                 is_over_limit = true;
                 let (key, size) =
-                    (visible(&String::from_utf8_lossy(&record.key)), record.value.len());
+                    (escape_field(&String::from_utf8_lossy(&record.key)), record.value.len());
                 return Err(format!(
                     "the value of `{key}` has {size} bytes, and the cluster allows {limit}"
                 ));
@@ -142,7 +142,7 @@ impl Source {
             failure if is_over_limit => {
                 let hint =
                     "shorten or remove that row, or raise limits.value_bytes_max on every node";
-                Failure { exit: Exit::Limit, hint: hint.to_owned(), ..failure }
+                CommandError { exit: Exit::Limit, hint: hint.to_owned(), ..failure }
             }
             failure => failure,
         })?;
@@ -160,7 +160,7 @@ impl Source {
     ///
     /// With `--collection`, a pipe is held back until the flag applies to a row. Otherwise its
     /// rows would overwrite the collections that they name before the command could fail.
-    fn reader(&self) -> Result<Box<dyn Read + '_>, Failure> {
+    fn reader(&self) -> Result<Box<dyn Read + '_>, CommandError> {
         let (mut file, unreadable) =
             (&*self.file, |error: io::Error| self.invalid(None, &error.to_string()));
         if let Some(start) = self.start {
@@ -185,7 +185,7 @@ impl Source {
         Ok(Box::new(held.chain(file)))
     }
 
-    fn invalid(&self, format: Option<InputFormat>, cause: &str) -> Failure {
+    fn invalid(&self, format: Option<InputFormat>, cause: &str) -> CommandError {
         let format = format.map(|it| format!(", read as {}", it.description())).unwrap_or_default();
         usage(
             format!("{}{format}: {cause}", self.name),
@@ -200,7 +200,7 @@ impl Scan {
     }
 
     /// Returns the result once [`Self::next`] has returned `None`.
-    pub(super) fn finish(self) -> Result<Summary, Failure> {
+    pub(super) fn finish(self) -> Result<Summary, CommandError> {
         self.thread.join().expect("reading does not panic")
     }
 }
@@ -214,12 +214,12 @@ impl CollectionCheck {
     }
 
     /// Rows that all name the flag's own collection go where the user asked, so they pass.
-    fn finish(self, source: &Source) -> Result<(), Failure> {
+    fn finish(self, source: &Source) -> Result<(), CommandError> {
         let Some((line, other)) = self.other.filter(|_| !self.applies) else { return Ok(()) };
         let message = format!(
             "{}: --collection applies to no row, because each names its own (line {line}: `{}`)",
             source.name,
-            visible(&other),
+            escape_field(&other),
         );
         Err(usage(
             message,

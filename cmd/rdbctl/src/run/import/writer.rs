@@ -13,9 +13,9 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::source::BATCH_ROWS;
-use crate::failure::{Asked, Failure};
+use crate::failure::{CommandError, RequestKind};
 use crate::records::Record;
-use crate::sheet::visible;
+use crate::sheet::escape_field;
 
 /// Shorter than the second for which a node saves up a role's rate, so no allowance is lost.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
@@ -37,7 +37,7 @@ impl Writer {
         &mut self,
         batch: &[Record],
         mut report: impl FnMut(usize, bool),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let mut pending = last_of_each_key(batch);
         while !pending.is_empty() {
             let sent = Vec::from_iter(pending.drain(..self.window.min(pending.len())));
@@ -80,8 +80,11 @@ fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
     BTreeMap::from_iter(last.into_values()).into_iter().collect()
 }
 
-fn failure_of(row: &Record, error: &Error) -> Failure {
-    let failure = Failure::of(error, Asked::Read);
-    let name = visible(&format!("{}/{}", row.collection, String::from_utf8_lossy(&row.key)));
-    Failure { message: format!("line {}, row {name}: {}", row.line, failure.message), ..failure }
+fn failure_of(row: &Record, error: &Error) -> CommandError {
+    let failure = CommandError::from_client(error, RequestKind::Read);
+    let name = escape_field(&format!("{}/{}", row.collection, String::from_utf8_lossy(&row.key)));
+    CommandError {
+        message: format!("line {}, row {name}: {}", row.line, failure.message),
+        ..failure
+    }
 }
