@@ -6,7 +6,7 @@
 //! * [`log`] and [`state`] read them through `wal` and `state`.
 //! * [`topology`] shows nodes and replicas, from the identity or the meta group.
 //! * [`sharding`] shows shards and their moves.
-//! * [`sheet`] is what all of them fill, printed as tables or as JSON.
+//! * [`table`] is what all of them fill, printed as tables or as JSON.
 //!
 //! Damaged data is listed as a problem, and any problem gives the exit code of a storage fault.
 
@@ -14,8 +14,8 @@ pub mod directory;
 pub mod entry;
 pub mod log;
 pub mod sharding;
-pub mod sheet;
 pub mod state;
+pub mod table;
 pub mod topology;
 
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use clap::{Args, ValueEnum};
 
 use crate::exit::Exit;
 use crate::inspect::directory::Directory;
-use crate::inspect::sheet::Findings;
+use crate::inspect::table::Findings;
 use crate::output;
 
 /// The arguments of `rdb inspect`.

@@ -12,12 +12,12 @@ pub mod change;
 pub mod cluster;
 pub mod data;
 pub mod sharding;
-pub mod target;
 pub mod tool;
-pub mod value;
 
 use clap::{Parser, Subcommand};
 
+pub use crate::flags::{GlobalFlags, OutputFormat, Verbosity};
+pub(crate) use crate::value;
 pub use auth::AuthVerb;
 pub use bulk::BulkVerb;
 pub use change::{ChangeFlags, NodeVerb, SettingsVerb};
@@ -29,7 +29,6 @@ pub use data::{
     Put, Scan, SortOrder,
 };
 pub use sharding::{GroupVerb, LeadersVerb, ShardVerb};
-pub use target::{GlobalFlags, OutputFormat, Verbosity};
 pub use tool::ToolVerb;
 
 use crate::exit::CODES;

@@ -7,10 +7,10 @@ use client::stream::Stream;
 use client::{BuildError, Builder, Client, Step};
 
 use crate::cli::{GlobalFlags, Verbosity};
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::failure::CommandError;
 use crate::output;
-use crate::sheet::escape_field;
+use crate::table::escape_field;
 
 /// Has the token. It is no flag, since anybody on the machine can read those.
 pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";

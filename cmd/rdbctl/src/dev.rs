@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::cli::target::{ENDPOINT_DEFAULT, GlobalFlags};
+use crate::flags::{ENDPOINT_DEFAULT, GlobalFlags};
 use crate::output;
 
 /// Where `rdb dev` describes its cluster while it runs.

@@ -13,8 +13,8 @@ use std::path::Path;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
 
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::failure::CommandError;
 
 /// What stands for stdin.
 pub const STDIN: &str = "-";

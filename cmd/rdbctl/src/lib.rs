@@ -16,33 +16,27 @@
 //! Retries, and whether a failed write took effect: the client library knows.
 //! Colour: no answer has any.
 
-pub mod bench;
-pub mod change;
+pub mod admin;
 pub mod cli;
+pub mod commands;
+pub mod confirm;
 mod connect;
-pub mod consent;
 mod dev;
+pub mod error;
 pub mod exit;
-pub mod failure;
-pub mod health;
+pub mod flags;
 pub mod input;
-pub mod location;
-pub mod manual;
 mod output;
 pub mod overview;
 pub mod records;
 pub mod rights;
-pub mod rows;
 pub mod run;
-pub mod settings;
 pub mod sharding;
-pub mod sheet;
 mod signals;
 pub mod size;
-pub mod snapshot;
-pub mod status;
-pub mod wait;
+pub mod table;
+mod value;
 
 pub use crate::cli::Cli;
+pub use error::CommandError;
 pub use exit::Exit;
-pub use failure::CommandError;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::OutputFormat;
-use crate::sheet::{Table, or_dash};
+use crate::table::{Table, or_dash};
 
 /// Enough of a boot id to tell machines apart.
 const MACHINE_CHARS: usize = 8;

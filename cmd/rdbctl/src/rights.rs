@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::OutputFormat;
-use crate::sheet::{Table, escape_field, or_dash};
+use crate::table::{Table, escape_field, or_dash};
 
 /// What goes to stdout, which is the secret alone unless JSON is asked for, and a note.
 #[must_use]

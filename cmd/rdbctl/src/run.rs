@@ -1,14 +1,7 @@
 //! Run: does what the command line says.
 
-mod auth;
-mod backup;
-mod bench;
 mod change;
-mod cluster;
-mod data;
-mod export;
-mod import;
-mod order;
+pub(crate) mod cluster;
 
 use std::future::Future;
 use std::io::{self, IsTerminal};
@@ -23,28 +16,31 @@ use crate::cli::bulk::{Backup, BackupVerb};
 use crate::cli::{
     BulkVerb, Cli, Collections, DataVerb, GlobalFlags, OutputFormat, ToolVerb, Verb, Verbosity,
 };
+use crate::commands::{
+    auth, backup, config as settings, export, import, kv as data, man as manual,
+};
+use crate::confirm::confirm;
 use crate::connect::connect;
-use crate::consent::confirm;
+use crate::error::{CommandError, RequestKind};
 use crate::exit::Exit;
-use crate::failure::{CommandError, RequestKind};
-use crate::{dev, input, manual, output, settings, signals};
+use crate::{dev, input, output, signals};
 
 /// A cluster, and how to answer.
-struct Connection {
-    client: Client,
-    format: Option<OutputFormat>,
-    verbosity: Verbosity,
-    is_dev: bool,
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    pub(crate) format: Option<OutputFormat>,
+    pub(crate) verbosity: Verbosity,
+    pub(crate) is_dev: bool,
 }
 
 /// What a verb that worked has to say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Output {
-    text: String,
+pub(crate) struct Output {
+    pub(crate) text: String,
     /// Whether a pipe or file must get `text` byte for byte.
-    is_raw: bool,
-    note: Option<String>,
-    exit: Exit,
+    pub(crate) is_raw: bool,
+    pub(crate) note: Option<String>,
+    pub(crate) exit: Exit,
 }
 
 impl From<String> for Output {
@@ -55,7 +51,7 @@ impl From<String> for Output {
 
 impl Output {
     /// Text whose plain form is a bare value or file name.
-    fn raw_if_plain(text: String, format: OutputFormat) -> Self {
+    pub(crate) fn raw_if_plain(text: String, format: OutputFormat) -> Self {
         Self { is_raw: format == OutputFormat::Plain, ..text.into() }
     }
 }
@@ -99,7 +95,7 @@ fn tell(done: Output, verbosity: Verbosity) -> Result<Exit, CommandError> {
 }
 
 /// Prints data. `Break`: nobody reads any more.
-fn deliver(text: &str) -> Result<ControlFlow<()>, CommandError> {
+pub(crate) fn deliver(text: &str) -> Result<ControlFlow<()>, CommandError> {
     output::text(text).map_err(undelivered)
 }
 
@@ -155,7 +151,7 @@ impl Connection {
         })
     }
 
-    fn format_or(&self, default: OutputFormat) -> OutputFormat {
+    pub(crate) fn format_or(&self, default: OutputFormat) -> OutputFormat {
         self.format.unwrap_or(default)
     }
 }
@@ -176,7 +172,7 @@ fn block_on(
 }
 
 /// Goes on if the user agrees to lose `name`.
-fn consent(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
+pub(crate) fn consent(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
     confirm(yes, what, name, io::stdin().is_terminal().then_some(ask))
 }
 
@@ -214,6 +210,6 @@ fn version(format: OutputFormat) -> String {
     }
 }
 
-fn read_error(error: Error) -> CommandError {
+pub(crate) fn read_error(error: Error) -> CommandError {
     CommandError::from_client(&error, RequestKind::Read)
 }

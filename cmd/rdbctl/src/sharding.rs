@@ -7,8 +7,8 @@ use client::cluster::{
 use serde_json::json;
 
 use crate::cli::OutputFormat;
-use crate::sheet::{Table, escape_field, or_dash, plain_line};
 use crate::size::shown;
+use crate::table::{Table, escape_field, or_dash, plain_line};
 
 /// What groups and shards have left to do, on one line; `None` if they are at rest.
 #[must_use]

@@ -9,7 +9,7 @@ use raft::node::storage::{LOG_FOLDER, STATE_FOLDER};
 use serde_json::Value;
 
 use crate::dev::process;
-use crate::inspect::sheet::{Findings, Table};
+use crate::inspect::table::{Findings, Table};
 use crate::inspect::topology;
 
 /// A node's data directory.

@@ -13,7 +13,7 @@ use wal::record::BadRecord;
 use crate::inspect::InspectArgs;
 use crate::inspect::directory::Directory;
 use crate::inspect::entry;
-use crate::inspect::sheet::{Findings, Table};
+use crate::inspect::table::{Findings, Table};
 
 const PART: &str = "log";
 

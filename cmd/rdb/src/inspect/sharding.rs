@@ -6,7 +6,7 @@ use api::payload::Prepare;
 use api::reshard::Reshard;
 use state::MetaState;
 
-use crate::inspect::sheet::{Findings, Table};
+use crate::inspect::table::{Findings, Table};
 use crate::inspect::topology::ids;
 
 /// A line per data group, and a line per move that is not over.

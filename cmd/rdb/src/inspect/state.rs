@@ -5,7 +5,7 @@ use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
 
 use crate::inspect::directory::Directory;
-use crate::inspect::sheet::{Findings, Table};
+use crate::inspect::table::{Findings, Table};
 use crate::inspect::{entry, sharding, topology};
 
 const PART: &str = "state";

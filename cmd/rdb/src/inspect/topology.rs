@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::inspect::directory::Directory;
-use crate::inspect::sheet::{Findings, Table};
+use crate::inspect::table::{Findings, Table};
 
 /// Level and settings, and a line per node, group and replica.
 pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {

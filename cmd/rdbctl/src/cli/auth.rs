@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use client::auth::TokenId;
 
-use crate::cli::value::duration;
+use crate::value::duration;
 
 /// What can be done with rights.
 #[derive(Debug, Subcommand)]

@@ -7,7 +7,7 @@ use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use clap::{Args, Subcommand};
 use client::cluster::Setting;
 
-use crate::cli::value::duration;
+use crate::value::duration;
 
 /// What can be done with nodes.
 #[derive(Debug, Subcommand)]

@@ -6,10 +6,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
-use crate::bench::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
 use crate::cli::change::{NodeVerb, SettingsVerb};
 use crate::cli::sharding::{GroupVerb, LeadersVerb, ShardVerb};
-use crate::cli::value::{bytes, duration, span};
+use crate::commands::bench::args::{CLIENTS_MAX, COLLECTIONS_MAX, KEYS_MAX, RATE_MAX, SECONDS_MAX};
+use crate::value::{bytes, duration, span};
 
 /// What can be done with the cluster.
 #[derive(Debug, Subcommand)]

@@ -3,7 +3,7 @@
 use api::limits::RANGE_ROWS_DEFAULT;
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::cli::value::{idempotency_key, rows};
+use crate::value::{idempotency_key, rows};
 
 /// What can be done with rows and collections.
 #[derive(Debug, Subcommand)]

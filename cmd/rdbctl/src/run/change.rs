@@ -2,12 +2,12 @@
 
 use client::cluster::{Order, Overview};
 
-use crate::change::obstacles;
+use crate::admin::execute;
+use crate::admin::plan::obstacles;
 use crate::cli::{GroupVerb, NodeVerb, OutputFormat, SettingsVerb, ShardVerb};
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::failure::CommandError;
 use crate::overview;
-use crate::run::order::execute;
 use crate::run::{Connection, Output, read_error};
 
 pub(super) async fn node(

@@ -14,18 +14,19 @@ use crate::cli::{
     ClusterVerb, Health, InspectKey, LeadersVerb, OutputFormat, Snapshot, Status, Verbosity, Wait,
     Watch,
 };
+use crate::commands::inspect_key::Location;
+use crate::commands::snapshot::Round;
+use crate::commands::status::{Report, list, problem, screen};
+use crate::commands::{bench, health, inspect_key as location, wait};
+use crate::error::{CommandError, error_reason};
 use crate::exit::Exit;
-use crate::failure::{CommandError, error_reason};
-use crate::location::Location;
 use crate::output;
-use crate::run::{Connection, Output, bench, change, deliver, order, read_error, undelivered};
-use crate::sheet::escape_field;
-use crate::snapshot::Round;
-use crate::status::{Report, list, problem, screen};
-use crate::{health, location, sharding, signals, wait};
+use crate::run::{Connection, Output, change, deliver, read_error, undelivered};
+use crate::table::escape_field;
+use crate::{admin as order, sharding, signals};
 
 /// Between two looks at a cluster that is waited for: a fraction of an election.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Nodes notice a death within this time: they greet every second, and wait a second for it.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_millis(2_200);
@@ -33,7 +34,7 @@ const FAILURE_DETECTION_TIME: Duration = Duration::from_millis(2_200);
 const NO_STATUS: &str = "no endpoint gives a status";
 
 /// Does what a verb says.
-pub(super) async fn perform(
+pub(crate) async fn perform(
     connection: &Connection,
     verb: &ClusterVerb,
 ) -> Result<Output, CommandError> {

@@ -1,0 +1,208 @@
+//! Backup: fetches the spools of a cut into one file, and verifies such a file.
+
+mod destination;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::path::Path;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use api::backup::{BackupId, Cut, Manifest, Spool};
+use api::limits::BACKUP_IDLE_MAX;
+use api::rights::audit::time_text;
+use backup::{Summary, Writer};
+use bytes::Bytes;
+use cli::progress::Progress;
+use client::Client;
+use futures::future::join_all;
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::cli::{GlobalFlags, OutputFormat};
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::input;
+use crate::output;
+use crate::run::{Connection, Output, read_error};
+use crate::signals::interrupt;
+
+/// How long to wait for a release, and after a signal for the id of the cut to release.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Well within [`api::backup::ABANDONED_AFTER`].
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Frames, and where to report whether they end their spool and how many rows are written.
+type Chunk = (Bytes, oneshot::Sender<(bool, u64)>);
+
+/// The spools of one backup, while they are read.
+struct Download<'a> {
+    client: &'a Client,
+    id: BackupId,
+    /// The unfinished ones with their offsets, the next to read first.
+    open: RefCell<VecDeque<(Spool, u64)>>,
+    written_at: Cell<Instant>,
+}
+
+pub(crate) async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
+    let (client, format) = (&connection.client, connection.format_or(OutputFormat::Table));
+    let (stream, draft) = interruptible(destination::open(to)).await?;
+    let mut cutting = pin!(async { client.cut().await.map_err(read_error) });
+    let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
+        Ok(cut) => cut?,
+        Err(interrupted) => {
+            if let Ok(Ok(cut)) = timeout(RELEASE_TIMEOUT, cutting).await {
+                release(client, cut.manifest.id).await;
+            }
+            return Err(interrupted);
+        }
+    };
+    let id = cut.manifest.id;
+    let summary = interruptible(fetch(connection, cut, stream, to)).await;
+    release(client, id).await;
+    let summary = summary?;
+    let Some(draft) = draft else {
+        let note = shown(&summary, to, format).trim_end().to_owned();
+        return Ok(Output { note: Some(note), ..Output::default() });
+    };
+    let file = interruptible(draft.keep(to, summary.taken_ms)).await?;
+    Ok(Output::raw_if_plain(shown(&summary, &file, format), format))
+}
+
+async fn interruptible<T>(
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    tokio::select! {
+        biased;
+        () = interrupt() => Err(failed("interrupted: there is no backup", "take another one")),
+        done = work => done,
+    }
+}
+
+async fn release(client: &Client, id: BackupId) {
+    let _else_it_expires = timeout(RELEASE_TIMEOUT, client.release(id)).await;
+}
+
+async fn fetch(
+    connection: &Connection,
+    Cut { manifest, spools }: Cut,
+    to: impl Write + Send + 'static,
+    name: &Path,
+) -> Result<Summary, CommandError> {
+    let download = Download {
+        client: &connection.client,
+        id: manifest.id,
+        open: RefCell::new(spools.iter().map(|spool| (*spool, 0)).collect()),
+        written_at: Cell::new(Instant::now()),
+    };
+    let (chunks, received) = mpsc::channel(1);
+    let writer = spawn_blocking(move || write(to, &manifest, spools.len(), received));
+    tokio::select! {
+        read = download.read(chunks, output::progress(connection.verbosity)) => read?,
+        never = download.keep_alive() => match never {},
+    }
+    writer.await.expect("writing does not panic").map_err(|error| written(error, name))
+}
+
+/// Writes the file. It runs on its own thread, because a pipe may stall.
+fn write(
+    to: impl Write,
+    manifest: &Manifest,
+    mut spools: usize,
+    mut chunks: mpsc::Receiver<Chunk>,
+) -> Result<Summary, backup::Error> {
+    let mut file = Writer::begin(BufWriter::new(to), manifest)?;
+    while spools > 0 {
+        let cancelled = || backup::Error::Io(io::ErrorKind::Interrupted.into());
+        let (frames, reply) = chunks.blocking_recv().ok_or_else(cancelled)?;
+        let is_last = file.add(frames)?;
+        spools -= usize::from(is_last);
+        let _cancelled = reply.send((is_last, file.rows()));
+    }
+    file.finish()
+}
+
+impl Download<'_> {
+    /// Reads the spools in turn, until all are written or the writer has failed.
+    async fn read(
+        &self,
+        to: mpsc::Sender<Chunk>,
+        mut progress: Progress,
+    ) -> Result<(), CommandError> {
+        let next = || self.open.borrow().front().copied();
+        while let Some((spool, offset)) = next() {
+            let frames = self.client.frames(self.id, spool, offset).await.map_err(read_error)?;
+            let (offset, (reply, replied)) = (offset + frames.len() as u64, oneshot::channel());
+            drop(to.send((frames, reply)).await);
+            let Ok((is_last, rows)) = replied.await else { break };
+            self.written_at.set(Instant::now());
+            self.open.borrow_mut().pop_front();
+            self.open.borrow_mut().extend((!is_last).then_some((spool, offset)));
+            progress.count(|| format!("saved {rows} rows"));
+        }
+        Ok(())
+    }
+
+    /// Keeps the backup's slot while its output is slow, by reading past the end of one spool on
+    /// each node. An output that takes nothing for [`BACKUP_IDLE_MAX`] does not keep it.
+    async fn keep_alive(&self) -> Infallible {
+        loop {
+            sleep(KEEPALIVE_INTERVAL).await;
+            if self.written_at.get().elapsed() < BACKUP_IDLE_MAX {
+                let nodes =
+                    BTreeMap::from_iter(self.open.borrow().iter().map(|it| (it.0.node, it.0)));
+                let reads = nodes.into_values().map(|it| self.client.frames(self.id, it, u64::MAX));
+                let _read_reports_errors = timeout(2 * KEEPALIVE_INTERVAL, join_all(reads)).await;
+            }
+        }
+    }
+}
+
+pub(crate) fn verify(global: &GlobalFlags, file: &Path) -> Result<Output, CommandError> {
+    let mut progress = output::progress(global.verbosity());
+    let tell = |rows| progress.count(|| format!("checked {rows} rows"));
+    let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
+        failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
+    })?;
+    let format = global.output.unwrap_or(OutputFormat::Table);
+    Ok(Output::raw_if_plain(shown(&summary, file, format), format))
+}
+
+fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
+    let Summary { cluster, taken_ms, collections, rows, bytes, rights, .. } = summary;
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => {
+            format!("{}\n", json!({"file": file.to_string_lossy(), "backup": summary}))
+        }
+        OutputFormat::Plain => format!("{}\n", file.display()),
+        OutputFormat::Table => format!(
+            "{}: {rows} rows ({}) in {collections} collections, rights {}\n\
+             cluster {cluster} as of {}\n",
+            file.display(),
+            cli::size::approximate(*bytes),
+            if *rights { "on" } else { "off" },
+            time_text(*taken_ms),
+        ),
+    }
+}
+
+fn written(error: backup::Error, to: &Path) -> CommandError {
+    match error {
+        backup::Error::Io(error) => failed(
+            &format!("no backup: cannot write {}: {error}", to.display()),
+            "does its folder exist, and is there room?",
+        ),
+        other => {
+            failed(&format!("no backup: {other}"), "the nodes' logs may say why; take another")
+        }
+    }
+}
+
+pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
+}

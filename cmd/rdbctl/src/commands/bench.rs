@@ -1,0 +1,110 @@
+//! Bench: prepares the collections, runs the load, and drops them again.
+
+pub mod args;
+pub mod report;
+pub mod rows;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cli::progress::Progress;
+use load::{Plan, Ran, Watch};
+use tokio::time::interval;
+
+use crate::cli::{Bench, OutputFormat, SpreadKind};
+use crate::commands::bench::rows::{Failed, Rows};
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output;
+use crate::run::{Connection, Output, consent, read_error};
+use crate::signals;
+
+/// How often the progress line is updated.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Puts the load on the cluster and shows how it did.
+pub(crate) async fn perform(
+    connection: &Connection,
+    bench: &Bench,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let Connection { client, verbosity, .. } = connection;
+    let collections = bench.collection_names();
+    for name in &collections {
+        if rows::is_foreign(client, name).await.map_err(read_error)? {
+            let what = if bench.keep { "writing into" } else { "writing into and then dropping" };
+            consent(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
+        }
+    }
+    signals::catch();
+    let mut target = Rows { client: client.clone(), collections: Vec::new() };
+    let ran = async {
+        prepare(&mut target, bench, collections).await?;
+        let ran = ask(&target, &bench.plan(), &mut output::progress(*verbosity)).await;
+        ran.map_err(|Failed(error)| read_error(error))
+    };
+    let ran = ran.await;
+    let note = if bench.keep { None } else { drop_all(&target).await };
+    let ran = ran?;
+    let Ran { tally, .. } = &ran;
+    if let (0, Some(Failed(error))) = (tally.ok(), &tally.example) {
+        return Err(read_error(error.clone()));
+    }
+    let exit = if tally.failed() == 0 { Exit::Success } else { Exit::Unhealthy };
+    Ok(Output { note, exit, ..report::render(bench, &ran, format).into() })
+}
+
+/// Makes the collections. `target` has those that were made, also after a failure.
+async fn prepare(target: &mut Rows, bench: &Bench, names: Vec<String>) -> Result<(), CommandError> {
+    for name in names {
+        if signals::is_interrupted() {
+            return Err(CommandError {
+                exit: Exit::Interrupted,
+                message: "interrupted before the load began".to_owned(),
+                hint: "the same command starts over".to_owned(),
+            });
+        }
+        rows::mark(&target.client, &name).await.map_err(read_error)?;
+        target.collections.push(name.clone());
+        if bench.spread == SpreadKind::OneRead {
+            let written = rows::write_first(&target.client, &name, bench.value_bytes).await;
+            written.map_err(read_error)?;
+        }
+    }
+    Ok(())
+}
+
+/// Asks until the time is over, or a signal.
+async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
+    let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
+    let mut ran = pin!(load::run(target, plan, &watch));
+    let mut interrupt = pin!(signals::interrupt());
+    let mut interrupted = false;
+    let mut ticks = interval(PROGRESS_INTERVAL);
+    loop {
+        tokio::select! {
+            ran = &mut ran => return ran,
+            () = &mut interrupt, if !interrupted => {
+                interrupted = true;
+                watch.stop();
+            }
+            // Lines that cannot be replaced would say nothing but that time passes.
+            _ = ticks.tick(), if progress.overwrites() => {
+                let (seconds, of) = (started.elapsed().as_secs(), plan.time.as_secs());
+                progress.update(&format!("{seconds} of {of} s, {} calls", watch.done()));
+            }
+        }
+    }
+}
+
+/// Drops the bench's collections; what is left of them, if anything is.
+async fn drop_all(target: &Rows) -> Option<String> {
+    let mut left = None;
+    for name in &target.collections {
+        if let Err(error) = target.client.drop_collection(name).await {
+            left = Some(format!("note: collection `{name}` is still there: {error}"));
+        }
+    }
+    left
+}

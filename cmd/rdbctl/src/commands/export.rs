@@ -1,0 +1,219 @@
+//! `rdbctl export`: writes collections in the order of their names, and rows in that of their keys.
+//!
+//! The last row of a file therefore says where `--resume` continues.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Write};
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use cli::progress::Progress;
+use client::bulk::Pairs;
+use client::{Client, Error};
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use crate::cli::OutputFormat;
+use crate::cli::bulk::Export;
+use crate::commands::backup::failed;
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output;
+use crate::records::{Format, Record};
+use crate::run::{Connection, Output, read_error};
+use crate::signals::interrupt;
+
+/// One run of the command.
+struct Job<'j> {
+    args: &'j Export,
+    client: Client,
+    format: Format,
+    /// `None` while a write is in progress.
+    to: Option<Box<dyn Write + Send>>,
+    progress: Progress,
+    rows: u64,
+    /// The collections that were left out because the role may not read them.
+    forbidden: Vec<String>,
+    /// The collections that could be read only in part.
+    incomplete: Vec<String>,
+}
+
+pub(crate) async fn run(connection: &Connection, args: &Export) -> Result<Output, CommandError> {
+    let ending = args.file.as_deref().and_then(Path::extension);
+    let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
+    let mut job = Job {
+        args,
+        client: connection.client.wait_when_throttled(),
+        format: args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl }),
+        to: None,
+        progress: output::progress(connection.verbosity),
+        rows: 0,
+        forbidden: Vec::new(),
+        incomplete: Vec::new(),
+    };
+    let flow = tokio::select! {
+        biased;
+        () = interrupt() => {
+            let failure = failed("interrupted", "the export is incomplete");
+            Err(resumable(CommandError { exit: Exit::Interrupted, ..failure }, args))
+        }
+        flow = job.run() => flow,
+    };
+    let Job { progress, rows, forbidden, incomplete, .. } = job;
+    drop(progress);
+    // Missing data is reported even with --quiet.
+    for name in &forbidden {
+        output::note(format!("warning: left out collection {name:?}: the role may not read it"));
+    }
+    if flow?.is_break() {
+        return Ok(Output::default());
+    }
+    if !incomplete.is_empty() {
+        let message = format!(
+            "exported {rows} rows, but not all of {incomplete:?}: \
+             rows that are not UTF-8 cannot be exported from a collection named . or .."
+        );
+        return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
+    }
+    Ok(match (&args.file, connection.format) {
+        (Some(_), Some(OutputFormat::Json | OutputFormat::Ndjson)) => {
+            format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
+        }
+        _ => Output { note: Some(format!("exported {rows} rows")), ..Output::default() },
+    })
+}
+
+impl Job<'_> {
+    /// Returns `Break` if the output's reader has gone.
+    async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
+        let names = names(&self.client, &self.args.collections).await?;
+        let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
+        let opened = detached(move || open(path, format, resume)).await;
+        let (to, last) = match opened {
+            Err(error) => return self.write_failure(&error),
+            Ok(opened) => opened,
+        };
+        self.to = Some(to);
+        for name in
+            names.iter().filter(|name| last.as_ref().is_none_or(|it| it.collection <= **name))
+        {
+            let after = last.as_ref().filter(|it| it.collection == *name).map(|it| &it.key[..]);
+            if self.collection(name, after).await?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Writes the rows of one collection that follow the key `after`.
+    async fn collection(
+        &mut self,
+        name: &str,
+        after: Option<&[u8]>,
+    ) -> Result<ControlFlow<()>, CommandError> {
+        let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
+        let mut next = Some(None::<String>);
+        while let Some(cursor) = next {
+            let Pairs { rows, cursor } =
+                match self.client.pairs(name, start, cursor.as_deref()).await {
+                    Ok(page) => page,
+                    Err(error) => return self.read_failure(name, cursor.is_none(), error),
+                };
+            let mut text = Vec::new();
+            for (key, value) in rows.iter().filter(|(key, _)| Some(&key[..]) > after) {
+                self.format.write(&mut text, name, key, value);
+                self.rows += 1;
+            }
+            if let Err(error) = self.write(text).await {
+                return self.write_failure(&error);
+            }
+            self.progress.count(|| format!("exported {} rows", self.rows));
+            next = cursor.map(Some);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn write(&mut self, text: Vec<u8>) -> io::Result<()> {
+        let mut to = self.to.take().expect("the output is open, and no write has failed");
+        let written = detached(move || to.write_all(&text).and_then(|()| to.flush()).map(|()| to));
+        self.to = Some(written.await?);
+        Ok(())
+    }
+
+    /// Decides whether the export goes on with the next collection.
+    fn read_failure(
+        &mut self,
+        name: &str,
+        is_first_page: bool,
+        error: Error,
+    ) -> Result<ControlFlow<()>, CommandError> {
+        let may_skip = self.args.collections.is_empty() && is_first_page;
+        match &error {
+            Error::Rejected { code, .. } if code == "forbidden" && may_skip => {
+                self.forbidden.push(name.to_owned());
+            }
+            Error::Rejected { code, .. } if code == "not_text" => {
+                self.incomplete.push(name.to_owned())
+            }
+            _ => return Err(resumable(read_error(error), self.args)),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn write_failure(&self, error: &io::Error) -> Result<ControlFlow<()>, CommandError> {
+        if error.kind() == ErrorKind::BrokenPipe {
+            return Ok(ControlFlow::Break(()));
+        }
+        let name = self.args.file.as_deref().map_or("stdout".into(), Path::to_string_lossy);
+        Err(failed(&format!("cannot write {name}: {error}"), "name another --file"))
+    }
+}
+
+/// Runs blocking I/O on a thread of its own. Unlike tokio's blocking pool, that thread does not
+/// keep the process from exiting when a pipe stalls.
+pub(crate) async fn detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (sender, result) = oneshot::channel();
+    std::thread::spawn(move || sender.send(work()).is_ok());
+    result.await.expect("the work does not panic")
+}
+
+/// The collections that were asked for, or all.
+async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, CommandError> {
+    let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_error)?);
+    if let Some(name) = asked.iter().find(|name| !all.contains(*name)) {
+        return Err(CommandError {
+            exit: Exit::NotFound,
+            message: format!("there is no collection {name:?}"),
+            hint: "`rdbctl collections list` shows them; --file names the file".to_owned(),
+        });
+    }
+    Ok(if asked.is_empty() { all } else { asked.iter().cloned().collect() })
+}
+
+/// Opens the output and writes its header. When resuming, also returns the file's last row.
+fn open(
+    path: Option<PathBuf>,
+    format: Format,
+    resume: bool,
+) -> io::Result<(Box<dyn Write + Send>, Option<Record>)> {
+    let (mut to, (length, last)): (Box<dyn Write + Send>, _) = match path {
+        None => (Box::new(output::RawStdout), (0, None)),
+        Some(path) if !resume => (Box::new(File::create(path)?), (0, None)),
+        Some(path) => {
+            let file = File::options().read(true).append(true).create(true).open(path)?;
+            let end = format.last(BufReader::new(&file))?;
+            file.set_len(end.0)?;
+            (Box::new(file), end)
+        }
+    };
+    if length == 0 {
+        to.write_all(format.header().as_bytes())?;
+    }
+    Ok((to, last))
+}
+
+fn resumable(failure: CommandError, args: &Export) -> CommandError {
+    let more = if args.file.is_some() { "; the same command with --resume continues" } else { "" };
+    CommandError { hint: format!("{}{more}", failure.hint), ..failure }
+}

@@ -1,0 +1,142 @@
+//! `rdbctl import`: validates an input against the cluster's limits, and stores its rows.
+//!
+//! A file is validated completely before the first write. A pipe is stored up to its first invalid
+//! row. A failure says how many leading rows are stored, which is where `--skip` continues.
+
+mod source;
+mod writer;
+
+use api::limits::VALUE_BYTES_HARD_MAX;
+use cli::progress::Progress;
+use serde_json::json;
+
+use crate::cli::bulk::Import;
+use crate::cli::{GlobalFlags, OutputFormat};
+use crate::connect::{self, connect, usage};
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output;
+use crate::records::InputFormat;
+use crate::run::{Output, read_error};
+use crate::signals::interrupt;
+use source::{Source, Summary};
+use writer::Writer;
+
+/// One run of the command.
+struct Job<'j> {
+    global: &'j GlobalFlags,
+    args: &'j Import,
+    progress: Progress,
+    /// The number of leading rows that are stored or skipped.
+    stored: u64,
+    /// Rows after those were sent, and may be stored too.
+    has_sent_more: bool,
+}
+
+pub(crate) async fn run(global: &GlobalFlags, args: &Import) -> Result<Output, CommandError> {
+    let progress = output::progress(global.verbosity());
+    let mut job = Job { global, args, progress, stored: args.skip, has_sent_more: false };
+    let result = tokio::select! {
+        biased;
+        () = interrupt() => Err(CommandError { exit: Exit::Unknown, ..usage("interrupted".into(), "") }),
+        result = job.run() => result,
+    };
+    let Summary { name, rows, format, notes } = result.map_err(|failure| job.explain(failure))?;
+    if let Some(format) = format {
+        job.progress.note(&format!("read {name} as {}", format.description()));
+    }
+    notes.iter().for_each(|note| job.progress.note(&format!("note: {note}")));
+    Ok(Output::from(match global.output {
+        Some(OutputFormat::Json | OutputFormat::Ndjson) => {
+            let format = format.map(InputFormat::name);
+            format!("{}\n", json!({"rows": rows, "dry_run": args.dry_run, "format": format}))
+        }
+        _ if args.dry_run => format!("dry run: would import {rows} rows\n"),
+        _ => format!("imported {rows} rows\n"),
+    }))
+}
+
+impl Job<'_> {
+    async fn run(&mut self) -> Result<Summary, CommandError> {
+        let source = Source::open(self.args).await?;
+        // An invalid file is reported, and a dry run works, even if there is no cluster.
+        let client = connect(self.global).map(|client| client.wait_when_throttled());
+        let known = match &client {
+            Ok(client) => client.try_limits().await,
+            Err(_) => None,
+        };
+        let assumed = known.map_or(VALUE_BYTES_HARD_MAX, |limits| limits.value_bytes_max);
+        if self.args.dry_run {
+            let mut summary = self.validate(&source, assumed).await?;
+            if known.is_none() {
+                let limit = format!("values were checked against {assumed} bytes");
+                summary.notes.push(format!("no node reported its value limit, so {limit}"));
+            }
+            return Ok(summary);
+        }
+        let mut total = None;
+        if source.is_file() {
+            total = Some(self.args.skip + self.validate(&source, assumed).await?.rows);
+        }
+        let limit = match known {
+            Some(limits) => limits.value_bytes_max,
+            None => client?.limits().await.map_err(read_error)?.value_bytes_max,
+        };
+        if source.is_file() && limit < assumed {
+            self.validate(&source, limit).await?;
+        }
+        self.store(&source, limit, total).await
+    }
+
+    async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, CommandError> {
+        let (mut scan, mut rows) = (source.scan(limit), 0);
+        while let Some(batch) = scan.next().await {
+            rows += batch.len();
+            self.progress.count(|| format!("checked {rows} rows"));
+        }
+        scan.finish()
+    }
+
+    /// A batch starts when the previous one is acknowledged, so the last row of a key wins.
+    async fn store(
+        &mut self,
+        source: &Source,
+        limit: usize,
+        total: Option<u64>,
+    ) -> Result<Summary, CommandError> {
+        let mut writer = Writer::new(&connect::stream(self.global)?);
+        let of = total.map(|total| format!(" of {total}")).unwrap_or_default();
+        let mut scan = source.scan(limit);
+        while let Some(batch) = scan.next().await {
+            let before = self.stored;
+            self.has_sent_more = true;
+            let report = |rows: usize, is_throttled: bool| {
+                self.stored = before + rows as u64;
+                let pace = if is_throttled { ", slowed down by the role's limits" } else { "" };
+                self.progress.count(|| format!("imported {}{of} rows{pace}", self.stored));
+            };
+            writer.put(&batch, report).await?;
+            self.has_sent_more = false;
+        }
+        scan.finish()
+    }
+
+    /// Adds what is stored, and how to continue.
+    fn explain(&self, failure: CommandError) -> CommandError {
+        let stored = self.stored;
+        let next = if failure.hint.is_empty() { "" } else { "fix the cause and " };
+        let next = format!("{next}go on with --skip {stored}");
+        let state = match (stored - self.args.skip, self.has_sent_more) {
+            _ if self.args.dry_run => "nothing was written".to_owned(),
+            (_, true) => format!("{stored} rows are stored, and perhaps some more; {next}"),
+            (0, false) if stored == 0 => "0 rows are stored".to_owned(),
+            (0, false) => format!("this run stored 0 rows; {next}"),
+            (_, false) => format!("{stored} rows are stored; {next}"),
+        };
+        let hint = match failure.hint.as_str() {
+            "" => state,
+            hint => format!("{hint}\nhint: {state}"),
+        };
+        CommandError { hint, ..failure }
+    }
+}

@@ -1,0 +1,239 @@
+//! The input of an import, read in batches on a thread of its own.
+//!
+//! The thread may block on a stalled pipe while the command still reacts to signals.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use tempfile::SpooledTempFile;
+use tokio::sync::mpsc;
+
+use crate::cli::bulk::Import;
+use crate::commands::export::detached;
+use crate::connect::usage;
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::input::STDIN;
+use crate::records::{InputFormat, Options, Record, Sink};
+use crate::table::escape_field;
+
+/// A batch ends at this many rows or bytes. Both fit a principal's default share of the queues.
+pub(super) const BATCH_ROWS: usize = 2_048;
+const BATCH_BYTES: usize = 2 << 20;
+
+/// The part of a pipe that is held back in memory. The rest goes to a file without a name.
+const HELD_IN_MEMORY_BYTES: usize = 16 << 20;
+
+/// An open input, and how to read it.
+#[derive(Clone)]
+pub(super) struct Source {
+    name: String,
+    file: Arc<File>,
+    /// Where a regular file starts. `None` for a pipe, which can be read only once.
+    start: Option<u64>,
+    options: Options,
+    skip: u64,
+    is_dry_run: bool,
+}
+
+/// One pass over an input.
+pub(super) struct Scan {
+    batches: mpsc::Receiver<Vec<Record>>,
+    thread: JoinHandle<Result<Summary, CommandError>>,
+}
+
+/// The result of a complete pass.
+pub(super) struct Summary {
+    pub(super) name: String,
+    /// The number of rows after the skipped ones.
+    pub(super) rows: u64,
+    /// `None` for an empty input.
+    pub(super) format: Option<InputFormat>,
+    pub(super) notes: Vec<String>,
+}
+
+/// Tracks whether `--collection` has an effect.
+#[derive(Default)]
+struct CollectionCheck {
+    applies: bool,
+    /// The first row that goes into another collection: its line, and that collection.
+    other: Option<(u64, String)>,
+}
+
+/// Copies what is read.
+struct Tee<'t, R> {
+    from: R,
+    copy: &'t mut SpooledTempFile,
+}
+
+impl Source {
+    pub(super) async fn open(args: &Import) -> Result<Self, CommandError> {
+        let (path, is_stdin) = (args.file.clone(), args.file == Path::new(STDIN));
+        let name = if is_stdin { "stdin".to_owned() } else { path.display().to_string() };
+        // Opening a named pipe waits for its writer.
+        let opened = detached(move || -> io::Result<_> {
+            let mut file = match is_stdin {
+                true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
+                false => File::open(path)?,
+            };
+            let start = file.metadata()?.is_file().then(|| file.stream_position()).transpose()?;
+            Ok((Arc::new(file), start))
+        });
+        let (file, start) = opened.await.map_err(|error| {
+            usage(format!("cannot open {name}: {error}"), "name a file, or `-` for stdin")
+        })?;
+        let (options, skip, is_dry_run) = (args.options.clone(), args.skip, args.dry_run);
+        Ok(Self { name, file, start, options, skip, is_dry_run })
+    }
+
+    /// Whether it can be scanned more than once.
+    pub(super) fn is_file(&self) -> bool {
+        self.start.is_some()
+    }
+
+    /// Starts a pass, which fails at a value of more than `limit` bytes.
+    pub(super) fn scan(&self, limit: usize) -> Scan {
+        let (source, (sender, batches)) = (self.clone(), mpsc::channel(1));
+        Scan { batches, thread: thread::spawn(move || source.send_batches(limit, &sender)) }
+    }
+
+    fn send_batches(
+        &self,
+        limit: usize,
+        to: &mpsc::Sender<Vec<Record>>,
+    ) -> Result<Summary, CommandError> {
+        let from = self.reader()?;
+        let (mut batch, mut bytes, mut rows) = (Vec::new(), 0, 0_u64);
+        let (mut check, mut is_over_limit) = (CollectionCheck::default(), false);
+        let take = &mut |record: Record| {
+            check.see(&record, &self.options);
+            rows += 1;
+            if rows <= self.skip {
+                return Ok(());
+            }
+            if record.value.len() > limit {
+                is_over_limit = true;
+                let (key, size) =
+                    (escape_field(&String::from_utf8_lossy(&record.key)), record.value.len());
+                return Err(format!(
+                    "the value of `{key}` has {size} bytes, and the cluster allows {limit}"
+                ));
+            }
+            bytes += record.key.len() + record.value.len();
+            batch.push(record);
+            if batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
+                bytes = 0;
+                to.blocking_send(std::mem::take(&mut batch)).map_err(|_| "the import has ended")?;
+            }
+            Ok(())
+        };
+        let mut sink = Sink::new(&self.options, take);
+        let result = sink.read(from);
+        let Sink { format, notes, .. } = sink;
+        // Also after an error: a pipe is stored up to its invalid row.
+        if !batch.is_empty() {
+            let _ended = to.blocking_send(batch);
+        }
+        result.map_err(|cause| match self.invalid(format, &cause) {
+            failure if is_over_limit => {
+                let hint =
+                    "shorten or remove that row, or raise limits.value_bytes_max on every node";
+                CommandError { exit: Exit::Limit, hint: hint.to_owned(), ..failure }
+            }
+            failure => failure,
+        })?;
+        check.finish(self)?;
+        let rows = rows.checked_sub(self.skip).ok_or_else(|| {
+            usage(
+                format!("{} has only {rows} rows, fewer than --skip", self.name),
+                "is it the same input?",
+            )
+        })?;
+        Ok(Summary { name: self.name.clone(), rows, format, notes })
+    }
+
+    /// The input from its start.
+    ///
+    /// With `--collection`, a pipe is held back until the flag applies to a row. Otherwise its
+    /// rows would overwrite the collections that they name before the command could fail.
+    fn reader(&self) -> Result<Box<dyn Read + '_>, CommandError> {
+        let (mut file, unreadable) =
+            (&*self.file, |error: io::Error| self.invalid(None, &error.to_string()));
+        if let Some(start) = self.start {
+            file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
+        }
+        if self.is_file() || self.is_dry_run || self.options.collection.is_none() {
+            return Ok(Box::new(file));
+        }
+        let (mut held, mut check) =
+            (SpooledTempFile::new(HELD_IN_MEMORY_BYTES), CollectionCheck::default());
+        let take = &mut |record: Record| {
+            check.see(&record, &self.options);
+            if check.applies { Err(String::new()) } else { Ok(()) }
+        };
+        let mut sink = Sink::new(&self.options, take);
+        let (result, format) = (sink.read(Tee { from: file, copy: &mut held }), sink.format);
+        if !check.applies {
+            result.map_err(|cause| self.invalid(format, &cause))?;
+            check.finish(self)?;
+        }
+        held.rewind().map_err(unreadable)?;
+        Ok(Box::new(held.chain(file)))
+    }
+
+    fn invalid(&self, format: Option<InputFormat>, cause: &str) -> CommandError {
+        let format = format.map(|it| format!(", read as {}", it.description())).unwrap_or_default();
+        usage(
+            format!("{}{format}: {cause}", self.name),
+            "`rdbctl import --help` describes the formats",
+        )
+    }
+}
+
+impl Scan {
+    pub(super) async fn next(&mut self) -> Option<Vec<Record>> {
+        self.batches.recv().await
+    }
+
+    /// Returns the result once [`Self::next`] has returned `None`.
+    pub(super) fn finish(self) -> Result<Summary, CommandError> {
+        self.thread.join().expect("reading does not panic")
+    }
+}
+
+impl CollectionCheck {
+    fn see(&mut self, record: &Record, options: &Options) {
+        self.applies |= !record.names_collection;
+        if options.collection.as_ref().is_some_and(|flag| *flag != record.collection) {
+            self.other.get_or_insert_with(|| (record.line, record.collection.clone()));
+        }
+    }
+
+    /// Rows that all name the flag's own collection go where the user asked, so they pass.
+    fn finish(self, source: &Source) -> Result<(), CommandError> {
+        let Some((line, other)) = self.other.filter(|_| !self.applies) else { return Ok(()) };
+        let message = format!(
+            "{}: --collection applies to no row, because each names its own (line {line}: `{}`)",
+            source.name,
+            escape_field(&other),
+        );
+        Err(usage(
+            message,
+            "--into puts all rows into one collection; without a flag they go where they say",
+        ))
+    }
+}
+
+impl<R: Read> Read for Tee<'_, R> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(to)?;
+        self.copy.write_all(to.split_at(read).0).map_err(|error| {
+            io::Error::other(format!("cannot hold the pipe back in a temporary file: {error}"))
+        })?;
+        Ok(read)
+    }
+}

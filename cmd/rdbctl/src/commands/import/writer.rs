@@ -1,0 +1,90 @@
+//! Writes batches of rows over one stream, as fast as the caller's role allows.
+//!
+//! Rows are sent in windows. The window doubles while all its rows are accepted. When the role's
+//! limits reject some, it shrinks to the number that passed, and those rows are sent again after a
+//! pause. A throttled row was not applied, so sending it again is safe.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use client::Error;
+use client::stream::Stream;
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use super::source::BATCH_ROWS;
+use crate::error::{CommandError, RequestKind};
+use crate::records::Record;
+use crate::table::escape_field;
+
+/// Shorter than the second for which a node saves up a role's rate, so no allowance is lost.
+const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) struct Writer {
+    stream: Stream,
+    /// The number of rows that are sent at once.
+    window: usize,
+}
+
+impl Writer {
+    pub(super) fn new(stream: &Stream) -> Self {
+        Self { stream: stream.fail_when_throttled(), window: BATCH_ROWS }
+    }
+
+    /// Stores a batch. After each window, `report` gets the number of leading rows that are done,
+    /// and whether the window was throttled.
+    pub(super) async fn put(
+        &mut self,
+        batch: &[Record],
+        mut report: impl FnMut(usize, bool),
+    ) -> Result<(), CommandError> {
+        let mut pending = last_of_each_key(batch);
+        while !pending.is_empty() {
+            let sent = Vec::from_iter(pending.drain(..self.window.min(pending.len())));
+            let puts = sent.iter().map(|(_, row)| {
+                self.stream.put(&row.collection, row.key.clone(), row.value.clone())
+            });
+            let results = join_all(puts).await;
+            let (mut accepted, mut failure) = (0, None);
+            for ((place, row), result) in sent.iter().copied().zip(results).rev() {
+                let Err(error) = result else {
+                    accepted += 1;
+                    continue;
+                };
+                pending.push_front((place, row));
+                if !error.is_throttled() {
+                    failure = Some((row, error));
+                }
+            }
+            let is_throttled = accepted < sent.len() && failure.is_none();
+            report(pending.front().map_or(batch.len(), |(place, _)| *place), is_throttled);
+            if let Some((row, error)) = failure {
+                return Err(failure_of(row, &error));
+            }
+            if is_throttled {
+                self.window = accepted.max(1);
+                sleep(THROTTLE_PAUSE).await;
+            } else {
+                self.window = (2 * self.window).min(BATCH_ROWS);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The rows that no later row replaces, with their places, in order. Concurrent writes to one key
+/// could be applied in any order.
+fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
+    let rows = batch.iter().enumerate();
+    let last = BTreeMap::from_iter(rows.map(|it| ((&it.1.collection, &it.1.key), it)));
+    BTreeMap::from_iter(last.into_values()).into_iter().collect()
+}
+
+fn failure_of(row: &Record, error: &Error) -> CommandError {
+    let failure = CommandError::from_client(error, RequestKind::Read);
+    let name = escape_field(&format!("{}/{}", row.collection, String::from_utf8_lossy(&row.key)));
+    CommandError {
+        message: format!("line {}, row {name}: {}", row.line, failure.message),
+        ..failure
+    }
+}

@@ -1,0 +1,239 @@
+//! Location: where does a row live, and who has which version of it? Pure.
+
+use client::{Held, Located, Row};
+use serde_json::{Value, json};
+
+use crate::cli::OutputFormat;
+use crate::error::error_reason;
+use crate::table::{Table, or_dash};
+
+/// Where a row lives.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Location {
+    /// Its collection.
+    pub collection: String,
+    /// Its key.
+    pub key: String,
+    /// What a linearizable read said.
+    pub located: Located,
+    /// The node that leads its group, if anybody knows.
+    pub leader: Option<String>,
+    /// The nodes with a replica of its group, if anybody knows.
+    pub holders: Option<Vec<String>>,
+    /// What each endpoint has; `None`: nobody asked them.
+    pub held: Option<Vec<Held>>,
+}
+
+impl Location {
+    /// A node without a replica answers from another node's, which says nothing about it.
+    fn state_at(&self, held: &Located) -> &'static str {
+        match (&self.holders, &held.served_by) {
+            (Some(holders), Some(node)) if !holders.contains(node) => "no replica",
+            _ => state(&self.located, held),
+        }
+    }
+}
+
+/// Shows the location.
+#[must_use]
+pub fn render(location: &Location, format: OutputFormat) -> String {
+    match format {
+        OutputFormat::Table => {
+            let replicas =
+                location.held.as_deref().map(|held| replica_table(location, held).aligned());
+            fields(location).aligned()
+                + &replicas.map(|table| format!("\n{table}")).unwrap_or_default()
+        }
+        OutputFormat::Plain => {
+            let held = location.held.as_deref().unwrap_or_default();
+            fields(location).plain() + &replica_table(location, held).plain()
+        }
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", object(location)),
+    }
+}
+
+fn fields(location: &Location) -> Table {
+    let Located { row, shard, group, served_by } = &location.located;
+    let mut table = Table::new(["WHAT", "IS"]);
+    for (what, is) in [
+        ("collection", Some(location.collection.clone())),
+        ("key", Some(location.key.clone())),
+        ("shard", shard.map(|shard| shard.to_string())),
+        ("group", group.map(|group| group.to_string())),
+        ("leader", location.leader.clone()),
+        ("version", version(row.as_ref()).map(|version| version.to_string())),
+        ("bytes", bytes(row.as_ref()).map(|bytes| bytes.to_string())),
+        ("answered by", served_by.clone()),
+    ] {
+        table.add([what.to_owned(), or_dash(is)]);
+    }
+    table
+}
+
+fn replica_table(location: &Location, held: &[Held]) -> Table {
+    let mut table = Table::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
+    for Held { endpoint, located } in held {
+        let found = located.as_ref().ok();
+        let row = found.and_then(|located| located.row.as_ref());
+        let state = match located {
+            Ok(located) => location.state_at(located).to_owned(),
+            Err(error) => error_reason(error),
+        };
+        table.add([
+            endpoint.clone(),
+            or_dash(found.and_then(|located| located.served_by.clone())),
+            or_dash(version(row)),
+            or_dash(bytes(row)),
+            state,
+        ]);
+    }
+    table
+}
+
+/// What a stale read has, beside a linearizable one that was made before it.
+fn state(truth: &Located, held: &Located) -> &'static str {
+    match (&truth.row, &held.row) {
+        (None, None) => "same",
+        // A deletion that the replica does not have yet; or a later write.
+        (None, Some(_)) => "has a row",
+        (Some(_), None) => "has no row",
+        (Some(truth), Some(held)) => match held.version.cmp(&truth.version) {
+            std::cmp::Ordering::Less => "behind",
+            std::cmp::Ordering::Greater => "newer",
+            std::cmp::Ordering::Equal if held.value == truth.value => "same",
+            std::cmp::Ordering::Equal => "differs",
+        },
+    }
+}
+
+fn object(location: &Location) -> Value {
+    let Located { row, shard, group, served_by } = &location.located;
+    let mut object = json!({
+        "collection": location.collection,
+        "key": location.key,
+        "shard": shard,
+        "group": group,
+        "leader": location.leader,
+        "version": version(row.as_ref()),
+        "bytes": bytes(row.as_ref()),
+        "served_by": served_by,
+    });
+    if let (Some(held), Some(fields)) = (&location.held, object.as_object_mut()) {
+        let replicas = held.iter().map(|held| replica_object(location, held)).collect();
+        fields.insert("replicas".to_owned(), Value::Array(replicas));
+    }
+    object
+}
+
+fn replica_object(location: &Location, held: &Held) -> Value {
+    let endpoint = &held.endpoint;
+    match &held.located {
+        Ok(located) => json!({
+            "endpoint": endpoint,
+            "node": located.served_by,
+            "version": version(located.row.as_ref()),
+            "bytes": bytes(located.row.as_ref()),
+            "state": location.state_at(located),
+        }),
+        Err(error) => json!({"endpoint": endpoint, "silence": error_reason(error)}),
+    }
+}
+
+fn version(row: Option<&Row>) -> Option<u64> {
+    row?.version
+}
+
+fn bytes(row: Option<&Row>) -> Option<usize> {
+    row?.value.as_ref().map(String::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use client::Error;
+
+    use super::*;
+
+    fn located(row: Option<(&str, u64)>, node: &str) -> Located {
+        let row = row.map(|(value, version)| Row {
+            key: "alice".to_owned(),
+            value: Some(value.to_owned()),
+            version: Some(version),
+        });
+        Located { row, shard: Some(417), group: Some(1), served_by: Some(node.to_owned()) }
+    }
+
+    fn location() -> Location {
+        Location {
+            collection: "users".to_owned(),
+            key: "alice".to_owned(),
+            located: located(Some(("12345", 7)), "a"),
+            leader: Some("b".to_owned()),
+            holders: None,
+            held: None,
+        }
+    }
+
+    fn with_replicas() -> Location {
+        let (code, message) = ("unreachable".to_owned(), "refused".to_owned());
+        let held = |endpoint: &str, located| Held { endpoint: endpoint.to_owned(), located };
+        let held = vec![
+            held("https://a:1", Ok(located(Some(("12345", 7)), "a"))),
+            held("https://b:1", Ok(located(Some(("123", 6)), "b"))),
+            held("https://c:1", Err(Error::NotApplied { code, message })),
+        ];
+        Location { held: Some(held), ..location() }
+    }
+
+    #[test]
+    fn a_place_is_a_line_per_thing() {
+        let expected = "\
+WHAT         IS
+collection   users
+key          alice
+shard        417
+group        1
+leader       b
+version      7
+bytes        5
+answered by  a
+
+ENDPOINT     NODE  VERSION  BYTES  STATE
+https://a:1  a     7        5      same
+https://b:1  b     6        3      behind
+https://c:1  -     -        -      refused
+";
+        assert_eq!(render(&with_replicas(), OutputFormat::Table), expected);
+        let alone = render(&location(), OutputFormat::Table);
+        assert!(expected.starts_with(&alone) && !alone.contains("ENDPOINT"), "{alone}");
+    }
+
+    #[test]
+    fn a_node_without_a_replica_is_not_behind() {
+        let location = Location { holders: Some(vec!["a".to_owned()]), ..with_replicas() };
+        let text = render(&location, OutputFormat::Plain);
+        assert!(text.contains("a\t7\t5\tsame\n") && text.contains("3\tno replica\n"), "{text}");
+    }
+
+    #[test]
+    fn programs_get_the_same() {
+        let json: Value =
+            serde_json::from_str(&render(&with_replicas(), OutputFormat::Json)).unwrap();
+        assert_eq!(json["version"], 7);
+        assert_eq!(json["replicas"][1]["state"], "behind");
+        assert_eq!(json["replicas"][2]["silence"], "refused");
+        assert!(render(&location(), OutputFormat::Plain).contains("answered by\ta\n"));
+    }
+
+    #[test]
+    fn the_same_version_with_another_value_is_not_the_same() {
+        let truth = located(Some(("x", 7)), "a");
+        let beside = |row| state(&truth, &located(row, "b"));
+        assert_eq!(beside(Some(("x", 7))), "same");
+        assert_eq!(beside(Some(("y", 7))), "differs");
+        assert_eq!(beside(Some(("y", 8))), "newer");
+        assert_eq!(beside(None), "has no row");
+        let gone = located(None, "a");
+        assert_eq!(state(&gone, &located(None, "b")), "same");
+        assert_eq!(state(&gone, &located(Some(("x", 7)), "b")), "has a row");
+    }
+}

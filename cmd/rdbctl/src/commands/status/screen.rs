@@ -1,0 +1,286 @@
+//! Screen: the report and its problems, as text.
+//!
+//! For people one table of nodes, with a column per group for the replicas'
+//! lag, one of groups and one of round trips, within about 100 columns. Programs get everything.
+
+use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
+use client::status::PeerLatency;
+use serde::Serialize;
+
+use crate::admin::plan::steps_left;
+use crate::cli::OutputFormat;
+use crate::commands::status::problem::{Problem, of_warning};
+use crate::commands::status::report::{Group, Node, Report};
+use crate::size::shown;
+use crate::table::{Table, escape_field, or_dash, plain_line};
+
+/// Groups whose lag has a column of its own: more do not fit a screen.
+const LAG_COLUMNS_MAX: usize = 4;
+
+#[derive(Serialize)]
+struct Everything<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    spare: Option<usize>,
+    problems: &'a [Problem],
+}
+
+/// Shows the cluster.
+#[must_use]
+pub fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
+    match format {
+        OutputFormat::Table => screen(report, problems),
+        OutputFormat::Plain => plain(report, problems),
+        OutputFormat::Json | OutputFormat::Ndjson => {
+            let everything = Everything { report, spare: report.spare(), problems };
+            let json = match format {
+                OutputFormat::Ndjson => serde_json::to_string(&everything),
+                _ => serde_json::to_string_pretty(&everything),
+            };
+            json.expect("texts and numbers make JSON") + "\n"
+        }
+    }
+}
+
+fn screen(report: &Report, problems: &[Problem]) -> String {
+    let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
+    let is_blocked = |step: &Step| report.without_majority().any(|group| group.gid == step.gid);
+    let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
+    for (steps, what) in [(moving, "are moving"), (blocked, "cannot move without a majority")] {
+        if let Some(left) = steps_left(&steps) {
+            text += &format!("replicas {what}; {}\n", escape_field(&left));
+        }
+    }
+    if let Some(left) = report.resharding() {
+        let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };
+        text += &format!("{moving}{}\n", escape_field(&left));
+    }
+    if !report.nodes.is_empty() {
+        text += &format!("\n{}", node_table(report).aligned());
+    }
+    if !report.groups.is_empty() {
+        text += &format!("\n{}", group_table(report, OutputFormat::Table).aligned());
+    }
+    if report.nodes.iter().any(|node| !node.peers.is_empty()) {
+        text += &format!("\nround trip / clock offset, in ms:\n{}", peer_table(report).aligned());
+    }
+    for problem in problems {
+        let (what, hint) = (escape_field(&problem.what), escape_field(&problem.hint));
+        text += &format!("\nproblem: {what}\n   hint: {hint}\n");
+    }
+    for (_, warning) in mere_warnings(report) {
+        text += &format!("\nwarning: {}\n", escape_field(warning));
+    }
+    text
+}
+
+/// Code and message of the warnings that no problem covers.
+fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
+    let is_mere = |it: &&Warning| it.code != WarningCode::NoMajority && of_warning(it).is_none();
+    let own = report.warnings.iter().filter(is_mere).map(|it| (it.code.to_string(), &it.message));
+    own.chain(report.auth_warnings.iter().map(|message| ("auth".to_owned(), message)))
+}
+
+fn cluster_line(report: &Report) -> String {
+    let id = match report.cluster_id.as_str() {
+        "" => "(none)".to_owned(),
+        id => escape_field(id),
+    };
+    let shards: usize = report.groups.iter().map(|group| group.shards).sum();
+    let (nodes, groups) = (report.nodes.len(), report.groups.len());
+    format!("cluster {id}: {nodes} nodes, {groups} groups, {shards} shards")
+}
+
+fn health_line(report: &Report, problems: &[Problem]) -> String {
+    let health = match problems.len() {
+        0 => "healthy".to_owned(),
+        1 => "1 problem".to_owned(),
+        many => format!("{many} problems"),
+    };
+    let spare = match report.spare() {
+        _ if report.groups.is_empty() => return health,
+        None => "a group is without a majority".to_owned(),
+        Some(0) => "tolerates no further loss".to_owned(),
+        Some(1) => "tolerates the loss of 1 more node".to_owned(),
+        Some(spare) => format!("tolerates the loss of {spare} more nodes"),
+    };
+    format!("{health}; {spare}")
+}
+
+fn node_table(report: &Report) -> Table {
+    let lagging = || report.groups.iter().take(LAG_COLUMNS_MAX);
+    let columns = ["NODE", "ID", "READY", "REACHABLE", "LOG", "FREE"].map(str::to_owned);
+    let lags = lagging().map(|group| format!("LAG {}", group.gid));
+    let has_states = report.nodes.iter().any(|node| node.state.is_some());
+    let state = has_states.then(|| "STATE".to_owned());
+    let mut table = Table::new(columns.into_iter().chain(lags).chain(state));
+    for node in &report.nodes {
+        let cells = [
+            node.name.clone(),
+            or_dash((node.node_id > 0).then_some(node.node_id)),
+            ready(node).to_owned(),
+            reachable(node).to_owned(),
+            log_size(node, OutputFormat::Table),
+            free_size(node, OutputFormat::Table),
+        ];
+        let role = if node.controller { ", controller" } else { "" };
+        let state = has_states.then(|| or_dash(node.state) + role);
+        table.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
+    }
+    table
+}
+
+/// A row for each node that was asked. The columns go by node id, to fit the screen.
+fn peer_table(report: &Report) -> Table {
+    let columns = report.nodes.iter().map(|node| format!("TO {}", node.node_id));
+    let mut table = Table::new(["FROM".to_owned()].into_iter().chain(columns));
+    for from in report.nodes.iter().filter(|node| !node.peers.is_empty()) {
+        let cells = report.nodes.iter().map(|to| {
+            let latency = from.peers.get(&to.name);
+            or_dash(latency.map(|it| format!("{}/{:+}", round_trip_ms(it), it.clock_offset_ms)))
+        });
+        table.add([from.node_id.to_string()].into_iter().chain(cells));
+    }
+    table
+}
+
+fn round_trip_ms(latency: &PeerLatency) -> String {
+    format!("{:.1}", latency.round_trip().as_secs_f64() * 1e3)
+}
+
+pub(super) fn ready(node: &Node) -> &'static str {
+    match node.ready {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "not asked",
+    }
+}
+
+pub(super) fn reachable(node: &Node) -> &'static str {
+    match (node.reachable, node.unreachable_from.is_empty()) {
+        (false, _) => "no",
+        (true, false) => "in part",
+        (true, true) => "yes",
+    }
+}
+
+/// Sizes are a node's own to know.
+pub(super) fn log_size(node: &Node, format: OutputFormat) -> String {
+    let log_bytes = node.storage.and_then(|storage| storage.log_bytes);
+    or_dash(log_bytes.map(|bytes| shown(bytes, format)))
+}
+
+pub(super) fn free_size(node: &Node, format: OutputFormat) -> String {
+    or_dash(node.storage.map(|storage| shown(storage.free_bytes, format)))
+}
+
+/// `-`: no replica there. `?`: nobody who answered can know.
+fn lag(group: &Group, node: &Node) -> String {
+    match group.replicas.iter().rfind(|replica| replica.node == node.name) {
+        None => "-".to_owned(),
+        Some(replica) => replica.lag.map_or("?".to_owned(), |lag| lag.to_string()),
+    }
+}
+
+/// The cells are as `form` shows them.
+pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
+    let positions = ["GROUP", "LEADER", "TERM", "COMMITTED", "APPLIED"];
+    let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
+    let mut table = Table::new(positions.into_iter().chain(extent));
+    for group in &report.groups {
+        let stays = matches!(group.state, GroupState::Active | GroupState::Unknown);
+        let gid = match group.gid {
+            0 => "0 (meta)".to_owned(),
+            gid if !stays && format == OutputFormat::Table => format!("{gid} ({})", group.state),
+            gid => gid.to_string(),
+        };
+        let (up, voters) = group.voters_up();
+        let learners = match group.replicas.len() - voters {
+            0 => String::new(),
+            1 => ", 1 learner".to_owned(),
+            many => format!(", {many} learners"),
+        };
+        table.add([
+            gid,
+            or_dash(group.leader.clone()),
+            or_dash(group.term),
+            or_dash(group.committed),
+            or_dash(group.applied),
+            group.shards.to_string(),
+            format!("{up} of {voters}{learners}"),
+            state_size(group, format),
+            snapshot(group),
+        ]);
+    }
+    table
+}
+
+fn state_size(group: &Group, format: OutputFormat) -> String {
+    or_dash(group.state_bytes.map(|bytes| shown(bytes, format)))
+}
+
+fn snapshot(group: &Group) -> String {
+    or_dash(group.snapshot.as_ref().map(|snapshot| snapshot.index))
+}
+
+/// A line per thing; the first field says what it is.
+fn plain(report: &Report, problems: &[Problem]) -> String {
+    let mut lines = vec![
+        vec!["cluster".to_owned(), report.cluster_id.clone()],
+        vec!["spare".to_owned(), or_dash(report.spare())],
+    ];
+    for node in &report.nodes {
+        lines.push(vec![
+            "node".to_owned(),
+            node.name.clone(),
+            node.node_id.to_string(),
+            ready(node).to_owned(),
+            reachable(node).to_owned(),
+            log_size(node, OutputFormat::Plain),
+            free_size(node, OutputFormat::Plain),
+        ]);
+        lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
+        lines.extend(node.controller.then(|| vec!["controller".to_owned(), node.name.clone()]));
+        for (peer, latency) in &node.peers {
+            let (from, offset) = (node.name.clone(), latency.clock_offset_ms.to_string());
+            lines.push(vec!["peer".to_owned(), from, peer.clone(), round_trip_ms(latency), offset]);
+        }
+    }
+    for group in &report.groups {
+        lines.push(vec![
+            "group".to_owned(),
+            group.gid.to_string(),
+            or_dash(group.leader.clone()),
+            or_dash(group.term),
+            or_dash(group.committed),
+            or_dash(group.applied),
+            group.shards.to_string(),
+            state_size(group, OutputFormat::Plain),
+            snapshot(group),
+        ]);
+        for replica in &group.replicas {
+            lines.push(vec![
+                "replica".to_owned(),
+                group.gid.to_string(),
+                replica.node.clone(),
+                replica.state.to_string(),
+                or_dash(replica.applied),
+                or_dash(replica.lag),
+            ]);
+        }
+    }
+    for Step { gid, node, action, .. } in &report.steps {
+        lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
+    }
+    for Transfer { from, to, shards, stage, .. } in &report.transfers {
+        let (from, to) = (from.to_string(), to.to_string());
+        lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
+    }
+    for (code, message) in mere_warnings(report) {
+        lines.push(vec!["warning".to_owned(), code, message.clone()]);
+    }
+    for problem in problems {
+        lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);
+    }
+    lines.iter().map(|line| plain_line(line)).collect()
+}
