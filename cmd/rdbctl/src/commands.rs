@@ -1,15 +1,148 @@
-//! The commands of `rdbctl`.
+//! The list of commands. Each module holds the arguments, execution and output of one command or
+//! family of subcommands.
+//!
+//! To add a command, write a module with a clap type and a function `run`, and add it to
+//! [`Command`] and [`Cli::run`]. The doc comment of that type is the command's help text. `run`
+//! returns an [`Output`], which is printed when the command has succeeded. A command that streams
+//! prints through `output::text` as it goes, and ends on `signals::interrupt`.
 
-pub mod auth;
-pub mod backup;
-pub mod bench;
-pub mod config;
-pub mod export;
-pub mod health;
-pub mod import;
-pub mod inspect_key;
-pub mod kv;
-pub mod man;
-pub mod snapshot;
-pub mod status;
-pub mod wait;
+mod auth;
+mod backup;
+mod bench;
+mod cluster;
+mod collections;
+mod completion;
+mod config;
+mod export;
+mod group;
+mod health;
+mod import;
+mod inspect_key;
+mod kv;
+mod leaders;
+mod man;
+mod map;
+mod moves;
+mod node;
+mod shard;
+mod snapshot;
+mod status;
+mod version;
+mod wait;
+
+use clap::{ArgMatches, Parser, Subcommand};
+
+use crate::context::Context;
+use crate::error::CommandError;
+use crate::exit::CODES;
+use crate::flags::GlobalFlags;
+use crate::output::Output;
+use crate::runtime::block_on;
+
+const EXAMPLES: &str = "\
+Examples:
+  rdbctl put users alice 1                 writes a row
+  rdbctl get users alice                   prints its value
+  rdbctl scan users --prefix a             lists rows by key
+  rdbctl status                            how the cluster is, on one screen
+  rdbctl node drain db3                    moves its replicas to other nodes
+  rdbctl group add                         one more group, which takes its share of the shards
+  rdbctl auth token create --role app      a token, to be given as RDBCTL_TOKEN
+  rdbctl backup night.backup               the whole cluster in one file
+  rdbctl status -e db1:8080 --cacert ca.crt
+
+Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
+unless flags or environment give --cacert, --insecure-skip-verify or an endpoint that is not one
+of those nodes. `rdbctl config` shows what is used.
+
+A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
+
+/// Reads and writes rows of an rdb cluster, and shows and changes its nodes, groups and rights.
+#[derive(Debug, Parser)]
+#[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
+pub struct Cli {
+    /// Whom to ask, and how to answer.
+    #[command(flatten)]
+    pub global: GlobalFlags,
+    /// What to do.
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// The commands, in the order of `--help`. The help text of each is on the type that it holds.
+#[derive(Debug, Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Kv(kv::KvCommand),
+    #[command(subcommand)]
+    Collections(collections::CollectionsCommand),
+    Status(status::StatusArgs),
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    #[command(subcommand)]
+    Group(group::GroupCommand),
+    #[command(subcommand)]
+    Shard(shard::ShardCommand),
+    Moves(moves::MovesArgs),
+    Map(map::MapArgs),
+    #[command(subcommand)]
+    Leaders(leaders::LeadersCommand),
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    Nodes(status::list::NodesArgs),
+    Groups(status::list::GroupsArgs),
+    Health(health::HealthArgs),
+    Wait(wait::WaitArgs),
+    Snapshot(snapshot::SnapshotArgs),
+    InspectKey(inspect_key::InspectKeyArgs),
+    Bench(bench::BenchArgs),
+    Backup(backup::BackupArgs),
+    Export(export::ExportArgs),
+    Import(import::ImportArgs),
+    #[command(subcommand)]
+    Auth(auth::AuthCommand),
+    Completion(completion::CompletionArgs),
+    Man(man::ManArgs),
+    Version(version::VersionArgs),
+    Config(config::ConfigArgs),
+}
+
+impl Cli {
+    /// Runs the command. `matches` is what `self` was parsed from.
+    pub(crate) fn run(self, matches: ArgMatches) -> Result<Output, CommandError> {
+        let context = Context { global: self.global, matches };
+        match self.command {
+            Command::Kv(command) => kv::run(context, command),
+            Command::Collections(command) => {
+                block_on(collections::run(&context.connect()?, &command))
+            }
+            Command::Status(args) => block_on(status::run(&context.connect()?, &args)),
+            Command::Node(command) => block_on(node::run(&context.connect()?, &command)),
+            Command::Group(command) => block_on(group::run(&context.connect()?, &command)),
+            Command::Shard(command) => block_on(shard::run(&context.connect()?, &command)),
+            Command::Moves(args) => block_on(moves::run(&context.connect()?, &args)),
+            Command::Map(args) => block_on(map::run(&context.connect()?, &args)),
+            Command::Leaders(command) => block_on(leaders::run(&context.connect()?, &command)),
+            Command::Cluster(command) => block_on(cluster::run(&context.connect()?, &command)),
+            Command::Nodes(_) => block_on(status::list::run_nodes(&context.connect()?)),
+            Command::Groups(_) => block_on(status::list::run_groups(&context.connect()?)),
+            Command::Health(args) => block_on(health::run(&context.connect()?, &args)),
+            Command::Wait(args) => block_on(wait::run(&context.connect()?, &args)),
+            Command::Snapshot(args) => block_on(snapshot::run(&context.connect()?, &args)),
+            Command::InspectKey(args) => block_on(inspect_key::run(&context.connect()?, &args)),
+            Command::Bench(args) => block_on(bench::run(&context.connect()?, &args)),
+            Command::Backup(args) => backup::run(context, args),
+            Command::Export(args) => block_on(export::run(&context.connect()?, &args)),
+            Command::Import(args) => block_on(import::run(&context.discover().global, &args)),
+            Command::Auth(command) => block_on(auth::run(&context.connect()?, &command)),
+            Command::Completion(args) => Ok(completion::run(&args)),
+            Command::Man(args) => man::run(&args),
+            Command::Version(_) => Ok(version::run(&context)),
+            Command::Config(_) => Ok(config::run(&context.discover())),
+        }
+    }
+}
+
+fn help_tail() -> String {
+    format!("{EXAMPLES}\n\n{}", api::exit::help(&CODES))
+}

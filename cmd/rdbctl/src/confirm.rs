@@ -1,11 +1,27 @@
-//! Consent: asks for confirmation before data is destroyed.
+//! Asks for confirmation before data is destroyed.
+
+use std::io::{self, IsTerminal};
 
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::output;
+
+/// Goes on if the user agrees to lose `name`.
+pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
+    confirm_with(yes, what, name, io::stdin().is_terminal().then_some(ask))
+}
+
+/// Asks whoever sits at the terminal. What cannot be read is an empty answer.
+fn ask(question: &str) -> String {
+    output::prompt(question);
+    let mut line = String::new();
+    let _unread = io::stdin().read_line(&mut line);
+    line
+}
 
 /// Succeeds if `--yes` was given, or if the user answers `ask` with the `name` of what is to be
 /// destroyed. `ask` is `None` without a terminal, and silence is no consent.
-pub fn confirm(
+fn confirm_with(
     yes: bool,
     what: &str,
     name: &str,
@@ -36,7 +52,7 @@ mod tests {
 
     fn obtain(yes: bool, terminal: bool, typed: &str) -> Result<(), Exit> {
         let asked =
-            confirm(yes, "dropping `c`", "c", terminal.then_some(|_: &str| typed.to_owned()));
+            confirm_with(yes, "dropping `c`", "c", terminal.then_some(|_: &str| typed.to_owned()));
         asked.map_err(|failure| failure.exit)
     }
 

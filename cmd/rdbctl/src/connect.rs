@@ -1,4 +1,4 @@
-//! Connect: builds the client from the global flags.
+//! Builds the client from the global flags.
 
 use std::path::Path;
 use std::{env, fs};
@@ -6,9 +6,8 @@ use std::{env, fs};
 use client::stream::Stream;
 use client::{BuildError, Builder, Client, Step};
 
-use crate::cli::{GlobalFlags, Verbosity};
-use crate::error::CommandError;
-use crate::exit::Exit;
+use crate::error::{CommandError, usage};
+use crate::flags::{GlobalFlags, Verbosity};
 use crate::output;
 use crate::table::escape_field;
 
@@ -87,10 +86,6 @@ fn trace_line(step: Step<'_>) -> String {
 
 fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
     fs::read(path).map_err(|error| usage(format!("read {}: {error}", path.display()), hint))
-}
-
-pub(crate) fn usage(message: String, hint: &str) -> CommandError {
-    CommandError { exit: Exit::Usage, message, hint: hint.to_owned() }
 }
 
 #[cfg(test)]

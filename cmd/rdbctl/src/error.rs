@@ -1,7 +1,5 @@
-//! Failure: what does the user read, and the script see, when it did not work?
-//!
-//! Every failure has a code, a message and a hint what to do next. Pure: an
-//! error of the client library in, those three out.
+//! Turns errors into what the user reads and a script sees: a message, a hint what to do next, and
+//! an exit code.
 
 use api::limits::CLIENT_ID_TTL;
 use client::Error;
@@ -15,18 +13,18 @@ pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards wait fo
 /// Why a verb did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error: {message}\nhint: {hint}")]
-pub struct CommandError {
+pub(crate) struct CommandError {
     /// What the script sees.
-    pub exit: Exit,
+    pub(crate) exit: Exit,
     /// What happened.
-    pub message: String,
+    pub(crate) message: String,
     /// What to do next.
-    pub hint: String,
+    pub(crate) hint: String,
 }
 
 /// What was asked when it failed: it decides what a failure means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestKind<'a> {
+pub(crate) enum RequestKind<'a> {
     /// Nothing that could change a row.
     Read,
     /// A change, under this idempotency key.
@@ -40,7 +38,7 @@ pub enum RequestKind<'a> {
 impl CommandError {
     /// There is no such row.
     #[must_use]
-    pub fn not_found() -> Self {
+    pub(crate) fn not_found() -> Self {
         Self {
             exit: Exit::NotFound,
             message: "there is no such row".to_owned(),
@@ -51,7 +49,7 @@ impl CommandError {
 
     /// What an error of the client library means to the user.
     #[must_use]
-    pub fn from_client(error: &Error, kind: RequestKind<'_>) -> Self {
+    pub(crate) fn from_client(error: &Error, kind: RequestKind<'_>) -> Self {
         let (exit, hint) = match error {
             Error::Conflict { present } => {
                 let version = present.as_ref().map(|row| row.version.unwrap_or(0));
@@ -72,6 +70,35 @@ impl CommandError {
         };
         Self { exit, message: message(error), hint }
     }
+}
+
+/// The error of a read.
+pub(crate) fn read_error(error: Error) -> CommandError {
+    CommandError::from_client(&error, RequestKind::Read)
+}
+
+/// An error in the command line or in a file that it names.
+pub(crate) fn usage(message: String, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Usage, message, hint: hint.to_owned() }
+}
+
+/// An error without an exit code of its own.
+pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
+}
+
+/// The failure if every endpoint failed. The first error decides code and hint.
+pub(crate) fn all_failed<'s>(
+    said: impl Iterator<Item = (&'s str, Option<&'s Error>)>,
+    what: &str,
+) -> Option<CommandError> {
+    let silent: Vec<_> =
+        said.map(|(endpoint, error)| Some((endpoint, error?))).collect::<Option<_>>()?;
+    let (_, first) = silent.first()?;
+    let each =
+        silent.iter().map(|(endpoint, error)| format!("\n  {endpoint}: {}", error_reason(error)));
+    let message = format!("{what}:{}", each.collect::<String>());
+    Some(CommandError { message, ..read_error((*first).clone()) })
 }
 
 fn message(error: &Error) -> String {
@@ -95,7 +122,7 @@ fn cause(message: &str) -> &str {
 
 /// Why an endpoint did not answer a read, without the "not applied" that only writes need.
 #[must_use]
-pub fn error_reason(error: &Error) -> String {
+pub(crate) fn error_reason(error: &Error) -> String {
     match error {
         Error::NotApplied { message, .. } => cause(message).to_owned(),
         other => message(other),

@@ -1,4 +1,4 @@
-//! Target: the global flags for endpoints, TLS and output.
+//! The global flags: endpoints, credentials, timeout and output format.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 
 /// What stands for stdin.
-pub const STDIN: &str = "-";
+pub(crate) const STDIN: &str = "-";
 
 /// The file, or stdin for `-`.
 pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
@@ -33,7 +33,7 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
 }
 
 /// Replaces the one value that is `-` by what `stdin` has.
-pub fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), CommandError> {
+pub(crate) fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), CommandError> {
     let mut wanted = values.into_iter().filter(|value| *value == STDIN);
     let Some(value) = wanted.next() else { return Ok(()) };
     if wanted.next().is_some() {

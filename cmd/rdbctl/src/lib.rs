@@ -1,42 +1,38 @@
-//! rdbctl: the command line client of a cluster.
+//! `rdbctl`, the command-line client of a cluster. It is a thin layer over the `client` crate,
+//! which handles retries and knows whether a failed write took effect.
 //!
-//! A thin wrapper around the `client` crate. A run passes these stages:
+//! Each module in `commands` holds the arguments, execution and output of one command or family of
+//! subcommands. The other modules are what commands share:
 //!
-//! * [`cli`] is the command line: verbs, flags, examples.
-//! * [`input`] reads a value from stdin, [`consent`] asks before destruction.
-//! * [`records`] reads and writes rows in files.
-//! * [`run`] makes the calls; with [`mod@bench`] it makes many. `signals` ends them early.
-//! * [`rows`], [`location`], [`status`], [`health`], [`wait`], [`snapshot`], [`overview`],
-//!   [`sharding`], [`change`], [`rights`] and [`settings`] turn answers into text, with sheets
-//!   ([`sheet`]) and sizes ([`size`]); [`failure`] turns errors into a message, a hint and a code
-//!   of [`exit`].
-//!
-//! # Not here
-//!
-//! Retries, and whether a failed write took effect: the client library knows.
-//! Colour: no answer has any.
+//! | subject | modules |
+//! |---|---|
+//! | the process | [`run`], `runtime`, `signals`, [`exit`] |
+//! | arguments | [`flags`] (global ones), `value` (parsers), `input` (stdin), `confirm` |
+//! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
+//! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
+//! | output | `output`, `table`, `size`, `error` |
+//! | files of rows | [`records`] |
 
-pub mod admin;
-pub mod cli;
-pub mod commands;
-pub mod confirm;
+mod admin;
+mod commands;
+mod confirm;
 mod connect;
+mod context;
 mod dev;
-pub mod error;
+mod error;
 pub mod exit;
 pub mod flags;
-pub mod input;
+mod idempotency;
+mod input;
 mod output;
-pub mod overview;
 pub mod records;
-pub mod rights;
+mod refresh;
 pub mod run;
-pub mod sharding;
+mod runtime;
 mod signals;
-pub mod size;
-pub mod table;
+mod size;
+mod table;
 mod value;
 
-pub use crate::cli::Cli;
-pub use error::CommandError;
+pub use commands::Cli;
 pub use exit::Exit;

@@ -1,10 +1,10 @@
-//! Size: formats numbers of bytes. Pure.
+//! Formats a number of bytes for the chosen output format.
 
-use crate::cli::OutputFormat;
+use crate::flags::OutputFormat;
 
 /// The bytes as that form shows them: short for people, exact for programs.
 #[must_use]
-pub fn shown(bytes: u64, format: OutputFormat) -> String {
+pub(crate) fn shown(bytes: u64, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => cli::size::approximate(bytes),
         OutputFormat::Plain | OutputFormat::Json | OutputFormat::Ndjson => bytes.to_string(),

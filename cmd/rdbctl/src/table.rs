@@ -1,4 +1,4 @@
-//! Sheet: rows under named columns, as aligned text or as separated fields.
+//! Formats rows under named columns as aligned text, tab-separated fields or JSON.
 //!
 //! Cells come from clients' data, so whatever would break a line or move a
 //! terminal's cursor is shown as an escape.
@@ -6,7 +6,7 @@
 use api::terminal::{Text, escape};
 use serde_json::Value;
 
-use crate::cli::OutputFormat;
+use crate::flags::OutputFormat;
 
 /// The longest cell of a table for people; the other forms are whole.
 const CELL_CHARS_MAX: usize = 80;
@@ -16,7 +16,7 @@ const CUT: &str = "...";
 
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Table {
+pub(crate) struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
 }
@@ -24,12 +24,12 @@ pub struct Table {
 impl Table {
     /// No rows yet.
     #[must_use]
-    pub fn new(columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub(crate) fn new(columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { columns: columns.into_iter().map(Into::into).collect(), rows: Vec::new() }
     }
 
     /// Adds a row: a cell per column.
-    pub fn add(&mut self, row: impl IntoIterator<Item = String>) {
+    pub(crate) fn add(&mut self, row: impl IntoIterator<Item = String>) {
         let row: Vec<_> = row.into_iter().collect();
         debug_assert_eq!(row.len(), self.columns.len(), "a row has a cell per column");
         self.rows.push(row);
@@ -37,13 +37,17 @@ impl Table {
 
     /// Whether it has no rows.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
     /// The rows in the form asked for; `objects` are the same rows for programs.
     #[must_use]
-    pub fn render(&self, format: OutputFormat, objects: impl FnOnce() -> Vec<Value>) -> String {
+    pub(crate) fn render(
+        &self,
+        format: OutputFormat,
+        objects: impl FnOnce() -> Vec<Value>,
+    ) -> String {
         match format {
             OutputFormat::Table => self.aligned(),
             OutputFormat::Plain => self.plain(),
@@ -54,14 +58,14 @@ impl Table {
 
     /// The rows under a heading, in columns as wide as their widest cell.
     #[must_use]
-    pub fn aligned(&self) -> String {
+    pub(crate) fn aligned(&self) -> String {
         let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(escape_field(cell))));
         cli::table::align(&self.columns, rows, 0)
     }
 
     /// A line per row, its fields separated by tabs, without a heading.
     #[must_use]
-    pub fn plain(&self) -> String {
+    pub(crate) fn plain(&self) -> String {
         self.rows.iter().map(|row| plain_line(row)).collect()
     }
 }
@@ -76,9 +80,14 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
+/// The cell for a list that may be empty.
+pub(crate) fn comma_list(items: impl Iterator<Item = impl ToString>) -> String {
+    or_dash(items.map(|item| item.to_string()).reduce(|all, item| format!("{all},{item}")))
+}
+
 /// The text on one line: backslashes and control characters as escapes.
 #[must_use]
-pub fn escape_field(text: &str) -> String {
+pub(crate) fn escape_field(text: &str) -> String {
     escape(text, Text::Field)
 }
 

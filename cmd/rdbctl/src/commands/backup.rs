@@ -1,4 +1,4 @@
-//! Backup: fetches the spools of a cut into one file, and verifies such a file.
+//! `rdbctl backup`: downloads a consistent backup into one file, and verifies such a file.
 
 mod destination;
 
@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::io::{self, BufReader, BufWriter, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use api::limits::BACKUP_IDLE_MAX;
 use api::rights::audit::time_text;
 use backup::{Summary, Writer};
 use bytes::Bytes;
+use clap::{Args, Subcommand};
 use cli::progress::Progress;
 use client::Client;
 use futures::future::join_all;
@@ -23,12 +24,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::cli::{GlobalFlags, OutputFormat};
-use crate::error::CommandError;
-use crate::exit::Exit;
+use crate::context::{Connection, Context};
+use crate::error::{CommandError, failed, read_error};
+use crate::flags::OutputFormat;
 use crate::input;
-use crate::output;
-use crate::run::{Connection, Output, read_error};
+use crate::output::{self, Output};
+use crate::runtime::block_on;
 use crate::signals::interrupt;
 
 /// How long to wait for a release, and after a signal for the id of the cut to release.
@@ -36,6 +37,36 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Well within [`api::backup::ABANDONED_AFTER`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Save the whole cluster as of one instant, while it serves.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl backup night.backup
+  rdbctl backup /var/backups/rdb/
+  rdbctl backup - | ssh vault 'cat > night.backup'
+  rdbctl backup verify night.backup
+
+It has every row, and the rights: keep it private. `rdb restore` founds a cluster from it.")]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
+pub(super) struct BackupArgs {
+    /// A file, a folder for a file that is named by the time, or `-` for stdout.
+    #[arg(value_name = "FILE", required = true)]
+    to: Option<PathBuf>,
+    /// Something else than taking one.
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+}
+
+/// What can be done with a backup.
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Read a backup to its end, and say what it holds or what is wrong with it.
+    #[command(after_help = "Examples:\n  rdbctl backup verify night.backup -o json")]
+    Verify {
+        /// The file, or `-` for stdin.
+        file: PathBuf,
+    },
+}
 
 /// Frames, and where to report whether they end their spool and how many rows are written.
 type Chunk = (Bytes, oneshot::Sender<(bool, u64)>);
@@ -49,8 +80,15 @@ struct Download<'a> {
     written_at: Cell<Instant>,
 }
 
-pub(crate) async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format_or(OutputFormat::Table));
+pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandError> {
+    match args.command {
+        Some(BackupCommand::Verify { file }) => verify(&context, &file),
+        None => block_on(take(&context.connect()?, &args.to.unwrap_or_default())),
+    }
+}
+
+async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
+    let (client, format) = (&connection.client, connection.format());
     let (stream, draft) = interruptible(destination::open(to)).await?;
     let mut cutting = pin!(async { client.cut().await.map_err(read_error) });
     let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
@@ -163,13 +201,13 @@ impl Download<'_> {
     }
 }
 
-pub(crate) fn verify(global: &GlobalFlags, file: &Path) -> Result<Output, CommandError> {
-    let mut progress = output::progress(global.verbosity());
+fn verify(context: &Context, file: &Path) -> Result<Output, CommandError> {
+    let mut progress = output::progress(context.global.verbosity());
     let tell = |rows| progress.count(|| format!("checked {rows} rows"));
     let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
         failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
     })?;
-    let format = global.output.unwrap_or(OutputFormat::Table);
+    let format = context.format();
     Ok(Output::raw_if_plain(shown(&summary, file, format), format))
 }
 
@@ -201,8 +239,4 @@ fn written(error: backup::Error, to: &Path) -> CommandError {
             failed(&format!("no backup: {other}"), "the nodes' logs may say why; take another")
         }
     }
-}
-
-pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
-    CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
 }

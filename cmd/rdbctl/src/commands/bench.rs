@@ -1,8 +1,11 @@
-//! Bench: prepares the collections, runs the load, and drops them again.
+//! `rdbctl bench`: prepares collections, puts a load on them, and drops them again.
+//!
+//! The crate `load` schedules and times the calls. [`rows`] sends them to the cluster, and
+//! [`report`] formats the results.
 
-pub mod args;
-pub mod report;
-pub mod rows;
+mod args;
+mod report;
+mod rows;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,29 +15,31 @@ use cli::progress::Progress;
 use load::{Plan, Ran, Watch};
 use tokio::time::interval;
 
-use crate::cli::{Bench, OutputFormat, SpreadKind};
-use crate::commands::bench::rows::{Failed, Rows};
-use crate::error::CommandError;
+use crate::confirm::confirm;
+use crate::context::Connection;
+use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
-use crate::output;
-use crate::run::{Connection, Output, consent, read_error};
+use crate::output::{self, Output};
 use crate::signals;
+pub(super) use args::BenchArgs;
+use args::SpreadKind;
+use rows::{Failed, Rows};
 
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Puts the load on the cluster and shows how it did.
-pub(crate) async fn perform(
+pub(super) async fn run(
     connection: &Connection,
-    bench: &Bench,
-    format: OutputFormat,
+    bench: &BenchArgs,
 ) -> Result<Output, CommandError> {
+    let format = connection.format();
     let Connection { client, verbosity, .. } = connection;
     let collections = bench.collection_names();
     for name in &collections {
         if rows::is_foreign(client, name).await.map_err(read_error)? {
             let what = if bench.keep { "writing into" } else { "writing into and then dropping" };
-            consent(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
+            confirm(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
         }
     }
     signals::catch();
@@ -56,7 +61,11 @@ pub(crate) async fn perform(
 }
 
 /// Makes the collections. `target` has those that were made, also after a failure.
-async fn prepare(target: &mut Rows, bench: &Bench, names: Vec<String>) -> Result<(), CommandError> {
+async fn prepare(
+    target: &mut Rows,
+    bench: &BenchArgs,
+    names: Vec<String>,
+) -> Result<(), CommandError> {
     for name in names {
         if signals::is_interrupted() {
             return Err(CommandError {

@@ -1,19 +1,31 @@
-//! Settings: the value and the source of each global flag, for `rdbctl config`.
+//! `rdbctl config`: shows the value and the source of each global flag.
 
 use std::path::PathBuf;
 
-use clap::ArgMatches;
 use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use crate::cli::{GlobalFlags, OutputFormat, value};
 use crate::connect::{TOKEN_VARIABLE, token_of_environment};
-use crate::dev;
+use crate::context::Context;
+use crate::flags::{GlobalFlags, OutputFormat};
+use crate::output::Output;
 use crate::table::{Table, or_dash};
+use crate::{dev, value};
+
+/// Print which settings are in force, and where they come from.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl config
+  RDBCTL_TIMEOUT=2s rdbctl config -o json")]
+pub(super) struct ConfigArgs;
+
+pub(super) fn run(context: &Context) -> Output {
+    render(&context.global, &context.matches, context.format()).into()
+}
 
 /// All settings as text; `matches` is the command line that `global` was parsed from.
-#[must_use]
-pub fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> String {
+fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> String {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let output = global.output.map(value::name);
     let said = |yes: bool| Some(yes.to_string());
@@ -54,7 +66,7 @@ mod tests {
     use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::commands::Cli;
 
     fn shown(args: &[&str], format: OutputFormat) -> String {
         let matches = Cli::command().get_matches_from(["rdbctl"].iter().chain(args));

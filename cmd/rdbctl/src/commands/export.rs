@@ -8,25 +8,48 @@ use std::io::{self, BufReader, ErrorKind, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use cli::progress::Progress;
 use client::bulk::Pairs;
 use client::{Client, Error};
 use serde_json::json;
-use tokio::sync::oneshot;
 
-use crate::cli::OutputFormat;
-use crate::cli::bulk::Export;
-use crate::commands::backup::failed;
-use crate::error::CommandError;
+use crate::context::Connection;
+use crate::error::{CommandError, failed, read_error};
 use crate::exit::Exit;
-use crate::output;
+use crate::flags::OutputFormat;
+use crate::output::{self, Output};
 use crate::records::{Format, Record};
-use crate::run::{Connection, Output, read_error};
+use crate::runtime::blocking;
 use crate::signals::interrupt;
+
+/// Write the rows of collections as JSON lines or CSV.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl export > all.jsonl
+  rdbctl export users orders --file rows.csv
+  rdbctl export users orders --file rows.csv --resume
+
+Rows that change meanwhile are there once, old or new; `rdbctl backup` takes one instant.
+Without names, collections that the role may not read are left out with a warning.")]
+pub(super) struct ExportArgs {
+    /// Which collections [default: all].
+    #[arg(value_name = "COLLECTION")]
+    collections: Vec<String>,
+    /// Where to write [default: stdout].
+    #[arg(short, long)]
+    file: Option<PathBuf>,
+    /// How to write [default: csv for a file that ends with .csv, else jsonl].
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Go on behind the last whole row of the file.
+    #[arg(long, requires = "file")]
+    resume: bool,
+}
 
 /// One run of the command.
 struct Job<'j> {
-    args: &'j Export,
+    args: &'j ExportArgs,
     client: Client,
     format: Format,
     /// `None` while a write is in progress.
@@ -39,7 +62,10 @@ struct Job<'j> {
     incomplete: Vec<String>,
 }
 
-pub(crate) async fn run(connection: &Connection, args: &Export) -> Result<Output, CommandError> {
+pub(super) async fn run(
+    connection: &Connection,
+    args: &ExportArgs,
+) -> Result<Output, CommandError> {
     let ending = args.file.as_deref().and_then(Path::extension);
     let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
     let mut job = Job {
@@ -76,7 +102,7 @@ pub(crate) async fn run(connection: &Connection, args: &Export) -> Result<Output
         );
         return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
     }
-    Ok(match (&args.file, connection.format) {
+    Ok(match (&args.file, connection.requested_format) {
         (Some(_), Some(OutputFormat::Json | OutputFormat::Ndjson)) => {
             format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
         }
@@ -89,7 +115,7 @@ impl Job<'_> {
     async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
         let names = names(&self.client, &self.args.collections).await?;
         let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
-        let opened = detached(move || open(path, format, resume)).await;
+        let opened = blocking(move || open(path, format, resume)).await;
         let (to, last) = match opened {
             Err(error) => return self.write_failure(&error),
             Ok(opened) => opened,
@@ -136,7 +162,7 @@ impl Job<'_> {
 
     async fn write(&mut self, text: Vec<u8>) -> io::Result<()> {
         let mut to = self.to.take().expect("the output is open, and no write has failed");
-        let written = detached(move || to.write_all(&text).and_then(|()| to.flush()).map(|()| to));
+        let written = blocking(move || to.write_all(&text).and_then(|()| to.flush()).map(|()| to));
         self.to = Some(written.await?);
         Ok(())
     }
@@ -168,14 +194,6 @@ impl Job<'_> {
         let name = self.args.file.as_deref().map_or("stdout".into(), Path::to_string_lossy);
         Err(failed(&format!("cannot write {name}: {error}"), "name another --file"))
     }
-}
-
-/// Runs blocking I/O on a thread of its own. Unlike tokio's blocking pool, that thread does not
-/// keep the process from exiting when a pipe stalls.
-pub(crate) async fn detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (sender, result) = oneshot::channel();
-    std::thread::spawn(move || sender.send(work()).is_ok());
-    result.await.expect("the work does not panic")
 }
 
 /// The collections that were asked for, or all.
@@ -213,7 +231,7 @@ fn open(
     Ok((to, last))
 }
 
-fn resumable(failure: CommandError, args: &Export) -> CommandError {
+fn resumable(failure: CommandError, args: &ExportArgs) -> CommandError {
     let more = if args.file.is_some() { "; the same command with --resume continues" } else { "" };
     CommandError { hint: format!("{}{more}", failure.hint), ..failure }
 }

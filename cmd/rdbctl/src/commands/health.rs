@@ -1,21 +1,57 @@
-//! Health: which endpoints are well, and why are the others not? Pure.
+//! `rdbctl health`: asks each endpoint whether it is ready or alive.
 
+use clap::Args;
 use client::health::{Checkup, Health, Probe};
 use serde_json::{Value, json};
 
-use crate::cli::OutputFormat;
-use crate::error::error_reason;
+use crate::context::Connection;
+use crate::error::{CommandError, all_failed, error_reason};
+use crate::exit::Exit;
+use crate::flags::{OutputFormat, Verbosity};
+use crate::output::Output;
 use crate::table::Table;
 
+/// Ask each endpoint whether it is ready; exit code 10 if one is not, 4 if none answers.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl health
+  rdbctl health --live
+  rdbctl health -q -e localhost:8080 --timeout 2s     in a container's health check
+
+With -q only the endpoints that are not ready are shown: if all are, nothing.")]
+pub(super) struct HealthArgs {
+    /// Ask only whether the process turns, not whether it should get requests.
+    #[arg(long)]
+    live: bool,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    args: &HealthArgs,
+) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let probe = if args.live { Probe::Live } else { Probe::Ready };
+    let healths = connection.client.healths(probe).await;
+    let silent = healths.iter().map(|health| (&*health.endpoint, health.checkup.as_ref().err()));
+    if let Some(failure) = all_failed(silent, "no endpoint says how it is") {
+        return Err(CommandError { exit: Exit::Unreachable, ..failure });
+    }
+    let ill_only = connection.verbosity == Verbosity::Quiet;
+    let text = render(&healths, probe, ill_only, format);
+    if all_well(&healths) {
+        return Ok(text.into());
+    }
+    let note = Some("hint: `rdbctl status` shows what is wrong".to_owned());
+    Ok(Output { note, exit: Exit::Unhealthy, ..text.into() })
+}
+
 /// Whether every endpoint says that it is well.
-#[must_use]
-pub fn all_well(healths: &[Health]) -> bool {
+fn all_well(healths: &[Health]) -> bool {
     healths.iter().all(is_well)
 }
 
 /// What the endpoints said, or only those that are not well.
-#[must_use]
-pub fn render(healths: &[Health], probe: Probe, ill_only: bool, format: OutputFormat) -> String {
+fn render(healths: &[Health], probe: Probe, ill_only: bool, format: OutputFormat) -> String {
     let shown = || healths.iter().filter(|health| !(ill_only && is_well(health)));
     if ill_only && all_well(healths) {
         return String::new();
@@ -61,7 +97,8 @@ fn object(health: &Health) -> Value {
             json!({"endpoint": endpoint, "well": checkup.well, "checks": checks, "silence": null})
         }
         Err(error) => {
-            json!({"endpoint": endpoint, "well": false, "checks": [], "silence": error_reason(error)})
+            let reason = error_reason(error);
+            json!({"endpoint": endpoint, "well": false, "checks": [], "silence": reason})
         }
     }
 }

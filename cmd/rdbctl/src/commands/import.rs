@@ -6,26 +6,59 @@
 mod source;
 mod writer;
 
+use std::path::PathBuf;
+
 use api::limits::VALUE_BYTES_HARD_MAX;
+use clap::Args;
 use cli::progress::Progress;
 use serde_json::json;
 
-use crate::cli::bulk::Import;
-use crate::cli::{GlobalFlags, OutputFormat};
-use crate::connect::{self, connect, usage};
-use crate::error::CommandError;
+use crate::connect::{self, connect};
+use crate::error::{CommandError, read_error, usage};
 use crate::exit::Exit;
-use crate::output;
-use crate::records::InputFormat;
-use crate::run::{Output, read_error};
+use crate::flags::{GlobalFlags, OutputFormat};
+use crate::output::{self, Output};
+use crate::records::{InputFormat, Options};
 use crate::signals::interrupt;
 use source::{Source, Summary};
 use writer::Writer;
 
+/// Put the rows of a file: JSON, CSV, or a dump of etcd or Consul; also in gzip.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl import all.jsonl.gz
+  rdbctl import users.jsonl --into users-copy
+  rdbctl import settings.json --collection settings
+  rdbctl import prices.csv --collection prices
+  rdbctl import items.csv --collection prices --key-column sku --value-column price
+  rdbctl import items.csv --collection items --key-column sku
+  rdbctl import titles.tsv --collection books --no-quotes
+  etcdctl get --prefix '' -w json | rdbctl import -
+  consul kv export | rdbctl import - --collection settings
+
+A file is validated before the first write, also against the cluster's value limit.
+A pipe is stored up to its first invalid line. Rows replace those with the same key.
+CSV needs a header with the columns key and value; collection and encoding are optional.
+If the content fits two formats, the import fails and --format chooses.")]
+pub(super) struct ImportArgs {
+    /// The file, or `-` for stdin.
+    #[arg(default_value = "-")]
+    file: PathBuf,
+    /// How it is read, and where its rows go.
+    #[command(flatten)]
+    options: Options,
+    /// Skip this many rows: those that an earlier run has reported as stored.
+    #[arg(long, value_name = "ROWS", default_value_t = 0)]
+    skip: u64,
+    /// Only validate the input; needs no cluster.
+    #[arg(long)]
+    dry_run: bool,
+}
+
 /// One run of the command.
 struct Job<'j> {
     global: &'j GlobalFlags,
-    args: &'j Import,
+    args: &'j ImportArgs,
     progress: Progress,
     /// The number of leading rows that are stored or skipped.
     stored: u64,
@@ -33,12 +66,14 @@ struct Job<'j> {
     has_sent_more: bool,
 }
 
-pub(crate) async fn run(global: &GlobalFlags, args: &Import) -> Result<Output, CommandError> {
+pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Output, CommandError> {
     let progress = output::progress(global.verbosity());
     let mut job = Job { global, args, progress, stored: args.skip, has_sent_more: false };
     let result = tokio::select! {
         biased;
-        () = interrupt() => Err(CommandError { exit: Exit::Unknown, ..usage("interrupted".into(), "") }),
+        () = interrupt() => {
+            Err(CommandError { exit: Exit::Unknown, ..usage("interrupted".into(), "") })
+        }
         result = job.run() => result,
     };
     let Summary { name, rows, format, notes } = result.map_err(|failure| job.explain(failure))?;

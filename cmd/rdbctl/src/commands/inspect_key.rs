@@ -1,27 +1,75 @@
-//! Location: where does a row live, and who has which version of it? Pure.
+//! `rdbctl inspect-key`: shows where a row is stored, and which version each replica has.
 
+use clap::Args;
 use client::{Held, Located, Row};
 use serde_json::{Value, json};
 
-use crate::cli::OutputFormat;
-use crate::error::error_reason;
+use super::status::Report;
+use crate::context::Connection;
+use crate::error::{CommandError, error_reason, read_error};
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::output::Output;
 use crate::table::{Table, or_dash};
+
+/// Show where a row lives: its shard, group and leader, and who answered.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl inspect-key users alice
+  rdbctl inspect-key users alice --replicas
+  rdbctl inspect-key users alice --replicas -e localhost:8443,localhost:8444,localhost:8445
+
+Exit code 3 if there is no such row. Under writes a replica may be behind for a moment.")]
+pub(super) struct InspectKeyArgs {
+    /// The collection.
+    collection: String,
+    /// The row's key.
+    key: String,
+    /// Show also what each endpoint has, however old.
+    #[arg(long)]
+    replicas: bool,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    args: &InspectKeyArgs,
+) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let InspectKeyArgs { collection, key, replicas } = args;
+    let client = &connection.client;
+    let (located, seen) = tokio::join!(client.locate(collection, key), client.statuses());
+    let located = located.map_err(read_error)?;
+    let report = Report::of(&seen);
+    let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
+    // Asked after the linearizable read, so that only a replica that lags is behind it.
+    let held = if *replicas { Some(client.locate_everywhere(collection, key).await) } else { None };
+    let exit = if located.row.is_some() { Exit::Success } else { Exit::NotFound };
+    let location = Location {
+        collection: collection.clone(),
+        key: key.clone(),
+        leader: group.and_then(|group| group.leader.clone()),
+        holders: group.map(|group| group.replicas.iter().map(|it| it.node.clone()).collect()),
+        located,
+        held,
+    };
+    Ok(Output { text: render(&location, format), exit, ..Output::default() })
+}
 
 /// Where a row lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Location {
+struct Location {
     /// Its collection.
-    pub collection: String,
+    collection: String,
     /// Its key.
-    pub key: String,
+    key: String,
     /// What a linearizable read said.
-    pub located: Located,
+    located: Located,
     /// The node that leads its group, if anybody knows.
-    pub leader: Option<String>,
+    leader: Option<String>,
     /// The nodes with a replica of its group, if anybody knows.
-    pub holders: Option<Vec<String>>,
+    holders: Option<Vec<String>>,
     /// What each endpoint has; `None`: nobody asked them.
-    pub held: Option<Vec<Held>>,
+    held: Option<Vec<Held>>,
 }
 
 impl Location {
@@ -35,8 +83,7 @@ impl Location {
 }
 
 /// Shows the location.
-#[must_use]
-pub fn render(location: &Location, format: OutputFormat) -> String {
+fn render(location: &Location, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => {
             let replicas =

@@ -1,116 +1,277 @@
-//! Data: reads and writes rows and collections.
+//! The commands for single rows: `put`, `get`, `del`, `append`, `increment` and `cas`.
+//!
+//! To add one, add a variant to [`KvCommand`] with its arguments and its function. A write goes
+//! through [`Writer`], so that the user can repeat it safely. [`scan`] has the commands that list
+//! rows.
 
-pub mod output;
+mod output;
+mod scan;
 
-use std::ops::ControlFlow;
+use std::io;
 
-use api::limits::RANGE_ROWS_MAX;
-use client::{Client, Error, Expected, Page, Row, Written};
+use clap::{Args, Subcommand, ValueEnum};
+use client::{Client, Expected, Row, Written};
 
-use crate::cli::data::{Append, Cas, Del, Increment};
-use crate::cli::{
-    Collections, Consistency, ConsistencyFlags, DataVerb, Find, Get, IdempotencyFlags,
-    OutputFormat, PageFlags, Put, Scan, SortOrder,
-};
-use crate::commands::kv::output as rows;
-use crate::error::{CommandError, RequestKind};
+use crate::context::Context;
+use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
-use crate::run::{Connection, Output, deliver, read_error};
+use crate::flags::OutputFormat;
+use crate::idempotency::{IdempotencyFlags, Writer};
+use crate::input;
+use crate::output::Output;
+use crate::runtime::block_on;
 
-/// Does what a verb says.
-pub(crate) async fn perform(
-    connection: &Connection,
-    verb: &DataVerb,
-) -> Result<Output, CommandError> {
-    let client = &connection.client;
-    let listed = connection.format_or(OutputFormat::Table);
-    let alone = connection.format_or(OutputFormat::Plain);
-    match verb {
-        DataVerb::Put(args) => Writer::new(client, &args.idempotency).put(args, listed).await,
-        DataVerb::Get(args) => get(client, args, alone).await,
-        DataVerb::Del(args) => Writer::new(client, &args.idempotency).del(args, alone).await,
-        DataVerb::Append(args) => Writer::new(client, &args.idempotency).append(args, listed).await,
-        DataVerb::Increment(args) => {
-            Writer::new(client, &args.idempotency).increment(args, alone).await
-        }
-        DataVerb::Cas(args) => Writer::new(client, &args.idempotency).cas(args, listed).await,
-        DataVerb::Scan(args) => scan(client, args, listed).await,
-        DataVerb::Find(args) => find(client, args, listed).await,
-        DataVerb::Collections(args) => collections(client, args, listed).await,
-    }
+/// The commands that read and write rows.
+#[derive(Debug, Subcommand)]
+pub(super) enum KvCommand {
+    /// Write a value under a key, or add a value to the collection's set of values.
+    #[command(after_help = "Examples:
+  rdbctl put users alice 1
+  rdbctl put users alice - < alice.json
+  rdbctl put words --value hello          without a key: its hash is the key")]
+    Put(PutArgs),
+    /// Print the value of a row.
+    #[command(after_help = "Examples:
+  rdbctl get users alice
+  rdbctl get users alice -n > alice.json  byte for byte
+  rdbctl get users alice -o json          with its version
+  rdbctl get words --value hello          is it in the set?")]
+    Get(GetArgs),
+    /// Remove a row and print the value it had.
+    #[command(after_help = "Examples:
+  rdbctl del users alice
+  rdbctl del users alice --if-version 7
+  rdbctl del words --value hello")]
+    Del(DelArgs),
+    /// Add to the end of a row's value; a row that is not there counts as empty.
+    #[command(after_help = "Examples:
+  rdbctl append log today 'one more line'
+  date | rdbctl append log today -")]
+    Append(AppendArgs),
+    /// Add to the whole number that a row holds, and print the sum; an absent row counts as 0.
+    #[command(after_help = "Examples:
+  rdbctl increment visits today
+  rdbctl increment stock apples --by -5")]
+    Increment(IncrementArgs),
+    /// Write a value if the row is what you expect; exit code 6 if it is not.
+    #[command(after_help = "Examples:
+  rdbctl cas users alice 1 --if-absent
+  rdbctl cas users alice 2 --expect 1
+  rdbctl cas users alice 3 --if-version 7")]
+    Cas(CasArgs),
+    Scan(scan::ScanArgs),
+    Find(scan::FindArgs),
 }
 
-/// A client for one change, whose idempotency key is known beforehand: if the
-/// outcome is not, the user can settle it with that key.
-struct Writer {
-    client: Client,
+/// The arguments of `put`.
+#[derive(Debug, Args)]
+pub(super) struct PutArgs {
+    /// The collection; made if it is not there.
+    collection: String,
+    /// The row's key.
+    #[arg(required_unless_present = "member")]
+    key: Option<String>,
+    /// The value, or `-` for stdin.
+    #[arg(required_unless_present = "member", allow_negative_numbers = true)]
+    value: Option<String>,
+    /// Add this value without a key; nothing changes if it is there.
+    #[arg(
+        id = "member",
+        long = "value",
+        value_name = "VALUE",
+        conflicts_with_all = ["key", "value"]
+    )]
+    member: Option<String>,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
+}
+
+/// The arguments of `get`.
+#[derive(Debug, Args)]
+pub(super) struct GetArgs {
+    /// The collection.
+    collection: String,
+    /// The row's key.
+    #[arg(required_unless_present = "member")]
+    key: Option<String>,
+    /// Look for this value, which was put without a key.
+    #[arg(id = "member", long = "value", value_name = "VALUE", conflicts_with = "key")]
+    member: Option<String>,
+    /// Print nothing but the value, not even the line's end.
+    #[arg(short = 'n', long)]
+    no_newline: bool,
+    /// How fresh the answer must be.
+    #[command(flatten)]
+    consistency: ConsistencyFlags,
+}
+
+/// The arguments of `del`.
+#[derive(Debug, Args)]
+pub(super) struct DelArgs {
+    /// The collection.
+    collection: String,
+    /// The row's key.
+    #[arg(required_unless_present = "member")]
+    key: Option<String>,
+    /// Remove this value, which was put without a key.
+    #[arg(id = "member", long = "value", value_name = "VALUE", conflicts_with = "key")]
+    member: Option<String>,
+    /// Only if the row has this version; exit code 6 if it has not.
+    #[arg(long, value_name = "VERSION", conflicts_with = "member")]
+    if_version: Option<u64>,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
+}
+
+/// The arguments of `append`.
+#[derive(Debug, Args)]
+pub(super) struct AppendArgs {
+    /// The collection; made if it is not there.
+    collection: String,
+    /// The row's key.
     key: String,
+    /// What to add, or `-` for stdin.
+    #[arg(allow_negative_numbers = true)]
+    value: String,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
 }
 
-impl Writer {
-    fn new(client: &Client, idempotency: &IdempotencyFlags) -> Self {
-        let made = || format!("{:032x}", rand::random::<u128>());
-        let key = idempotency.idempotency_key.clone().unwrap_or_else(made);
-        Self { client: client.with_idempotency_key(&key), key }
-    }
+/// The arguments of `increment`.
+#[derive(Debug, Args)]
+pub(super) struct IncrementArgs {
+    /// The collection; made if it is not there.
+    collection: String,
+    /// The row's key.
+    key: String,
+    /// What to add.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
+    by: i64,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
+}
 
-    fn check<T>(&self, done: Result<T, Error>) -> Result<T, CommandError> {
-        done.map_err(|error| CommandError::from_client(&error, RequestKind::Write(&self.key)))
-    }
+/// The arguments of `cas`.
+#[derive(Debug, Args)]
+pub(super) struct CasArgs {
+    /// The collection; made if it is not there.
+    collection: String,
+    /// The row's key.
+    key: String,
+    /// The new value, or `-` for stdin.
+    #[arg(allow_negative_numbers = true)]
+    value: String,
+    /// What must be there.
+    #[command(flatten)]
+    condition: Condition,
+    /// What makes it safe to repeat.
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
+}
 
-    async fn put(&self, args: &Put, format: OutputFormat) -> Result<Output, CommandError> {
-        let Put { collection, key, value, member, .. } = args;
-        let done = match (key, value, member) {
-            (Some(key), Some(value), _) => self.client.put(collection, key, value).await,
-            (_, _, Some(member)) => self.client.put_value(collection, member).await,
-            _ => return Err(neither()),
-        };
-        Ok(rows::written(&self.check(done)?, format).into())
-    }
+/// What a `cas` expects; exactly one of them.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+struct Condition {
+    /// The row holds this value, or `-` for stdin.
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    expect: Option<String>,
+    /// The row has this version.
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
+    /// There is no row.
+    #[arg(long)]
+    if_absent: bool,
+}
 
-    async fn append(&self, args: &Append, format: OutputFormat) -> Result<Output, CommandError> {
-        let done = self.client.append(&args.collection, &args.key, &args.value).await;
-        Ok(rows::written(&self.check(done)?, format).into())
-    }
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, Args)]
+struct ConsistencyFlags {
+    /// How fresh the answer must be.
+    #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
+    consistency: Consistency,
+}
 
-    async fn increment(
-        &self,
-        args: &Increment,
-        format: OutputFormat,
-    ) -> Result<Output, CommandError> {
-        let done = self.client.increment(&args.collection, &args.key, args.by).await;
-        let Written { key, value, version, .. } = self.check(done)?;
-        Ok(rows::one(&Row { key, value, version: Some(version) }, format).into())
-    }
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Consistency {
+    /// It sees every write that was acknowledged before it was asked.
+    Linearizable,
+    /// What the asked node has, however old.
+    Stale,
+}
 
-    async fn cas(&self, args: &Cas, format: OutputFormat) -> Result<Output, CommandError> {
-        let expected = match (&args.condition.expect, args.condition.if_version) {
-            (Some(value), _) => Expected::Value(value),
-            (None, Some(version)) => Expected::Version(version),
-            (None, None) => Expected::Absent,
-        };
-        let done = self.client.cas(&args.collection, &args.key, &args.value, expected).await;
-        Ok(rows::written(&self.check(done)?, format).into())
-    }
-
-    async fn del(&self, args: &Del, format: OutputFormat) -> Result<Output, CommandError> {
-        let Del { collection, key, member, if_version, .. } = args;
-        let done = match (key, member, if_version) {
-            (Some(key), _, Some(version)) => {
-                self.client.delete_version(collection, key, *version).await
+impl KvCommand {
+    /// The values that may be `-` for stdin.
+    fn values_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Put(put) => put.value.iter_mut().chain(&mut put.member).collect(),
+            Self::Get(get) => get.member.iter_mut().collect(),
+            Self::Del(del) => del.member.iter_mut().collect(),
+            Self::Append(append) => vec![&mut append.value],
+            Self::Cas(cas) => {
+                std::iter::once(&mut cas.value).chain(&mut cas.condition.expect).collect()
             }
-            (Some(key), _, None) => self.client.delete(collection, key).await,
-            (None, Some(member), _) => self.client.delete_value(collection, member).await,
-            (None, None, _) => return Err(neither()),
-        };
-        let row = self.check(done)?.ok_or_else(CommandError::not_found)?;
-        let note = row.value.is_none().then(|| "note: removed; its value is not shown".to_owned());
-        Ok(Output { note, ..Output::raw_if_plain(rows::one(&row, format), format) })
+            Self::Find(find) => vec![&mut find.value],
+            Self::Increment(_) | Self::Scan(_) => Vec::new(),
+        }
     }
 }
 
-async fn get(client: &Client, args: &Get, format: OutputFormat) -> Result<Output, CommandError> {
-    let client = fresh(client, args.fresh);
+impl ConsistencyFlags {
+    /// Returns a client that reads with this consistency.
+    fn client(self, client: &Client) -> Client {
+        match self.consistency {
+            Consistency::Linearizable => client.clone(),
+            Consistency::Stale => client.stale(),
+        }
+    }
+}
+
+pub(super) fn run(context: Context, mut command: KvCommand) -> Result<Output, CommandError> {
+    input::resolve(command.values_mut(), &mut io::stdin().lock())?;
+    let connection = context.connect()?;
+    let (client, table) = (&connection.client, connection.format());
+    let plain = connection.format_or(OutputFormat::Plain);
+    block_on(async {
+        match &command {
+            KvCommand::Put(args) => put(client, args, table).await,
+            KvCommand::Get(args) => get(client, args, plain).await,
+            KvCommand::Del(args) => del(client, args, plain).await,
+            KvCommand::Append(args) => append(client, args, table).await,
+            KvCommand::Increment(args) => increment(client, args, plain).await,
+            KvCommand::Cas(args) => cas(client, args, table).await,
+            KvCommand::Scan(args) => scan::scan(client, args, table).await,
+            KvCommand::Find(args) => scan::find(client, args, table).await,
+        }
+    })
+}
+
+async fn put(
+    client: &Client,
+    args: &PutArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let writer = Writer::new(client, &args.idempotency);
+    let PutArgs { collection, key, value, member, .. } = args;
+    let done = match (key, value, member) {
+        (Some(key), Some(value), _) => writer.client.put(collection, key, value).await,
+        (_, _, Some(member)) => writer.client.put_value(collection, member).await,
+        _ => return Err(neither()),
+    };
+    Ok(output::written(&writer.check(done)?, format).into())
+}
+
+async fn get(
+    client: &Client,
+    args: &GetArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let client = args.consistency.client(client);
     let found = match (&args.key, &args.member) {
         (Some(key), _) => client.get(&args.collection, key).await,
         (None, Some(member)) => client.get_value(&args.collection, member).await,
@@ -125,102 +286,64 @@ async fn get(client: &Client, args: &Get, format: OutputFormat) -> Result<Output
         });
     };
     let is_bare = args.no_newline && format == OutputFormat::Plain;
-    Ok(Output::raw_if_plain(if is_bare { value.clone() } else { rows::one(&row, format) }, format))
+    let text = if is_bare { value.clone() } else { output::one(&row, format) };
+    Ok(Output::raw_if_plain(text, format))
 }
 
-async fn scan(client: &Client, args: &Scan, format: OutputFormat) -> Result<Output, CommandError> {
-    let client = fresh(client, args.fresh);
-    list(&args.part, format, async |limit, cursor| {
-        let range = client::Range {
-            start: &args.start,
-            end: args.end.as_deref(),
-            prefix: args.prefix.as_deref(),
-            limit: Some(limit),
-            cursor,
-        };
-        match args.by {
-            SortOrder::Key => client.range_by_key(&args.collection, range).await,
-            SortOrder::Value => client.range(&args.collection, range).await,
-        }
-    })
-    .await
-}
-
-async fn find(client: &Client, args: &Find, format: OutputFormat) -> Result<Output, CommandError> {
-    let client = fresh(client, args.fresh);
-    list(&args.part, format, async |limit, cursor| {
-        client.find(&args.collection, &args.value, Some(limit), cursor).await
-    })
-    .await
-}
-
-/// Reads pages until there are as many rows as were asked for, or no more.
-/// Forms without a whole to complete are printed page by page.
-async fn list(
-    part: &PageFlags,
-    format: OutputFormat,
-    page: impl AsyncFn(usize, Option<&str>) -> Result<Page, Error>,
-) -> Result<Output, CommandError> {
-    let mut kept = Vec::new();
-    let mut count = 0;
-    let mut cursor = part.cursor.clone();
-    loop {
-        let wanted = part.limit.saturating_sub(count).min(RANGE_ROWS_MAX);
-        let Page { rows, cursor: next } =
-            page(wanted, cursor.as_deref()).await.map_err(read_error)?;
-        cursor = next;
-        count += rows.len();
-        // A page without rows ends the loop even if a cursor says that there is more.
-        let ends = rows.is_empty() || cursor.is_none() || count >= part.limit;
-        match format {
-            OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
-            OutputFormat::Plain | OutputFormat::Ndjson => {
-                if deliver(&rows::many(&rows, None, format))? == ControlFlow::Break(()) {
-                    return Ok(Output::default());
-                }
-            }
-        }
-        if ends {
-            break;
-        }
-    }
-    let more = |cursor| format!("note: there may be more: the same with --cursor={cursor}");
-    let note = cursor.as_ref().map(more);
-    let text = match format {
-        OutputFormat::Table | OutputFormat::Json => rows::many(&kept, cursor.as_deref(), format),
-        OutputFormat::Plain | OutputFormat::Ndjson => String::new(),
-    };
-    Ok(Output { text, note, ..Output::default() })
-}
-
-async fn collections(
+async fn del(
     client: &Client,
-    verb: &Collections,
+    args: &DelArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    Ok(match verb {
-        Collections::List => {
-            let names = client.list_collections().await.map_err(read_error)?;
-            rows::collections(&names, format).into()
+    let writer = Writer::new(client, &args.idempotency);
+    let DelArgs { collection, key, member, if_version, .. } = args;
+    let done = match (key, member, if_version) {
+        (Some(key), _, Some(version)) => {
+            writer.client.delete_version(collection, key, *version).await
         }
-        Collections::Create { name, idempotency } => {
-            let writer = Writer::new(client, idempotency);
-            writer.check(writer.client.create_collection(name).await)?;
-            rows::collection(name, "there", format).into()
-        }
-        Collections::Drop { name, idempotency, .. } => {
-            let writer = Writer::new(client, idempotency);
-            writer.check(writer.client.drop_collection(name).await)?;
-            rows::collection(name, "dropped", format).into()
-        }
-    })
+        (Some(key), _, None) => writer.client.delete(collection, key).await,
+        (None, Some(member), _) => writer.client.delete_value(collection, member).await,
+        (None, None, _) => return Err(neither()),
+    };
+    let row = writer.check(done)?.ok_or_else(CommandError::not_found)?;
+    let note = row.value.is_none().then(|| "note: removed; its value is not shown".to_owned());
+    Ok(Output { note, ..Output::raw_if_plain(output::one(&row, format), format) })
 }
 
-fn fresh(client: &Client, fresh: ConsistencyFlags) -> Client {
-    match fresh.consistency {
-        Consistency::Linearizable => client.clone(),
-        Consistency::Stale => client.stale(),
-    }
+async fn append(
+    client: &Client,
+    args: &AppendArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let writer = Writer::new(client, &args.idempotency);
+    let done = writer.client.append(&args.collection, &args.key, &args.value).await;
+    Ok(output::written(&writer.check(done)?, format).into())
+}
+
+async fn increment(
+    client: &Client,
+    args: &IncrementArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let writer = Writer::new(client, &args.idempotency);
+    let done = writer.client.increment(&args.collection, &args.key, args.by).await;
+    let Written { key, value, version, .. } = writer.check(done)?;
+    Ok(output::one(&Row { key, value, version: Some(version) }, format).into())
+}
+
+async fn cas(
+    client: &Client,
+    args: &CasArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let writer = Writer::new(client, &args.idempotency);
+    let expected = match (&args.condition.expect, args.condition.if_version) {
+        (Some(value), _) => Expected::Value(value),
+        (None, Some(version)) => Expected::Version(version),
+        (None, None) => Expected::Absent,
+    };
+    let done = writer.client.cas(&args.collection, &args.key, &args.value, expected).await;
+    Ok(output::written(&writer.check(done)?, format).into())
 }
 
 /// The command line grammar asks for one of them; this says so a second time.

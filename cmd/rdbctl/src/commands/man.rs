@@ -1,35 +1,42 @@
-//! Manual: generates manual pages and shell completions.
+//! `rdbctl man`: generates the manual pages.
 
-use std::fs;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use clap::CommandFactory;
-use clap_complete::Shell;
+use clap::{Args, CommandFactory};
 use clap_mangen::Man;
 
-use crate::cli::Cli;
+use crate::commands::Cli;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::output::Output;
 
-/// A script that lets `shell` complete the command line.
-#[must_use]
-pub fn completion(shell: Shell) -> String {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "rdbctl", &mut script);
-    String::from_utf8_lossy(&script).into_owned()
+/// Print the manual page, or write a page per verb into a directory.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl man | man -l -
+  rdbctl man /usr/local/share/man/man1")]
+pub(super) struct ManArgs {
+    /// Where to write them; made if it is not there.
+    dir: Option<PathBuf>,
+}
+
+pub(super) fn run(args: &ManArgs) -> Result<Output, CommandError> {
+    match &args.dir {
+        None => Ok(page().into()),
+        Some(dir) => write_pages(dir).map(|()| Output::default()),
+    }
 }
 
 /// The page `rdbctl(1)`.
-#[must_use]
-pub fn page() -> String {
+fn page() -> String {
     let mut page = Vec::new();
     Man::new(Cli::command()).render(&mut page).expect("writing to memory cannot fail");
     String::from_utf8_lossy(&page).into_owned()
 }
 
 /// Writes a page for the program and for every verb into `dir`.
-pub fn write_pages(dir: &Path) -> Result<(), CommandError> {
+fn write_pages(dir: &Path) -> Result<(), CommandError> {
     let refused = |error: io::Error| CommandError {
         exit: Exit::Failure,
         message: format!("write pages into {}: {error}", dir.display()),
@@ -42,13 +49,6 @@ pub fn write_pages(dir: &Path) -> Result<(), CommandError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_shell_learns_the_verbs() {
-        for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
-            assert!(completion(shell).contains("inspect-key"), "{shell}");
-        }
-    }
 
     #[test]
     fn every_verb_has_a_page() {

@@ -1,22 +1,84 @@
-//! Snapshot: tracks which of the requested snapshots are finished. Pure.
+//! `rdbctl snapshot`: asks each node for snapshots, and waits until they are taken.
 //!
 //! Nodes are identified by name, not by endpoint: a proxy may send the request to one node and
 //! the next status query to another.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use clap::Args;
 use client::snapshots::Asked;
 use client::status::{Seen, SnapshotStatus};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cli::OutputFormat;
-use crate::error::error_reason;
+use crate::context::{Connection, POLL_INTERVAL};
+use crate::error::{CommandError, all_failed, error_reason};
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::output::{self, Output};
 use crate::size::shown;
 use crate::table::{Table, escape_field};
+use crate::value::duration;
+
+/// Have each endpoint's node take a snapshot of its groups now, and wait until they are there.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl snapshot
+  rdbctl snapshot -e localhost:8443                 of one node
+  rdbctl snapshot --for 10m -o ndjson
+
+A group whose newest snapshot holds all that is applied takes no other. The files lie in the
+node's data directory under state/<GROUP>, and may be copied while it runs. Exit code 5 if
+they are not all there in time; the nodes go on all the same. Behind a proxy one node is
+asked: give --endpoints the address of each.")]
+pub(super) struct SnapshotArgs {
+    /// How long to wait.
+    #[arg(
+        long = "for",
+        value_name = "TIME",
+        value_parser = duration,
+        default_value = "2m"
+    )]
+    max_wait: Duration,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    args: &SnapshotArgs,
+) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let deadline = Instant::now() + args.max_wait;
+    let asked = connection.client.ask_snapshots().await;
+    let errors = asked.iter().map(|asked| (&*asked.endpoint, asked.noted.as_ref().err()));
+    if let Some(failure) = all_failed(errors, "no endpoint takes a snapshot") {
+        return Err(failure);
+    }
+    let mut round = Round::of(&asked);
+    let mut progress = output::progress(connection.verbosity);
+    while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
+        round.look(&seen);
+        if round.is_over() {
+            break;
+        }
+        progress.update(&round.progress());
+        if timeout_at(deadline, sleep(POLL_INTERVAL)).await.is_err() {
+            break;
+        }
+    }
+    drop(progress);
+    let text = round.render(format);
+    let Some((what, hint)) = round.shortfall() else {
+        return Ok(Output { text, note: round.note(), ..Output::default() });
+    };
+    // List the finished snapshots even though others are missing.
+    let _read_or_not = output::text(&text)?;
+    Err(CommandError { exit: Exit::Unavailable, message: what, hint: hint.to_owned() })
+}
 
 /// The progress of one request for snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Round {
+struct Round {
     /// By node and group.
     wanted: BTreeMap<(String, u32), Wanted>,
     /// Endpoints that did not accept the request, and why.
@@ -40,8 +102,7 @@ struct Wanted {
 
 impl Round {
     /// What is wanted, by what the endpoints said.
-    #[must_use]
-    pub fn of(asked: &[Asked]) -> Self {
+    fn of(asked: &[Asked]) -> Self {
         let mut round = Self::default();
         for Asked { endpoint, noted } in asked {
             match noted {
@@ -60,7 +121,7 @@ impl Round {
     }
 
     /// Takes in what the endpoints say now.
-    pub fn look(&mut self, seen: &[Seen]) {
+    fn look(&mut self, seen: &[Seen]) {
         self.met.clear();
         self.silence = seen.iter().any(|seen| seen.status.is_err());
         for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
@@ -85,14 +146,12 @@ impl Round {
     }
 
     /// Whether nothing more will come: all that were noted are there.
-    #[must_use]
-    pub fn is_over(&self) -> bool {
+    fn is_over(&self) -> bool {
         self.left().next().is_none()
     }
 
     /// How far it is, on one line.
-    #[must_use]
-    pub fn progress(&self) -> String {
+    fn progress(&self) -> String {
         let of = self.wanted.len();
         let text = format!("{} of {of} snapshots are there", of - self.left().count());
         let missing = self.by_node().into_iter().map(|(node, gids)| {
@@ -103,8 +162,7 @@ impl Round {
     }
 
     /// What was not done, and what to do about it; `None`: everything was.
-    #[must_use]
-    pub fn shortfall(&self) -> Option<(String, &'static str)> {
+    fn shortfall(&self) -> Option<(String, &'static str)> {
         let failed =
             self.failed.iter().map(|failed| format!("; took no note: {}", escape_field(failed)));
         let what = self.progress() + &failed.collect::<String>();
@@ -125,8 +183,7 @@ impl Round {
     }
 
     /// What should be known though nothing is missing.
-    #[must_use]
-    pub fn note(&self) -> Option<String> {
+    fn note(&self) -> Option<String> {
         let asked: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
         let others = self.known.iter().filter(|name| !asked.contains(name));
         let others: Vec<_> = others.map(|name| escape_field(name)).collect();
@@ -136,8 +193,7 @@ impl Round {
     }
 
     /// The snapshots, by node and group.
-    #[must_use]
-    pub fn render(&self, format: OutputFormat) -> String {
+    fn render(&self, format: OutputFormat) -> String {
         let mut table = Table::new(["NODE", "GROUP", "INDEX", "BYTES", "FILE"]);
         for ((node, gid), Wanted { taken, .. }) in &self.wanted {
             let file = taken.as_ref().map_or(["-"; 3].map(str::to_owned), |taken| {

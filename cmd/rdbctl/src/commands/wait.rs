@@ -1,19 +1,83 @@
-//! Wait: what is missing before the cluster serves? Pure.
+//! `rdbctl wait`: polls the cluster until every group has a leader and the nodes are ready.
+
+use std::time::Duration;
 
 use api::limits::SHARDS;
+use clap::Args;
 use client::cluster::{GroupState, NodeState, WarningCode};
 use serde_json::json;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::admin::plan::steps_left;
-use crate::cli::OutputFormat;
-use crate::commands::status::Report;
-use crate::commands::status::report::Node;
+use super::status::report::Node;
+use super::status::{FAILURE_DETECTION_TIME, NO_STATUS, Report};
+use crate::admin::progress::steps_left;
+use crate::context::{Connection, POLL_INTERVAL};
+use crate::error::{CommandError, all_failed};
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::output::{self, Output};
 use crate::table::escape_field;
+use crate::value::duration;
+
+/// Wait until every group has a leader and all nodes are ready; exit code 5 if not in time.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl wait
+  rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
+
+A node that no endpoint leads to counts as ready if another node reaches it. Without --nodes
+it also waits until no replica or shard moves, and for dead nodes until they are removed.")]
+pub(super) struct WaitArgs {
+    /// So many ready nodes are enough [default: all, and an answer from every endpoint].
+    #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(1..))]
+    nodes: Option<u32>,
+    /// How long to wait.
+    #[arg(
+        long = "for",
+        value_name = "TIME",
+        value_parser = duration,
+        default_value = "60s"
+    )]
+    max_wait: Duration,
+}
+
+pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let started = Instant::now();
+    let deadline = started + args.max_wait;
+    let mut progress = output::progress(connection.verbosity);
+    let mut reason = "no endpoint answered in time".to_owned();
+    while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
+        let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
+        // Waiting does not bring a right.
+        if let Some(denied) = all_failed(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
+            return Err(denied);
+        }
+        let report = Report::of(&seen);
+        let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
+        match missing(&report, args.nodes) {
+            None if is_early && report.may_miss_a_death() => {
+                reason = "an endpoint is silent, and its node may just have died".to_owned();
+            }
+            None => return Ok(render(&report, started.elapsed().as_millis(), format).into()),
+            Some(still) => reason = still,
+        }
+        progress.update(&reason);
+        if timeout_at(deadline, sleep(POLL_INTERVAL)).await.is_err() {
+            break;
+        }
+    }
+    Err(CommandError {
+        exit: Exit::Unavailable,
+        message: format!("after {:?}: {reason}", args.max_wait),
+        hint: "`rdbctl status` shows more; --for waits longer, --nodes is content with fewer"
+            .to_owned(),
+    })
+}
 
 /// What is missing; `None`: nothing. `nodes`: so many ready ones are enough;
 /// without it all that are known, an answer from every endpoint, and nothing that moves.
-#[must_use]
-pub fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
+pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
     // Reasons are the nodes' words.
     cluster(report)
         .or_else(|| groups(report))
@@ -38,8 +102,7 @@ fn cluster(report: &Report) -> Option<String> {
 }
 
 /// What was waited for, now that it is there.
-#[must_use]
-pub fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
+fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
     let (ready, known) = (ready(report), report.nodes.len());
     let groups = report.groups.iter().filter(|group| group.leader.is_some()).count();
     match format {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 use rdbctl::Cli;
-use rdbctl::cli::{Collections, DataVerb, OutputFormat, SortOrder, Verb};
+use rdbctl::flags::OutputFormat;
 
 use crate::process::ran;
 
@@ -164,17 +164,6 @@ fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
     ] {
         assert!(parsed(args).is_none(), "{args:?}");
     }
-}
-
-#[test]
-fn scans_are_by_key_unless_asked_otherwise() {
-    for name in ["scan", "range"] {
-        let Verb::Data(DataVerb::Scan(scan)) = parsed(&[name, "c"]).unwrap().verb else { panic!() };
-        assert_eq!((scan.by, &*scan.start, scan.part.limit), (SortOrder::Key, "", 1_000));
-    }
-    let drop = parsed(&["collections", "drop", "c"]).unwrap().verb;
-    let Verb::Data(DataVerb::Collections(Collections::Drop { yes, .. })) = drop else { panic!() };
-    assert!(!yes);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Destination: opens the stream, file or folder that a backup goes to.
+//! Opens the stream, file or folder that a backup goes to.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::rights::audit::time_text;
-use tokio::task::spawn_blocking;
 
 use super::written;
-use crate::connect::usage;
-use crate::error::CommandError;
+use crate::error::{CommandError, usage};
 use crate::input::STDIN;
+use crate::runtime::blocking;
 use crate::signals;
 
 /// A draft that was not written for so long was left by a killed process: its spools are gone.
@@ -93,12 +92,6 @@ fn remove_stale_drafts(folder: &Path) {
 
 fn is_folder(to: &Path) -> bool {
     to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/")
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    spawn_blocking(work).await?
 }
 
 fn unwritten(to: &Path) -> impl FnOnce(io::Error) -> CommandError {

@@ -1,4 +1,4 @@
-//! Report: how did a bench go? Pure.
+//! Formats the results of a benchmark.
 
 use std::time::Duration;
 
@@ -6,12 +6,14 @@ use load::tally::Calls;
 use load::{Ran, Tally};
 use serde_json::{Map, Value, json};
 
-use crate::cli::{Bench, OutputFormat, value};
+use super::BenchArgs;
+use crate::flags::OutputFormat;
 use crate::table::Table;
+use crate::value;
 
 /// Shows what became of the calls.
 #[must_use]
-pub fn render<F>(bench: &Bench, ran: &Ran<F>, format: OutputFormat) -> String {
+pub(super) fn render<F>(bench: &BenchArgs, ran: &Ran<F>, format: OutputFormat) -> String {
     let Ran { tally, elapsed } = ran;
     let mut calls =
         Table::new(["OPERATION", "OK", "FAILED", "PER SECOND", "P50", "P99", "P99.9", "MAX"]);
@@ -59,8 +61,8 @@ pub fn render<F>(bench: &Bench, ran: &Ran<F>, format: OutputFormat) -> String {
     }
 }
 
-fn headline(bench: &Bench, elapsed: Duration) -> String {
-    let Bench { clients, keys, value_bytes, .. } = bench;
+fn headline(bench: &BenchArgs, elapsed: Duration) -> String {
+    let BenchArgs { clients, keys, value_bytes, .. } = bench;
     let (seconds, workload) = (elapsed.as_secs_f64(), value::name(bench.workload));
     let pace = match (bench.rate, &bench.think) {
         (Some(rate), _) => format!(", {rate} calls a second"),
@@ -118,10 +120,10 @@ mod tests {
     use load::Action;
 
     use super::*;
-    use crate::cli::{SpreadKind, WorkloadKind};
+    use crate::commands::bench::args::{SpreadKind, WorkloadKind};
 
-    fn bench() -> Bench {
-        Bench {
+    fn bench() -> BenchArgs {
+        BenchArgs {
             seconds: 5,
             clients: 8,
             rate: None,
@@ -164,7 +166,7 @@ busy (not applied)  1
     fn what_was_due_and_not_done_is_told() {
         let mut ran = ran();
         ran.tally.missed = 3;
-        let bench = Bench { rate: Some(100), ..bench() };
+        let bench = BenchArgs { rate: Some(100), ..bench() };
         let table = render(&bench, &ran, OutputFormat::Table);
         assert!(table.contains("8 clients, 100 calls a second, "), "{table}");
         assert!(table.contains("\n3 calls were due and no client was free for them\n"), "{table}");
@@ -173,7 +175,7 @@ busy (not applied)  1
     #[test]
     fn clients_that_think_are_told_of() {
         let think = Some(Duration::from_millis(100)..Duration::from_millis(500));
-        let bench = Bench { think, ..bench() };
+        let bench = BenchArgs { think, ..bench() };
         let table = render(&bench, &ran(), OutputFormat::Table);
         assert!(table.contains(", 8 clients that think for 100ms..500ms, "), "{table}");
         let json: Value =

@@ -1,4 +1,4 @@
-//! Rows: sends the calls of a bench to the cluster and checks the answers.
+//! Sends the calls of a bench to the cluster and checks the answers.
 //!
 //! A read of a row that is there must find a value that was written under its key, or
 //! it counts as failed.
@@ -13,7 +13,7 @@ const MARK: (&str, &str) = ("rdbctl-bench", "made by rdbctl bench, which drops i
 const RANGE_LIMIT: usize = 10;
 
 /// Whether the collection exists and no bench made it.
-pub(crate) async fn is_foreign(client: &Client, collection: &str) -> Result<bool, Error> {
+pub(super) async fn is_foreign(client: &Client, collection: &str) -> Result<bool, Error> {
     let names = client.list_collections().await?;
     if !names.iter().any(|name| name == collection) {
         return Ok(false);
@@ -22,12 +22,12 @@ pub(crate) async fn is_foreign(client: &Client, collection: &str) -> Result<bool
 }
 
 /// Makes the collection a bench's own.
-pub(crate) async fn mark(client: &Client, collection: &str) -> Result<(), Error> {
+pub(super) async fn mark(client: &Client, collection: &str) -> Result<(), Error> {
     client.put(collection, MARK.0, MARK.1).await.map(drop)
 }
 
 /// Writes the row that everybody is to read.
-pub(crate) async fn write_first(
+pub(super) async fn write_first(
     client: &Client,
     collection: &str,
     bytes: usize,
@@ -39,16 +39,16 @@ pub(crate) async fn write_first(
 
 /// The cluster, and the bench's collections in it.
 #[derive(Clone, Debug)]
-pub struct Rows {
+pub(super) struct Rows {
     /// Who asks. All clients share its connections.
-    pub client: Client,
+    pub(super) client: Client,
     /// The names of the collections.
-    pub collections: Vec<String>,
+    pub(super) collections: Vec<String>,
 }
 
 /// Why a call failed.
 #[derive(Clone, Debug)]
-pub struct Failed(pub Error);
+pub(super) struct Failed(pub(super) Error);
 
 impl Target for Rows {
     type Connection = Self;

@@ -12,13 +12,12 @@ use std::thread::{self, JoinHandle};
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
-use crate::cli::bulk::Import;
-use crate::commands::export::detached;
-use crate::connect::usage;
-use crate::error::CommandError;
+use super::ImportArgs;
+use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
 use crate::records::{InputFormat, Options, Record, Sink};
+use crate::runtime::blocking;
 use crate::table::escape_field;
 
 /// A batch ends at this many rows or bytes. Both fit a principal's default share of the queues.
@@ -71,11 +70,11 @@ struct Tee<'t, R> {
 }
 
 impl Source {
-    pub(super) async fn open(args: &Import) -> Result<Self, CommandError> {
+    pub(super) async fn open(args: &ImportArgs) -> Result<Self, CommandError> {
         let (path, is_stdin) = (args.file.clone(), args.file == Path::new(STDIN));
         let name = if is_stdin { "stdin".to_owned() } else { path.display().to_string() };
         // Opening a named pipe waits for its writer.
-        let opened = detached(move || -> io::Result<_> {
+        let opened = blocking(move || -> io::Result<_> {
             let mut file = match is_stdin {
                 true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
                 false => File::open(path)?,

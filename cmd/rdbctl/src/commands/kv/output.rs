@@ -1,9 +1,9 @@
-//! Rows: answers about data, as text. Pure.
+//! Formats rows and the results of writes.
 
 use client::{Row, Written};
 use serde_json::{Value, json};
 
-use crate::cli::OutputFormat;
+use crate::flags::OutputFormat;
 use crate::table::Table;
 
 /// What stands for a value that JSON could not carry.
@@ -11,7 +11,7 @@ const NOT_SHOWN: &str = "(not shown)";
 
 /// What a write left.
 #[must_use]
-pub fn written(written: &Written, format: OutputFormat) -> String {
+pub(super) fn written(written: &Written, format: OutputFormat) -> String {
     let Written { key, version, replay, .. } = written;
     let mut table = Table::new(["KEY", "VERSION"]);
     table.add([key.clone(), version.to_string()]);
@@ -26,7 +26,7 @@ pub fn written(written: &Written, format: OutputFormat) -> String {
 
 /// One row. Plain is nothing but its value, and nothing at all if it cannot be shown.
 #[must_use]
-pub fn one(row: &Row, format: OutputFormat) -> String {
+pub(super) fn one(row: &Row, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => {
             let mut table = Table::new(["KEY", "VERSION", "VALUE"]);
@@ -43,7 +43,7 @@ pub fn one(row: &Row, format: OutputFormat) -> String {
 
 /// Rows in order. Only the forms for programs that read a whole have a place for the cursor.
 #[must_use]
-pub fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> String {
+pub(super) fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> String {
     let mut table = Table::new(["KEY", "VALUE"]);
     for row in rows {
         table.add([row.key.clone(), value(row)]);
@@ -56,37 +56,6 @@ pub fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> String 
             line(&json!({"rows": rows, "cursor": cursor}))
         }
         OutputFormat::Ndjson => rows.iter().map(|row| line(&object(row))).collect(),
-    }
-}
-
-/// The names of collections.
-#[must_use]
-pub fn collections(names: &[String], format: OutputFormat) -> String {
-    let mut table = Table::new(["COLLECTION"]);
-    for name in names {
-        table.add([name.clone()]);
-    }
-    match format {
-        OutputFormat::Table => table.aligned(),
-        OutputFormat::Plain => table.plain(),
-        OutputFormat::Json => line(&json!(names)),
-        OutputFormat::Ndjson => {
-            names.iter().map(|name| line(&json!({"collection": name}))).collect()
-        }
-    }
-}
-
-/// What became of a collection.
-#[must_use]
-pub fn collection(name: &str, became: &str, format: OutputFormat) -> String {
-    let mut table = Table::new(["COLLECTION", "IS"]);
-    table.add([name.to_owned(), became.to_owned()]);
-    match format {
-        OutputFormat::Table => table.aligned(),
-        OutputFormat::Plain => table.plain(),
-        OutputFormat::Json | OutputFormat::Ndjson => {
-            line(&json!({"collection": name, "is": became}))
-        }
     }
 }
 
@@ -161,18 +130,5 @@ mod tests {
         assert_eq!(many(&rows, Some("c1"), OutputFormat::Ndjson), lines);
         assert_eq!(many(&[], None, OutputFormat::Plain), "");
         assert_eq!(many(&[], None, OutputFormat::Json), "{\"cursor\":null,\"rows\":[]}\n");
-    }
-
-    #[test]
-    fn collections_in_every_form() {
-        let names = ["a".to_owned(), "b c".to_owned()];
-        assert_eq!(collections(&names, OutputFormat::Table), "COLLECTION\na\nb c\n");
-        assert_eq!(collections(&names, OutputFormat::Plain), "a\nb c\n");
-        assert_eq!(collections(&names, OutputFormat::Json), "[\"a\",\"b c\"]\n");
-        let lines = "{\"collection\":\"a\"}\n{\"collection\":\"b c\"}\n";
-        assert_eq!(collections(&names, OutputFormat::Ndjson), lines);
-        assert_eq!(collection("a", "dropped", OutputFormat::Plain), "a\tdropped\n");
-        let json = "{\"collection\":\"a\",\"is\":\"dropped\"}\n";
-        assert_eq!(collection("a", "dropped", OutputFormat::Json), json);
     }
 }

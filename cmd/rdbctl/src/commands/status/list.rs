@@ -1,12 +1,39 @@
-//! List: the nodes, or the groups, of a report.
+//! `rdbctl nodes` and `rdbctl groups`: list the nodes or the groups of a status report.
 
+use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::OutputFormat;
-use crate::commands::status::report::{Node, Report};
-use crate::commands::status::screen::{free_size, group_table, log_size, reachable, ready};
+use super::fetch_report;
+use super::report::{Node, Report};
+use super::screen::{free_size, group_table, log_size, reachable, ready};
+use crate::context::Connection;
+use crate::error::CommandError;
+use crate::flags::OutputFormat;
+use crate::output::Output;
 use crate::table::{Table, or_dash};
+
+/// List the nodes with their readiness, lag and disk space.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl nodes
+  rdbctl nodes -o ndjson")]
+pub(crate) struct NodesArgs;
+
+/// List the groups, with who leads them.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl groups
+  rdbctl groups -o ndjson")]
+pub(crate) struct GroupsArgs;
+
+pub(crate) async fn run_nodes(connection: &Connection) -> Result<Output, CommandError> {
+    Ok(nodes(&fetch_report(connection).await?, connection.format()).into())
+}
+
+pub(crate) async fn run_groups(connection: &Connection) -> Result<Output, CommandError> {
+    Ok(groups(&fetch_report(connection).await?, connection.format()).into())
+}
 
 /// A node, with what its replicas do.
 #[derive(Serialize)]
@@ -31,8 +58,7 @@ impl<'r> Member<'r> {
 }
 
 /// The nodes, by name.
-#[must_use]
-pub fn nodes(report: &Report, format: OutputFormat) -> String {
+fn nodes(report: &Report, format: OutputFormat) -> String {
     let members: Vec<_> = report.nodes.iter().map(|node| Member::of(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
     let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "WHY NOT"]));
@@ -54,8 +80,7 @@ pub fn nodes(report: &Report, format: OutputFormat) -> String {
 }
 
 /// The groups, by id.
-#[must_use]
-pub fn groups(report: &Report, format: OutputFormat) -> String {
+fn groups(report: &Report, format: OutputFormat) -> String {
     group_table(report, format).render(format, || report.groups.iter().map(object).collect())
 }
 

@@ -1,4 +1,4 @@
-//! Problem: what is wrong with the cluster, and what should be done?
+//! Finds the problems in a status report, each with a hint what to do.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use crate::commands::status::report::{Group, Node, Replica, Report};
 use crate::error::{ADD_A_GROUP, SEE_MOVES};
 
 /// Smaller lags may only mean that the nodes answered at different moments.
-pub const LAG_ENTRIES_MAX: u64 = 1_000;
+pub(super) const LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// A replica applies what nobody there waits for up to four seconds late, which is thousands of
 /// entries under load. The alert rule has the same limit.
-pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
+pub(super) const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
 
 /// A start, a rolling restart of five nodes and the rebalancing after it stay within this many
 /// leader changes.
-pub const RECENT_ELECTIONS_MAX: u32 = 7;
+pub(super) const RECENT_ELECTIONS_MAX: u32 = 7;
 
 /// Synchronized clocks differ by far less. At five seconds, nodes reject the proxy's requests.
-pub const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
+pub(super) const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
 const ADD_A_NODE: &str = "`rdbctl node --help` says how to add a node";
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Problem {
+pub(super) struct Problem {
     /// What.
     pub what: String,
     /// What to do.
@@ -44,7 +44,7 @@ impl Problem {
 
 /// Everything that is wrong, the worst first.
 #[must_use]
-pub fn problems(report: &Report) -> Vec<Problem> {
+pub(super) fn problems(report: &Report) -> Vec<Problem> {
     let mut found = Vec::new();
     cluster(report, &mut found);
     for group in &report.groups {

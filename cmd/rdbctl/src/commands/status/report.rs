@@ -1,4 +1,4 @@
-//! Report: merges the statuses of several nodes into one.
+//! Merges the statuses of several nodes into one.
 //!
 //! A node knows best about itself, a leader about its group. Where answers
 //! differ, the higher term is right, then the leader's own, then the one that
@@ -16,12 +16,12 @@ use client::status::{
 };
 use serde::Serialize;
 
+use crate::admin::progress::resharding_left;
 use crate::error::error_reason;
-use crate::sharding;
 
 /// The cluster, as the endpoints together know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     /// The cluster's id; empty if nobody knows of one.
     pub cluster_id: String,
     /// Everything that was asked.
@@ -44,7 +44,7 @@ pub struct Report {
 
 /// An address that was asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// The address.
     pub address: String,
     /// The node that answered there.
@@ -59,7 +59,7 @@ pub struct Endpoint {
 
 /// A node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Node {
+pub(crate) struct Node {
     /// Its name.
     pub name: String,
     /// Its id; 0 before it has one.
@@ -84,7 +84,7 @@ pub struct Node {
 
 /// A group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Group {
+pub(crate) struct Group {
     /// Its id; 0 is the meta group.
     pub gid: u32,
     /// Whether it comes, stays or goes.
@@ -113,7 +113,7 @@ pub struct Group {
 
 /// A replica of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Replica {
+pub(crate) struct Replica {
     /// Its node.
     pub node: String,
     /// What it does in the group.
@@ -133,7 +133,7 @@ impl Report {
     /// The picture that `seen` makes. Only the cluster that most answers belong
     /// to is in it; foreign and removed nodes stand in the list of endpoints alone.
     #[must_use]
-    pub fn of(seen: &[Seen]) -> Self {
+    pub(crate) fn of(seen: &[Seen]) -> Self {
         let cluster_id = cluster_of_most(seen);
         let ours =
             |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
@@ -167,7 +167,7 @@ impl Report {
 
     /// Like [`Self::of`], with what the nodes have measured.
     #[must_use]
-    pub fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
+    pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
         let (seen, diagnostics): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
         let mut report = Self::of(&seen);
         for (endpoint, mut diagnostics) in report.endpoints.iter().zip(diagnostics) {
@@ -190,44 +190,44 @@ impl Report {
 
     /// Whether a silent endpoint could be a node that is up only by the word of others.
     #[must_use]
-    pub fn may_miss_a_death(&self) -> bool {
+    pub(crate) fn may_miss_a_death(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
             && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
     }
 
     /// What groups and shards have left to do, on one line.
     #[must_use]
-    pub fn resharding(&self) -> Option<String> {
-        sharding::left(self.groups.iter().map(|group| (group.gid, group.state)), &self.transfers)
+    pub(crate) fn resharding(&self) -> Option<String> {
+        resharding_left(self.groups.iter().map(|group| (group.gid, group.state)), &self.transfers)
     }
 
     /// The groups that can neither serve nor heal until a voter comes back.
-    pub fn without_majority(&self) -> impl Iterator<Item = &Group> {
+    pub(crate) fn without_majority(&self) -> impl Iterator<Item = &Group> {
         self.groups.iter().filter(|group| group.spare.is_none())
     }
 
     /// Whether anybody answered at all.
     #[must_use]
-    pub fn has_answers(&self) -> bool {
+    pub(crate) fn has_answers(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.node.is_some())
     }
 
     /// How many more nodes every group can lose; `None` if one has no majority now.
     #[must_use]
-    pub fn spare(&self) -> Option<usize> {
+    pub(crate) fn spare(&self) -> Option<usize> {
         self.groups.iter().map(|group| group.spare).min().flatten()
     }
 }
 
 impl Group {
     /// The replicas that count in majorities.
-    pub fn voters(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| replica.role == Role::Voter)
     }
 
     /// How many voters are up, and of how many.
     #[must_use]
-    pub fn voters_up(&self) -> (usize, usize) {
+    pub(crate) fn voters_up(&self) -> (usize, usize) {
         (self.voters().filter(|replica| replica.up).count(), self.voters().count())
     }
 }

@@ -1,4 +1,4 @@
-//! Screen: the report and its problems, as text.
+//! Formats a status report and its problems.
 //!
 //! For people one table of nodes, with a column per group for the replicas'
 //! lag, one of groups and one of round trips, within about 100 columns. Programs get everything.
@@ -7,10 +7,10 @@ use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
 use client::status::PeerLatency;
 use serde::Serialize;
 
-use crate::admin::plan::steps_left;
-use crate::cli::OutputFormat;
-use crate::commands::status::problem::{Problem, of_warning};
-use crate::commands::status::report::{Group, Node, Report};
+use super::problem::{Problem, of_warning};
+use super::report::{Group, Node, Report};
+use crate::admin::progress::steps_left;
+use crate::flags::OutputFormat;
 use crate::size::shown;
 use crate::table::{Table, escape_field, or_dash, plain_line};
 
@@ -27,7 +27,7 @@ struct Everything<'a> {
 
 /// Shows the cluster.
 #[must_use]
-pub fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
+pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => screen(report, problems),
         OutputFormat::Plain => plain(report, problems),

@@ -12,13 +12,13 @@ use client::status::{
     SnapshotStatus, Status, StorageStatus,
 };
 
-use crate::cli::OutputFormat;
 use crate::commands::status::problem::{
     LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, UNAPPLIED_ENTRIES_MAX, problems,
 };
 use crate::commands::status::report::Report;
 use crate::commands::status::screen::render;
 use crate::commands::wait::missing;
+use crate::flags::OutputFormat;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 

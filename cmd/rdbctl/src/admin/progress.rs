@@ -1,0 +1,64 @@
+//! Describes the work that a cluster has left, and what may hold it up.
+
+use client::cluster::{
+    Action, GroupState, Overview, Replica, Role, ShardSet, Stage, Step, Transfer,
+};
+
+use crate::table::escape_field;
+
+/// The steps that are left, on one line; `None` if there are none.
+#[must_use]
+pub(crate) fn steps_left(steps: &[Step]) -> Option<String> {
+    // The other steps of a group wait for its copies.
+    let copy = steps.iter().find(|step| step.action == Action::Copy);
+    let Step { gid, node, action, .. } = copy.or(steps.first())?;
+    let what = match action {
+        Action::Copy => format!("copy group {gid} to {node}"),
+        Action::Drop => format!("drop {node} from group {gid}"),
+        _ => format!("{action} {node} in group {gid}"),
+    };
+    Some(match steps.len() {
+        1 => format!("1 step left: {what}"),
+        many => format!("{many} steps left: {what}, ..."),
+    })
+}
+
+/// What groups and shards have left to do, on one line; `None` if they are at rest.
+#[must_use]
+pub(crate) fn resharding_left(
+    groups: impl Iterator<Item = (u32, GroupState)>,
+    transfers: &[Transfer],
+) -> Option<String> {
+    let changing = groups.filter(|it| !matches!(it.1, GroupState::Active | GroupState::Unknown));
+    let mut parts = Vec::from_iter(changing.map(|(gid, state)| format!("group {gid} is {state}")));
+    let open = transfers.iter().filter(|it| it.stage != Stage::Clearing);
+    let shards = open.fold(ShardSet::default(), |all, it| all | it.shards);
+    parts.extend(transfers.first().map(|first| match shards.is_empty() {
+        true => format!("group {} deletes the rows that have moved", first.from),
+        false => format!("{} left to move", shard_count(shards)),
+    }));
+    let obstacle = transfers.iter().find_map(|it| it.obstacle.as_ref());
+    parts.extend(obstacle.map(|it| format!("waiting for {it}")));
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// The number of shards, with its noun.
+pub(crate) fn shard_count(shards: ShardSet) -> String {
+    match shards.len() {
+        1 => "1 shard".to_owned(),
+        many => format!("{many} shards"),
+    }
+}
+
+/// What may hold the work up: the cluster's warnings, and silent nodes that are to take data.
+#[must_use]
+pub(crate) fn obstacles(overview: &Overview) -> Vec<String> {
+    let is_coming = |replica: &Replica| matches!(replica.role, Role::Waiting | Role::Copying);
+    let silent = overview
+        .nodes
+        .iter()
+        .filter(|node| !node.reachable && node.replicas.iter().any(is_coming))
+        .map(|node| format!("{} is to take replicas and does not answer: start it", node.name));
+    let all = overview.warnings.iter().map(|warning| warning.message.clone()).chain(silent);
+    all.map(|message| format!("warning: {}", escape_field(&message))).collect()
+}

@@ -1,0 +1,62 @@
+//! `rdbctl auth audit`: prints the audit log.
+
+use std::ops::ControlFlow;
+
+use clap::Args;
+use client::Client;
+use client::auth::Record;
+
+use super::objects;
+use crate::error::{CommandError, read_error};
+use crate::flags::OutputFormat;
+use crate::output::{self, Output};
+use crate::table::Table;
+
+/// Print who changed rights, nodes, groups and collections, one JSON line each.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl auth audit
+  rdbctl auth audit --after 120 >> audit.ndjson
+  rdbctl auth audit -o table")]
+pub(crate) struct AuditArgs {
+    /// Only the records behind this number.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    after: u64,
+}
+
+/// Forms without a whole to complete are printed page by page.
+pub(super) async fn run(
+    client: &Client,
+    args: &AuditArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let (mut kept, is_whole) =
+        (Vec::new(), matches!(format, OutputFormat::Table | OutputFormat::Json));
+    let mut after = args.after;
+    loop {
+        let records = client.audit(after).await.map_err(read_error)?;
+        let Some(last) = records.last() else { return Ok(render(&kept, format).into()) };
+        after = last.number;
+        if is_whole {
+            kept.extend(records);
+        } else if output::text(&render(&records, format))? == ControlFlow::Break(()) {
+            return Ok(Output::default());
+        }
+    }
+}
+
+/// Records of the audit log.
+fn render(records: &[Record], format: OutputFormat) -> String {
+    let mut table = Table::new(["NUMBER", "TIME", "WHO", "FROM", "ACTION", "DETAIL"]);
+    for Record { number, time, actor, action, detail } in records.iter().cloned() {
+        table.add([
+            number.to_string(),
+            time,
+            actor.principal,
+            actor.address,
+            action,
+            detail.to_string(),
+        ]);
+    }
+    table.render(format, || objects(records))
+}

@@ -1,0 +1,75 @@
+//! `rdbctl auth cert`: maps the common names of client certificates to roles.
+
+use api::rights::audit::time_text;
+use clap::Subcommand;
+use client::Client;
+use client::auth::{Binding, Named};
+
+use super::{change_error, objects, render_change};
+use crate::error::{CommandError, read_error};
+use crate::flags::OutputFormat;
+use crate::table::Table;
+
+/// Give clients' certificates a role.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Example:
+  rdbctl auth cert put billing --role app")]
+pub(crate) enum CertCommand {
+    /// Give a role to the certificates with this common name (CN) and the unit (OU) `client`.
+    #[command(after_help = "Example:
+  rdbctl auth cert put billing --role app")]
+    Put {
+        /// The common name.
+        name: String,
+        /// The role.
+        #[arg(long)]
+        role: String,
+    },
+    /// List the certificates that have a role.
+    #[command(
+        visible_alias = "ls",
+        after_help = "Example:
+  rdbctl auth cert list"
+    )]
+    List,
+    /// Take a certificate's role away.
+    #[command(
+        visible_alias = "rm",
+        after_help = "Example:
+  rdbctl auth cert delete billing"
+    )]
+    Delete {
+        /// The common name.
+        name: String,
+    },
+}
+
+pub(super) async fn run(
+    client: &Client,
+    command: &CertCommand,
+    format: OutputFormat,
+) -> Result<String, CommandError> {
+    let (what, changed) = match command {
+        CertCommand::List => {
+            let all = client.certificates().await.map_err(read_error)?;
+            return Ok(certificates(&all, format));
+        }
+        CertCommand::Put { name, role } => (
+            format!("certificate {name} has role {role}"),
+            client.put_certificate(name, role).await,
+        ),
+        CertCommand::Delete { name } => {
+            (format!("certificate {name} has no role"), client.delete_certificate(name).await)
+        }
+    };
+    Ok(render_change(&what, &changed.map_err(change_error)?, format))
+}
+
+/// By common name.
+fn certificates(all: &[Named<Binding>], format: OutputFormat) -> String {
+    let mut table = Table::new(["NAME", "ROLE", "SINCE"]);
+    for Named { name, it } in all {
+        table.add([name.clone(), it.role.clone(), time_text(it.since_ms)]);
+    }
+    table.render(format, || objects(all))
+}

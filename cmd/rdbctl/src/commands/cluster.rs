@@ -1,0 +1,161 @@
+//! `rdbctl cluster`: shows and changes the settings of the whole cluster.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
+use clap::{Args, Subcommand};
+use client::cluster::{Order, Overview, Plan, Setting, Settings};
+use serde_json::json;
+
+use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::context::Connection;
+use crate::error::{CommandError, read_error};
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::output::Output;
+use crate::table::{Table, or_dash};
+use crate::value::duration;
+
+/// Show or change the settings of the whole cluster.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  rdbctl cluster show
+  rdbctl cluster set replicas=3 replace_after=5m")]
+pub(super) enum ClusterCommand {
+    /// Show the settings.
+    #[command(
+        aliases = ["get", "settings"],
+        after_help = "Examples:
+  rdbctl cluster show
+  rdbctl cluster show -o json"
+    )]
+    Show,
+    /// Change settings, all or none, and move replicas to match.
+    #[command(after_help = "Examples:
+  rdbctl cluster set replicas=3 --dry-run
+  rdbctl cluster set replicas=3 replace_after=5m
+  rdbctl cluster set cluster.replace_after never")]
+    Set(SetArgs),
+}
+
+/// The arguments of `cluster set`.
+#[derive(Debug, Args)]
+pub(super) struct SetArgs {
+    /// KEY=VALUE or KEY VALUE, for the keys `replicas` and `replace_after`.
+    #[arg(value_name = "SETTING")]
+    words: Vec<String>,
+    /// How many replicas a group has, if there are so many nodes.
+    #[arg(long, alias = "cluster-replicas", value_name = "NUMBER", value_parser = replicas)]
+    replicas: Option<Setting>,
+    /// After how long a silent node is replaced, or `never`.
+    #[arg(long, alias = "cluster-replace-after", value_name = "TIME", value_parser = replace_after)]
+    replace_after: Option<Setting>,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+/// A change of settings, all or none.
+struct SettingsChange(Vec<Setting>);
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &ClusterCommand,
+) -> Result<Output, CommandError> {
+    let ClusterCommand::Set(args) = command else {
+        let overview = connection.client.overview().await.map_err(read_error)?;
+        return Ok(render(overview.settings, connection.format()).into());
+    };
+    let settings = args.settings().map_err(|message| CommandError {
+        exit: Exit::Usage,
+        message,
+        hint: "there are two settings: `rdbctl cluster set replicas=5 replace_after=10m`".into(),
+    })?;
+    admin::execute(connection, &SettingsChange(settings), &args.flags).await
+}
+
+impl SetArgs {
+    /// The settings of flags and words together, or what is wrong with them.
+    fn settings(&self) -> Result<Vec<Setting>, String> {
+        let mut settings: Vec<_> = self.replicas.into_iter().chain(self.replace_after).collect();
+        let mut words = self.words.iter().flat_map(|word| word.splitn(2, '='));
+        while let Some(key) = words.next() {
+            let parse = match key.strip_prefix("cluster.").unwrap_or(key) {
+                "replicas" => replicas,
+                "replace_after" | "replace-after" => replace_after,
+                _ => return Err(format!("the cluster has no setting {key:?}")),
+            };
+            let value = words.next().ok_or_else(|| format!("{key} has no value"))?;
+            let setting =
+                parse(value).map_err(|why| format!("{key} cannot be {value:?}: {why}"))?;
+            if settings.iter().any(|other| discriminant(other) == discriminant(&setting)) {
+                return Err(format!("{key} is given twice"));
+            }
+            settings.push(setting);
+        }
+        if settings.is_empty() {
+            return Err("no setting is given".to_owned());
+        }
+        Ok(settings)
+    }
+}
+
+impl AdminOp for SettingsChange {
+    const WORK: Work = Work::Replicas;
+
+    fn order(&self) -> Order {
+        Order::Set(self.0.clone())
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        let pairs = Vec::from_iter(self.0.iter().map(|it| setting(*it).join("=")));
+        Description::new("set", "set", pairs.join(" "))
+    }
+
+    fn superseded(&self, overview: &Overview, _plan: &Plan) -> Option<CommandError> {
+        let differs = |setting: &Setting| match *setting {
+            Setting::Replicas(replicas) => overview.settings.replicas != Some(replicas),
+            Setting::ReplaceAfterMs(millis) => overview.settings.replace_after_ms != millis,
+        };
+        self.0.iter().any(differs).then(admin::reverted)
+    }
+}
+
+fn replicas(text: &str) -> Result<Setting, String> {
+    let replicas = text.parse().ok().filter(|replicas| (1..=NODES_MAX).contains(replicas));
+    replicas.map(Setting::Replicas).ok_or_else(|| format!("it is not 1 to {NODES_MAX}"))
+}
+
+fn replace_after(text: &str) -> Result<Setting, String> {
+    let millis = duration(text).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+    if text == "never" || millis >= Some(REPLACE_AFTER_MIN_MS) {
+        return Ok(Setting::ReplaceAfterMs(millis));
+    }
+    let least = Duration::from_millis(REPLACE_AFTER_MIN_MS);
+    Err(format!("it is neither `never` nor a time of at least {least:?}, such as 30s, 10m or 1h"))
+}
+
+/// The settings.
+fn render(settings: Settings, format: OutputFormat) -> String {
+    let mut table = Table::new(["SETTING", "VALUE"]);
+    table.add(["cluster.replicas".to_owned(), or_dash(settings.replicas)]);
+    table.add(setting(Setting::ReplaceAfterMs(settings.replace_after_ms)));
+    match format {
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(settings)),
+    }
+}
+
+/// A setting's key and value, as `cluster set` takes them.
+fn setting(setting: Setting) -> [String; 2] {
+    let (key, value) = match setting {
+        Setting::Replicas(replicas) => ("replicas", replicas.to_string()),
+        Setting::ReplaceAfterMs(None) => ("replace_after", "never".to_owned()),
+        Setting::ReplaceAfterMs(Some(ms)) => {
+            ("replace_after", cli::duration::format(Duration::from_millis(ms)))
+        }
+    };
+    [format!("cluster.{key}"), value]
+}

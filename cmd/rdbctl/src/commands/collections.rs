@@ -1,0 +1,126 @@
+//! `rdbctl collections`: lists, creates and drops collections.
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::confirm::confirm;
+use crate::context::Connection;
+use crate::error::{CommandError, read_error};
+use crate::flags::OutputFormat;
+use crate::idempotency::{IdempotencyFlags, Writer};
+use crate::output::Output;
+use crate::table::Table;
+
+/// List, create or drop collections.
+#[derive(Debug, Subcommand)]
+#[command(
+    visible_alias = "collection",
+    after_help = "Examples:
+  rdbctl collections list
+  rdbctl collections create users
+  rdbctl collections drop users --yes"
+)]
+pub(super) enum CollectionsCommand {
+    /// Name all collections.
+    List,
+    /// Make sure a collection exists.
+    Create {
+        /// Its name.
+        name: String,
+        /// What makes it safe to repeat.
+        #[command(flatten)]
+        idempotency: IdempotencyFlags,
+    },
+    /// Drop a collection with all its rows.
+    Drop {
+        /// Its name.
+        name: String,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+        /// What makes it safe to repeat.
+        #[command(flatten)]
+        idempotency: IdempotencyFlags,
+    },
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &CollectionsCommand,
+) -> Result<Output, CommandError> {
+    let (client, format) = (&connection.client, connection.format());
+    Ok(match command {
+        CollectionsCommand::List => {
+            let names = client.list_collections().await.map_err(read_error)?;
+            collections(&names, format).into()
+        }
+        CollectionsCommand::Create { name, idempotency } => {
+            let writer = Writer::new(client, idempotency);
+            writer.check(writer.client.create_collection(name).await)?;
+            collection(name, "there", format).into()
+        }
+        CollectionsCommand::Drop { name, yes, idempotency } => {
+            confirm(*yes, &format!("dropping collection `{name}` with all its rows"), name)?;
+            let writer = Writer::new(client, idempotency);
+            writer.check(writer.client.drop_collection(name).await)?;
+            collection(name, "dropped", format).into()
+        }
+    })
+}
+
+/// The names of collections.
+fn collections(names: &[String], format: OutputFormat) -> String {
+    let mut table = Table::new(["COLLECTION"]);
+    for name in names {
+        table.add([name.clone()]);
+    }
+    match format {
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Json => format!("{}\n", json!(names)),
+        OutputFormat::Ndjson => {
+            names.iter().map(|name| format!("{}\n", json!({"collection": name}))).collect()
+        }
+    }
+}
+
+/// What became of a collection.
+fn collection(name: &str, became: &str, format: OutputFormat) -> String {
+    let mut table = Table::new(["COLLECTION", "IS"]);
+    table.add([name.to_owned(), became.to_owned()]);
+    match format {
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Json | OutputFormat::Ndjson => {
+            format!("{}\n", json!({"collection": name, "is": became}))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::commands::{Cli, Command};
+
+    #[test]
+    fn drop_asks_for_confirmation_by_default() {
+        let command = Cli::try_parse_from(["rdbctl", "collections", "drop", "c"]).unwrap().command;
+        let Command::Collections(CollectionsCommand::Drop { yes, .. }) = command else { panic!() };
+        assert!(!yes);
+    }
+
+    #[test]
+    fn collections_in_every_form() {
+        let names = ["a".to_owned(), "b c".to_owned()];
+        assert_eq!(collections(&names, OutputFormat::Table), "COLLECTION\na\nb c\n");
+        assert_eq!(collections(&names, OutputFormat::Plain), "a\nb c\n");
+        assert_eq!(collections(&names, OutputFormat::Json), "[\"a\",\"b c\"]\n");
+        let lines = "{\"collection\":\"a\"}\n{\"collection\":\"b c\"}\n";
+        assert_eq!(collections(&names, OutputFormat::Ndjson), lines);
+        assert_eq!(collection("a", "dropped", OutputFormat::Plain), "a\tdropped\n");
+        let json = "{\"collection\":\"a\",\"is\":\"dropped\"}\n";
+        assert_eq!(collection("a", "dropped", OutputFormat::Json), json);
+    }
+}

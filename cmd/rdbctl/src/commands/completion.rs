@@ -1,0 +1,41 @@
+//! `rdbctl completion`: generates a completion script for a shell.
+
+use clap::{Args, CommandFactory};
+use clap_complete::Shell;
+
+use crate::commands::Cli;
+use crate::output::Output;
+
+/// Print a script that lets a shell complete verbs and flags.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  source <(rdbctl completion bash)
+  rdbctl completion zsh > ~/.zfunc/_rdbctl
+  rdbctl completion fish > ~/.config/fish/completions/rdbctl.fish")]
+pub(super) struct CompletionArgs {
+    /// Which shell.
+    shell: Shell,
+}
+
+pub(super) fn run(args: &CompletionArgs) -> Output {
+    completion(args.shell).into()
+}
+
+/// A script that lets `shell` complete the command line.
+fn completion(shell: Shell) -> String {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "rdbctl", &mut script);
+    String::from_utf8_lossy(&script).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_learns_the_verbs() {
+        for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
+            assert!(completion(shell).contains("inspect-key"), "{shell}");
+        }
+    }
+}

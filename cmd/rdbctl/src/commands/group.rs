@@ -1,0 +1,236 @@
+//! `rdbctl group`: lists, adds, removes and keeps data groups.
+
+use api::limits::NODES_MAX;
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, Subcommand};
+use client::Client;
+use client::cluster::{Group, GroupState, Node, Order, Overview, Plan};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::admin::{self, AdminOp, ChangeFlags, Description, Outcome, Work};
+use crate::context::Connection;
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::output::Output;
+use crate::table::{Table, comma_list, or_dash};
+
+/// List, add, remove or keep data groups.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  rdbctl group list
+  rdbctl group add && rdbctl group remove 1
+
+A change waits until it is done, and goes on after Ctrl-C. All but `add` may be repeated.")]
+pub(super) enum GroupCommand {
+    /// List the groups: states, shards, leaders and nodes.
+    #[command(
+        visible_alias = "ls",
+        after_help = "Examples:
+  rdbctl group list
+  rdbctl group list -o json
+
+Group 0 is the meta group, which has no shards and cannot be removed."
+    )]
+    List,
+    /// Add a data group. Shards move to it until all groups differ by at most one.
+    #[command(after_help = "Examples:
+  rdbctl group add --dry-run
+  rdbctl group add --replicas 3
+  rdbctl group add --no-wait -o json       its number is in \"group\"
+
+Every run adds one more group. If it is broken off, it says which one it made, and the shards
+move all the same: `rdbctl wait` waits for them.")]
+    Add(AddArgs),
+    /// Move a group's shards to the others, and end it: its number never comes back.
+    #[command(
+        visible_alias = "rm",
+        after_help = "Examples:
+  rdbctl group remove 3 --dry-run
+  rdbctl group remove 3
+  rdbctl group remove 1 --last --confirm CLUSTER_ID       deletes every row
+
+Until the group is empty, `rdbctl group keep` takes this back. The last group that is not
+leaving is refused with exit code 6, unless --last is given."
+    )]
+    Remove(RemoveArgs),
+    /// Take the removal of a group back, as long as it has shards.
+    #[command(after_help = "Examples:
+  rdbctl group keep 3
+
+It gets its share of the shards again, but not its pins.")]
+    Keep(KeepArgs),
+}
+
+/// The arguments of `group add`.
+#[derive(Debug, Args)]
+pub(super) struct AddArgs {
+    /// How many replicas it has, if there are so many nodes [default: cluster.replicas].
+    #[arg(long, value_name = "NUMBER", value_parser = replicas())]
+    replicas: Option<usize>,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+/// The arguments of `group remove`.
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    /// The group's number, as `rdbctl group list` shows it.
+    group: u32,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+    /// If no group is left to take its shards, delete every row of the cluster.
+    #[arg(long, requires = "confirm")]
+    last: bool,
+    /// The cluster's id, as `rdbctl status` shows it.
+    #[arg(long, value_name = "CLUSTER_ID", requires = "last")]
+    confirm: Option<String>,
+}
+
+/// The arguments of `group keep`.
+#[derive(Debug, Args)]
+pub(super) struct KeepArgs {
+    /// The group's number, as `rdbctl group list` shows it.
+    group: u32,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &GroupCommand,
+) -> Result<Output, CommandError> {
+    match command {
+        GroupCommand::List => admin::list(connection, render_list).await,
+        GroupCommand::Add(args) => admin::execute(connection, args, &args.flags).await,
+        GroupCommand::Remove(args) => admin::execute(connection, args, &args.flags).await,
+        GroupCommand::Keep(args) => admin::execute(connection, args, &args.flags).await,
+    }
+}
+
+impl AdminOp for AddArgs {
+    const WORK: Work = Work::Shards;
+
+    fn order(&self) -> Order {
+        Order::AddGroup { replicas: self.replicas }
+    }
+
+    fn describe(&self, plan: &Plan) -> Description {
+        Description::new("add", "added", subject(plan))
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        removed(overview, plan.group?)
+    }
+
+    /// A new group has to form even if no shard moves.
+    async fn outcome_now(&self, _client: &Client, _plan: &Plan) -> Outcome {
+        Outcome { is_done: false, note: None }
+    }
+}
+
+impl AdminOp for RemoveArgs {
+    const WORK: Work = Work::Shards;
+
+    fn order(&self) -> Order {
+        Order::RemoveGroup { gid: self.group, last: self.confirm.clone().filter(|_| self.last) }
+    }
+
+    fn describe(&self, plan: &Plan) -> Description {
+        let warning = if self.last { ", and delete every row if it is last" } else { "" };
+        Description::new("remove", "removed", subject(plan)).with_warning(warning)
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        let gid = plan.group?;
+        let is_kept = state(overview, gid) == Some(GroupState::Active);
+        is_kept.then(|| conflict(gid, "stays: a later order has kept it"))
+    }
+
+    /// A group without shards to move may still be there, so this asks the cluster.
+    async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
+        let is_gone = |overview: Overview| overview.has_done(&self.order(), plan);
+        Outcome { is_done: !plan.dry_run && client.overview().await.is_ok_and(is_gone), note: None }
+    }
+}
+
+impl AdminOp for KeepArgs {
+    const WORK: Work = Work::Shards;
+
+    fn order(&self) -> Order {
+        Order::KeepGroup(self.group)
+    }
+
+    fn describe(&self, plan: &Plan) -> Description {
+        Description::new("keep", "kept", subject(plan))
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        removed(overview, plan.group?)
+    }
+}
+
+/// Names the group that the plan is about.
+pub(super) fn subject(plan: &Plan) -> String {
+    format!("group {}", or_dash(plan.group))
+}
+
+/// Returns an error if the group is gone or being removed.
+pub(super) fn removed(overview: &Overview, gid: u32) -> Option<CommandError> {
+    let fate = match state(overview, gid) {
+        Some(GroupState::Leaving | GroupState::Closing) => "is being removed by a later order",
+        None => "is gone: it was removed, or replaced by another because it could not form",
+        Some(_) => return None,
+    };
+    Some(conflict(gid, fate))
+}
+
+fn state(overview: &Overview, gid: u32) -> Option<GroupState> {
+    overview.groups.iter().find(|group| group.gid == gid).map(|group| group.state)
+}
+
+fn conflict(gid: u32, fate: &str) -> CommandError {
+    CommandError {
+        exit: Exit::Conflict,
+        message: format!("group {gid} {fate}"),
+        hint: "`rdbctl group list` says what holds".to_owned(),
+    }
+}
+
+fn replicas() -> RangedU64ValueParser<usize> {
+    (1..=NODES_MAX as u64).into()
+}
+
+#[derive(Serialize)]
+struct Placed<'o> {
+    #[serde(flatten)]
+    group: &'o Group,
+    /// The nodes that have a replica, or are getting one.
+    nodes: Vec<&'o str>,
+}
+
+/// The groups, by id.
+fn render_list(overview: &Overview, format: OutputFormat) -> String {
+    let mut table = Table::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
+    let mut objects = Vec::new();
+    for group in &overview.groups {
+        let holds = |node: &&Node| node.replicas.iter().any(|it| it.gid == group.gid);
+        let nodes = Vec::from_iter(overview.nodes.iter().filter(holds).map(|it| &*it.name));
+        table.add([
+            match (group.gid, format) {
+                (0, OutputFormat::Table) => "0 (meta)".to_owned(),
+                (gid, _) => gid.to_string(),
+            },
+            group.state.to_string(),
+            group.shards.to_string(),
+            or_dash(group.leader.as_ref()),
+            comma_list(nodes.iter()),
+        ]);
+        objects.push(json!(Placed { group, nodes }));
+    }
+    table.render(format, || objects)
+}

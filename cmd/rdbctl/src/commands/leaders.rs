@@ -1,0 +1,77 @@
+//! `rdbctl leaders`: balances the leaders of the data groups over the machines.
+
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand};
+use client::Client;
+use client::cluster::{Order, Overview, Plan};
+
+use crate::admin::{self, AdminOp, ChangeFlags, Description, Outcome, Work};
+use crate::context::Connection;
+use crate::error::CommandError;
+use crate::output::Output;
+
+/// Spread the leaders over the machines.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  rdbctl leaders balance")]
+pub(super) enum LeadersCommand {
+    /// Spread the leaders of the data groups over the machines now.
+    #[command(after_help = "Examples:
+  rdbctl leaders balance --dry-run
+  rdbctl leaders balance
+
+The cluster does it by itself when they have been uneven for 30 seconds. Nodes of one machine
+count as one place.")]
+    Balance(BalanceArgs),
+}
+
+/// The arguments of `leaders balance`.
+#[derive(Debug, Args)]
+pub(super) struct BalanceArgs {
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &LeadersCommand,
+) -> Result<Output, CommandError> {
+    match command {
+        LeadersCommand::Balance(args) => admin::execute(connection, args, &args.flags).await,
+    }
+}
+
+impl AdminOp for BalanceArgs {
+    const WORK: Work = Work::Leaders;
+
+    fn order(&self) -> Order {
+        Order::BalanceLeaders
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        Description::new("balance", "balanced", "the leaders".to_owned())
+    }
+
+    async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
+        if !plan.handovers.is_empty() {
+            return Outcome { is_done: false, note: None };
+        }
+        let overview = client.overview().await.ok();
+        let note = overview.map(|overview| format!("note: {}", why_leaders_stay(&overview)));
+        Outcome { is_done: true, note }
+    }
+}
+
+/// Why `leaders balance` changes no leader.
+fn why_leaders_stay(overview: &Overview) -> &'static str {
+    let machines = BTreeSet::from_iter(overview.nodes.iter().map(|node| &node.machine));
+    if overview.level < api::reshard::LEVEL {
+        "leaders are spread once every node is upgraded"
+    } else if machines.len() == 1 && !machines.contains(&None) {
+        "all nodes run on one machine, where spreading the leaders gains nothing"
+    } else {
+        "no voter that is fit to lead would make the machines more even"
+    }
+}

@@ -1,0 +1,57 @@
+//! `rdbctl map`: shows each group's nodes, shards and pins.
+
+use clap::Args;
+use client::cluster::{Map, MapGroup, ShardSet};
+use serde_json::json;
+
+use crate::admin::progress::shard_count;
+use crate::context::Connection;
+use crate::error::{CommandError, read_error};
+use crate::flags::OutputFormat;
+use crate::output::Output;
+use crate::table::{escape_field, or_dash, plain_line};
+
+/// Show the map: groups with their nodes, shards with their groups.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl map
+  rdbctl map --number 12 -o json
+
+The last 100,000 changes are kept: exit code 3 for an older one.
+A number that is not reached yet gives the latest.")]
+pub(super) struct MapArgs {
+    /// The configuration with this number; -1 is the latest.
+    #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(i64).range(-1..))]
+    number: i64,
+}
+
+pub(super) async fn run(connection: &Connection, args: &MapArgs) -> Result<Output, CommandError> {
+    let map = connection.client.map(u64::try_from(args.number).ok()).await.map_err(read_error)?;
+    Ok(render(&map, connection.format()).into())
+}
+
+/// A paragraph per group: a table would cut long lists of shards.
+fn render(map: &Map, format: OutputFormat) -> String {
+    let list = |shards: &ShardSet| or_dash((!shards.is_empty()).then_some(shards));
+    let groups = map.groups.iter().map(|MapGroup { gid, nodes, shards, pinned }| {
+        let (count, nodes) = (shard_count(*shards), nodes.join(","));
+        let (shards, pinned) = (list(shards), list(pinned));
+        match format {
+            OutputFormat::Plain => {
+                plain_line(&["group".into(), gid.to_string(), nodes, shards, pinned])
+            }
+            _ => format!(
+                "\ngroup {gid}: {count}\n  nodes   {}\n  shards  {shards}\n  pinned  {pinned}\n",
+                escape_field(&nodes)
+            ),
+        }
+    });
+    let number = map.number;
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(map)),
+        OutputFormat::Plain => format!("map\t{number}\n{}", String::from_iter(groups)),
+        OutputFormat::Table if map.groups.is_empty() => format!("map {number} has no data group\n"),
+        OutputFormat::Table => format!("map {number}\n{}", String::from_iter(groups)),
+    }
+}

@@ -1,0 +1,78 @@
+//! `rdbctl moves`: shows the progress of the shards that are moving.
+
+use clap::Args;
+use cli::size::approximate;
+use client::cluster::{Moves, Progress, Size};
+use serde_json::json;
+
+use crate::context::Connection;
+use crate::error::{CommandError, error_reason, read_error};
+use crate::flags::OutputFormat;
+use crate::output::Output;
+use crate::refresh::{self, RefreshFlags};
+use crate::size::shown;
+use crate::table::{Table, escape_field, or_dash};
+
+/// Show the shards that move: rows, bytes, rate, time left, and what they wait for.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl moves
+  rdbctl moves --watch                    again every second, until Ctrl-C
+  rdbctl moves -o json")]
+pub(super) struct MovesArgs {
+    #[command(flatten)]
+    refresh: RefreshFlags,
+}
+
+pub(super) async fn run(connection: &Connection, args: &MovesArgs) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let fetch = async || connection.client.moves().await.map(|moves| render(&moves, format));
+    if !args.refresh.watch {
+        return fetch().await.map(Output::from).map_err(read_error);
+    }
+    let silent = |error| match format {
+        OutputFormat::Json | OutputFormat::Ndjson => {
+            format!("{}\n", json!({"silence": error_reason(&error)}))
+        }
+        OutputFormat::Table | OutputFormat::Plain => {
+            format!("no answer: {}\n", escape_field(&error_reason(&error)))
+        }
+    };
+    refresh::repeat(&args.refresh, async || fetch().await.unwrap_or_else(silent)).await
+}
+
+/// A line per move, and for people the totals.
+fn render(moves: &Moves, format: OutputFormat) -> String {
+    let mut table =
+        Table::new(["FROM", "TO", "SHARDS", "STAGE", "ROWS", "COPIED", "BYTES", "WAITS FOR"]);
+    for Progress { transfer, size, copied, waits_for } in &moves.moves {
+        table.add([
+            transfer.from.to_string(),
+            transfer.to.to_string(),
+            transfer.shards.to_string(),
+            transfer.stage.to_string(),
+            or_dash(size.map(|it| it.rows)),
+            or_dash(copied.map(|it| it.rows)),
+            or_dash(size.map(|it| shown(it.bytes, format))),
+            waits_for.clone(),
+        ]);
+    }
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(moves)),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Table if moves.moves.is_empty() => "no shard is moving\n".to_owned(),
+        OutputFormat::Table => format!("{}\n{}", totals(moves), table.aligned()),
+    }
+}
+
+fn totals(moves: &Moves) -> String {
+    let amount = |size: Size| format!("{} rows ({})", size.rows, approximate(size.bytes));
+    let left = moves.left.map_or("unknown, a group does not answer".to_owned(), amount);
+    let time = match moves.seconds_left {
+        None => String::new(),
+        Some(seconds @ ..120) => format!(", about {seconds} s"),
+        Some(seconds) => format!(", about {} min", seconds.div_ceil(60)),
+    };
+    let (moved, rate) = (amount(moves.moved), amount(moves.per_second));
+    format!("moved: {moved}, at {rate} a second\n left: {left}{time}\n")
+}

@@ -1,0 +1,205 @@
+//! `rdbctl node`: lists, drains, undrains and removes nodes.
+
+use clap::{Args, Subcommand};
+use client::cluster::{Node, NodeState, Order, Overview, Plan, Role};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::context::Connection;
+use crate::error::CommandError;
+use crate::flags::OutputFormat;
+use crate::output::Output;
+use crate::table::{Table, comma_list, or_dash};
+
+/// List, drain, undrain or remove nodes.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  rdbctl node list
+  rdbctl node drain db3 && rdbctl node remove db3
+
+A change waits until it is done. It goes on after Ctrl-C, and may be repeated.
+To add a node, start `rdb node` on an empty directory with a member among its peer.seeds,
+or run `rdb dev add-node`.")]
+pub(super) enum NodeCommand {
+    /// List the nodes: names, ids, machines, states, and the groups that each one holds.
+    #[command(
+        visible_alias = "ls",
+        after_help = "Examples:
+  rdbctl node list
+  rdbctl node list -o json
+
+Nodes with the same MACHINE share a kernel, and fail together. Group 0 is the meta group."
+    )]
+    List,
+    /// Move leaders and replicas away from a node. It goes on answering requests.
+    #[command(after_help = "Examples:
+  rdbctl node drain db3 --dry-run
+  rdbctl node drain db3 && rdbctl node remove db3
+
+Refused with exit code 6 if a group would fall below three voters: add a node first.")]
+    Drain(DrainArgs),
+    /// Let a drained node hold replicas again.
+    #[command(after_help = "Examples:
+  rdbctl node undrain db3
+
+It takes missing replicas, then others until the nodes differ by at most one.")]
+    Undrain(UndrainArgs),
+    /// Remove a drained or dead node for good: its id never comes back.
+    #[command(
+        visible_alias = "rm",
+        after_help = "Examples:
+  rdbctl node remove db3 --dry-run
+  rdbctl node remove db3
+
+Its data directory is left as it is. With an empty one it can join again, under a new id."
+    )]
+    Remove(RemoveArgs),
+}
+
+/// The arguments of `node drain`.
+#[derive(Debug, Args)]
+pub(super) struct DrainArgs {
+    /// The node's name, as `rdbctl node list` shows it.
+    name: String,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+    /// Let groups fall below three voters, although they survive no loss then.
+    #[arg(long)]
+    shrink: bool,
+}
+
+/// The arguments of `node undrain`.
+#[derive(Debug, Args)]
+pub(super) struct UndrainArgs {
+    /// The node's name, as `rdbctl node list` shows it.
+    name: String,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+/// The arguments of `node remove`.
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    /// The node's name, as `rdbctl node list` shows it.
+    name: String,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &NodeCommand,
+) -> Result<Output, CommandError> {
+    match command {
+        NodeCommand::List => admin::list(connection, render_list).await,
+        NodeCommand::Drain(args) => admin::execute(connection, args, &args.flags).await,
+        NodeCommand::Undrain(args) => admin::execute(connection, args, &args.flags).await,
+        NodeCommand::Remove(args) => admin::execute(connection, args, &args.flags).await,
+    }
+}
+
+impl AdminOp for DrainArgs {
+    const WORK: Work = Work::Replicas;
+
+    fn order(&self) -> Order {
+        let name = self.name.clone();
+        if self.shrink { Order::Shrink(name) } else { Order::Drain(name) }
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        Description::of_node("drain", "drained", &self.name)
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        use NodeState::{Active, Joining, Spare};
+        matches!(state(overview, plan), Some(Active | Joining | Spare)).then(admin::reverted)
+    }
+}
+
+impl AdminOp for UndrainArgs {
+    const WORK: Work = Work::Replicas;
+
+    fn order(&self) -> Order {
+        Order::Undrain(self.name.clone())
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        Description::of_node("undrain", "undrained", &self.name)
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        use NodeState::{Drained, Draining, Leaving};
+        matches!(state(overview, plan), Some(Draining | Drained | Leaving) | None)
+            .then(admin::reverted)
+    }
+}
+
+impl AdminOp for RemoveArgs {
+    const WORK: Work = Work::Replicas;
+
+    fn order(&self) -> Order {
+        Order::Remove(self.name.clone())
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        Description::of_node("remove", "removed", &self.name)
+    }
+}
+
+/// The state of the node that the plan is about.
+fn state(overview: &Overview, plan: &Plan) -> Option<NodeState> {
+    overview.nodes.iter().find(|node| Some(node.node_id) == plan.node_id).map(|node| node.state)
+}
+
+/// Enough of a boot id to tell machines apart.
+const MACHINE_CHARS: usize = 8;
+
+#[derive(Serialize)]
+struct Member<'o> {
+    #[serde(flatten)]
+    node: &'o Node,
+    /// The groups that it leads.
+    leads: Vec<u32>,
+}
+
+/// The nodes, by name and id.
+fn render_list(overview: &Overview, format: OutputFormat) -> String {
+    let members = overview.nodes.iter().map(|node| Member { node, leads: leads(overview, node) });
+    let mut members: Vec<_> = members.collect();
+    members.sort_by_key(|member| (&member.node.name, member.node.node_id));
+    let identity = ["NODE", "ID", "MACHINE", "STATE", "REACHABLE"];
+    let mut table =
+        Table::new(identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]));
+    for Member { node, leads } in &members {
+        let held = |roles: &[Role]| {
+            comma_list(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
+        };
+        let machine = node.machine.as_ref().map(|id| match format {
+            OutputFormat::Table => id.chars().take(MACHINE_CHARS).collect(),
+            _ => id.clone(),
+        });
+        table.add([
+            node.name.clone(),
+            node.node_id.to_string(),
+            or_dash(machine),
+            node.state.to_string(),
+            if node.reachable { "yes" } else { "no" }.to_owned(),
+            comma_list(leads.iter().copied()),
+            held(&[Role::Voter]),
+            held(&[Role::Learner]),
+            held(&[Role::Copying, Role::Waiting]),
+        ]);
+    }
+    table.render(format, || members.iter().map(|member| json!(member)).collect())
+}
+
+fn leads(overview: &Overview, node: &Node) -> Vec<u32> {
+    // Leaders go by name, which a wiped node shares with its old id.
+    let is_newest = overview.node(&node.name) == Some(node);
+    let led = overview.groups.iter().filter(|group| group.leader.as_ref() == Some(&node.name));
+    led.filter(|_| is_newest).map(|group| group.gid).collect()
+}

@@ -1,0 +1,155 @@
+//! `rdbctl shard`: pins shards to a group, and unpins them.
+
+use clap::{Args, Subcommand};
+use client::cluster::{Map, Order, Overview, Plan, ShardSet, Stage};
+use client::{Client, Error};
+
+use super::group;
+use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::context::Connection;
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::table::escape_field;
+
+/// Pin shards to a group, or unpin them.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  rdbctl shard move 17,40-63 --to 3
+  rdbctl shard unpin all")]
+pub(super) enum ShardCommand {
+    /// Move shards to a group, and pin them there.
+    #[command(after_help = "Examples:
+  rdbctl shard move 17,40-63 --to 3 --dry-run
+  rdbctl shard move 17,40-63 --to 3
+
+They stay until `rdbctl shard unpin`, or until the removal of the group begins. Pinned shards do
+not count in the balance, so others may move too. `rdbctl inspect-key` shows a row's shard.")]
+    Move(MoveArgs),
+    /// Let pinned shards count in the balance, and move, again.
+    #[command(after_help = "Examples:
+  rdbctl shard unpin 17,40-63
+  rdbctl shard unpin all
+
+`rdbctl map` shows the pins.")]
+    Unpin(UnpinArgs),
+}
+
+/// The arguments of `shard move`.
+#[derive(Debug, Args)]
+pub(super) struct MoveArgs {
+    /// Numbers and ranges from 0 to 1023, as in 17,40-63; or `all`.
+    #[arg(value_parser = shards)]
+    shards: ShardSet,
+    /// The group.
+    #[arg(long, value_name = "GROUP")]
+    to: u32,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+/// The arguments of `shard unpin`.
+#[derive(Debug, Args)]
+pub(super) struct UnpinArgs {
+    /// Numbers and ranges from 0 to 1023, as in 17,40-63; or `all`.
+    #[arg(value_parser = shards)]
+    shards: ShardSet,
+    /// Whether to act, and how long to wait.
+    #[command(flatten)]
+    flags: ChangeFlags,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    command: &ShardCommand,
+) -> Result<Output, CommandError> {
+    match command {
+        ShardCommand::Move(args) => admin::execute(connection, args, &args.flags).await,
+        ShardCommand::Unpin(args) => admin::execute(connection, args, &args.flags).await,
+    }
+}
+
+impl AdminOp for MoveArgs {
+    const WORK: Work = Work::Shards;
+
+    fn order(&self) -> Order {
+        Order::Pin { shards: self.shards, to: self.to }
+    }
+
+    fn describe(&self, plan: &Plan) -> Description {
+        let subject = format!("shards {} to {}", self.shards, group::subject(plan));
+        Description::new("pin", "pinned", subject)
+    }
+
+    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+        let gid = plan.group?;
+        group::removed(overview, gid).or_else(|| {
+            let open = overview.transfers.iter().filter(|it| it.stage != Stage::Clearing);
+            open.filter(|it| it.to != gid).find_map(|it| repinned(it.shards & self.shards))
+        })
+    }
+
+    async fn verify(&self, client: &Client, overview: &Overview) -> Result<bool, CommandError> {
+        map_agrees(client, overview, self.shards, Some(self.to)).await
+    }
+}
+
+impl AdminOp for UnpinArgs {
+    const WORK: Work = Work::Shards;
+
+    fn order(&self) -> Order {
+        Order::Unpin(self.shards)
+    }
+
+    fn describe(&self, _plan: &Plan) -> Description {
+        Description::new("unpin", "unpinned", format!("shards {}", self.shards))
+    }
+
+    async fn verify(&self, client: &Client, overview: &Overview) -> Result<bool, CommandError> {
+        map_agrees(client, overview, self.shards, None).await
+    }
+}
+
+/// Shards at rest may have been pinned anew meanwhile, which only the map tells.
+async fn map_agrees(
+    client: &Client,
+    overview: &Overview,
+    shards: ShardSet,
+    to: Option<u32>,
+) -> Result<bool, CommandError> {
+    match client.map(Some(overview.config)).await {
+        Ok(map) => have_arrived(&map, shards, to),
+        Err(Error::NotApplied { .. }) => Ok(false),
+        Err(error) => {
+            Err(admin::unfinished(&escape_field(&format!("cannot read the map: {error}"))))
+        }
+    }
+}
+
+/// Whether the shards have reached the group that they are pinned `to`, if any. Fails if their
+/// pins are others.
+fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, CommandError> {
+    let target = map.groups.iter().find(|group| Some(group.gid) == to);
+    let strays = match to {
+        Some(_) => target.map_or(shards, |group| shards - group.pinned),
+        None => shards & map.groups.iter().fold(ShardSet::default(), |all, it| all | it.pinned),
+    };
+    repinned(strays).map_or(Ok(target.is_none_or(|it| (shards - it.shards).is_empty())), Err)
+}
+
+fn repinned(shards: ShardSet) -> Option<CommandError> {
+    (!shards.is_empty()).then(|| CommandError {
+        exit: Exit::Conflict,
+        message: format!("a later order has changed the pins of shards {shards}"),
+        hint: "`rdbctl map` says what holds".to_owned(),
+    })
+}
+
+fn shards(text: &str) -> Result<ShardSet, String> {
+    match text.parse::<ShardSet>() {
+        _ if text == "all" => Ok(ShardSet::ALL),
+        Ok(shards) if shards.is_empty() => Err("it names no shard".to_owned()),
+        parsed => parsed.map_err(|bad| bad.to_string()),
+    }
+}

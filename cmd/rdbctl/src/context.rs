@@ -1,0 +1,69 @@
+//! What a command starts from: the global flags, and the connection that they describe.
+
+use std::time::Duration;
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+use client::Client;
+
+use crate::connect::connect;
+use crate::dev;
+use crate::error::CommandError;
+use crate::flags::{GlobalFlags, OutputFormat, Verbosity};
+
+/// Between two looks at a cluster that is waited for: a fraction of an election.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The global part of the command line. A command that needs no cluster never connects.
+pub(crate) struct Context {
+    pub(crate) global: GlobalFlags,
+    /// Tells whether a flag came from the command line, the environment or its default.
+    pub(crate) matches: ArgMatches,
+}
+
+/// A client for the cluster, and the flags that shape the output.
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    /// The value of `--output`, if it was given.
+    pub(crate) requested_format: Option<OutputFormat>,
+    pub(crate) verbosity: Verbosity,
+    /// Whether the cluster is that of `rdb dev` in the working directory.
+    pub(crate) is_dev: bool,
+}
+
+impl Context {
+    /// The requested output format, or a table.
+    pub(crate) fn format(&self) -> OutputFormat {
+        self.global.output.unwrap_or(OutputFormat::Table)
+    }
+
+    /// Completes the flags from the cluster of `rdb dev`, if there is one. This may print a note.
+    pub(crate) fn discover(mut self) -> Self {
+        let given = self.matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
+        dev::discover(&mut self.global, given);
+        self
+    }
+
+    /// Builds the client after [`Self::discover`]. It sends no request.
+    pub(crate) fn connect(self) -> Result<Connection, CommandError> {
+        let global = self.discover().global;
+        Ok(Connection {
+            client: connect(&global)?,
+            requested_format: global.output,
+            verbosity: global.verbosity(),
+            is_dev: global.is_dev,
+        })
+    }
+}
+
+impl Connection {
+    /// The requested output format, or a table.
+    pub(crate) fn format(&self) -> OutputFormat {
+        self.format_or(OutputFormat::Table)
+    }
+
+    /// The requested output format, or `default`.
+    pub(crate) fn format_or(&self, default: OutputFormat) -> OutputFormat {
+        self.requested_format.unwrap_or(default)
+    }
+}

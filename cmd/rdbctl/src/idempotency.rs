@@ -1,0 +1,56 @@
+//! The flag `--idempotency-key`, and the client for a write that the user can safely repeat.
+
+use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
+use clap::Args;
+use client::{Client, Error};
+
+use crate::error::{CommandError, RequestKind};
+
+/// What makes a change safe to repeat.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct IdempotencyFlags {
+    /// Names the change: repeated under the same key within ten minutes, it takes effect once.
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
+}
+
+/// A client for one change, whose idempotency key is known beforehand: if the
+/// outcome is not, the user can settle it with that key.
+pub(crate) struct Writer {
+    pub(crate) client: Client,
+    key: String,
+}
+
+impl Writer {
+    pub(crate) fn new(client: &Client, idempotency: &IdempotencyFlags) -> Self {
+        let made = || format!("{:032x}", rand::random::<u128>());
+        let key = idempotency.idempotency_key.clone().unwrap_or_else(made);
+        Self { client: client.with_idempotency_key(&key), key }
+    }
+
+    /// Converts the error of a write, so that its hint names the key.
+    pub(crate) fn check<T>(&self, done: Result<T, Error>) -> Result<T, CommandError> {
+        done.map_err(|error| CommandError::from_client(&error, RequestKind::Write(&self.key)))
+    }
+}
+
+fn idempotency_key(text: &str) -> Result<String, String> {
+    let fits = (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&text.len());
+    if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("it is not 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idempotency_keys_fit_a_header() {
+        assert!(idempotency_key("order-1").is_ok());
+        for wrong in ["", "a b", "a\n", "\u{e4}", &"x".repeat(256)] {
+            assert!(idempotency_key(wrong).is_err(), "{wrong:?}");
+        }
+    }
+}

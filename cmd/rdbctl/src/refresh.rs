@@ -1,0 +1,56 @@
+//! The flag `--watch`, which shows the output of a command again and again.
+
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::sleep;
+
+use crate::error::CommandError;
+use crate::output::{self, Output};
+use crate::signals;
+use crate::value::duration;
+
+/// The flags of a screen that can be watched.
+#[derive(Debug, Args)]
+pub(crate) struct RefreshFlags {
+    /// Show it again and again, until Ctrl-C.
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// How long to pause between two screens.
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = duration,
+        default_value = "1s",
+        requires = "watch"
+    )]
+    interval: Duration,
+}
+
+/// Shows a screen until a signal, or until nobody looks. Silence is shown as
+/// well: whoever watches wants to see the cluster come back.
+pub(crate) async fn repeat(
+    flags: &RefreshFlags,
+    render: impl AsyncFn() -> String,
+) -> Result<Output, CommandError> {
+    let mut interrupt = pin!(signals::interrupt());
+    let mut first = true;
+    loop {
+        let text = tokio::select! {
+            biased;
+            () = &mut interrupt => break,
+            text = render() => text,
+        };
+        if output::screen(&text, first)? == ControlFlow::Break(()) {
+            break;
+        }
+        first = false;
+        tokio::select! {
+            () = sleep(flags.interval) => {}
+            () = &mut interrupt => break,
+        }
+    }
+    Ok(Output::default())
+}

@@ -1,0 +1,33 @@
+//! Runs the async part of a command, and blocking I/O beside it.
+
+use std::io;
+
+use tokio::task::spawn_blocking;
+
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output::Output;
+
+/// Runs `work` on a runtime of its own, and abandons the blocking tasks that it leaves.
+pub(crate) fn block_on(
+    work: impl Future<Output = Result<Output, CommandError>>,
+) -> Result<Output, CommandError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| CommandError {
+        exit: Exit::Failure,
+        message: format!("start a runtime: {error}"),
+        hint: "the system may be out of file descriptors".to_owned(),
+    })?;
+    let done = runtime.block_on(work);
+    // A blocking task may wait for a pipe that nobody reads.
+    runtime.shutdown_background();
+    done
+}
+
+/// Runs blocking I/O on another thread, so that the command still reacts to signals. A stalled
+/// pipe does not delay the exit, because [`block_on`] does not wait for that thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await?
+}
