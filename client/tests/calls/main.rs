@@ -12,6 +12,7 @@ mod cluster;
 mod endpoints;
 mod names;
 mod orders;
+mod release_0_2;
 mod retries;
 mod status;
 mod streams;
