@@ -1,0 +1,6 @@
+//! The requests and responses of the administrative APIs.
+
+pub mod backup;
+pub mod cluster;
+pub mod snapshot;
+pub mod status;

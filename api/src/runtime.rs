@@ -1,0 +1,8 @@
+//! Small utilities that every process uses. None of them is part of a stored or wire format.
+
+pub mod budget;
+pub mod exit;
+pub mod figures;
+pub mod meter;
+pub mod terminal;
+pub mod throttle;
