@@ -2,17 +2,17 @@
 //!
 //! These forms are canonical: what is read is, byte for byte, what is written.
 
+mod auth;
 mod resharding;
-mod rights;
 
 use bytes::Bytes;
 use fuzz::{Taken, Target};
 
 use crate::topology::Change;
 use crate::{
-    Answer, Answers, ClusterId, CollectionId, Command, Condition, ConfigVersion, Content, Epoch,
-    GroupId, Header, Incarnation, Member, MetaCommand, MetaOperation, NodeId, Operation, Outcome,
-    Payload, Rejection, ShardId, Verdict, outcome::Value,
+    ApplyError, ClusterId, CollectionId, Command, CommandResult, CommandResults, Condition,
+    ConfigVersion, Content, Epoch, GroupId, Header, Incarnation, Member, MetaCommand,
+    MetaOperation, NodeId, Operation, Outcome, Payload, ShardId, Verdict, outcome::Value,
 };
 
 const KEY: Bytes = Bytes::from_static(b"key");
@@ -37,7 +37,7 @@ fn commands() -> Vec<Bytes> {
         Operation::DeleteValue { key: KEY, value: VALUE },
         Operation::Append { key: KEY, value: VALUE, bytes_max: 1 << 20 },
     ];
-    let operations = operations.into_iter().chain(rights::operations());
+    let operations = operations.into_iter().chain(auth::operations());
     operations.map(|operation| Command { header: Header::sample(), operation }.encode()).collect()
 }
 
@@ -60,13 +60,13 @@ fn meta_commands() -> Vec<Bytes> {
         MetaOperation::AckSwept { collection, group },
         MetaOperation::IndexValues { collection },
         MetaOperation::Change(Change::Register { member: member(3).1, replaces: Some(NodeId(1)) }),
-        MetaOperation::Change(Change::Advance { group, node: NodeId(3), stay: 2, to: None }),
+        MetaOperation::Change(Change::Advance { group, node: NodeId(3), id: 2, to: None }),
     ];
     let operations = operations.into_iter().chain(resharding::decisions());
     operations
         .map(|operation| MetaCommand { header: Header::sample(), operation, actor: None }.encode())
-        .chain(rights::meta_commands())
-        .chain(rights::restore_commands())
+        .chain(auth::meta_commands())
+        .chain(auth::restore_commands())
         .collect()
 }
 
@@ -127,23 +127,23 @@ fn fuzz_payloads() {
 fn fuzz_answers() {
     let executed = |value, replay| {
         let outcome = Outcome { verdict: Verdict::Mismatch, version: 3, value };
-        Answer::Executed { outcome, replay }
+        CommandResult::Executed { outcome, replay }
     };
     let answers = [
         vec![],
         vec![executed(Value::Bytes(VALUE), true), executed(Value::None, false)],
-        vec![executed(Value::Omitted, true), Answer::Rejected(Rejection::Dropping)],
+        vec![executed(Value::Omitted, true), CommandResult::Rejected(ApplyError::Dropping)],
         vec![
-            Answer::Rejected(Rejection::NotOwner { epoch: Epoch(4) }),
-            Answer::Rejected(Rejection::IdReused),
-            Answer::Rejected(Rejection::Stale { group_time_ms: 1 }),
-            Answer::Rejected(Rejection::FromFuture { group_time_ms: 2 }),
+            CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(4) }),
+            CommandResult::Rejected(ApplyError::IdReused),
+            CommandResult::Rejected(ApplyError::Stale { group_time_ms: 1 }),
+            CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ],
     ];
-    let seeds = answers.map(|answers| Answers(answers).encode());
+    let seeds = answers.map(|answers| CommandResults(answers).encode());
     Target::new("answers", seeds).memory(BATCH_MEMORY).run(|input| {
         let form = Bytes::copy_from_slice(input.bytes);
-        match input.decode(|_| Answers::decode(form.clone())) {
+        match input.decode(|_| CommandResults::decode(form.clone())) {
             Ok(answers) => {
                 assert_eq!(answers.encode(), form);
                 Taken::Read

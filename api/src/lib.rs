@@ -3,7 +3,7 @@
 //!
 //! The source is grouped by subject, and every module is exported at the root:
 //!
-//! * The client contract: [`service`], [`rights`], [`limits`] and [`wire`].
+//! * The client contract: [`service`], [`auth`], [`limits`] and [`wire`].
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
 //! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`snapshot`] and [`backup`].
@@ -11,14 +11,13 @@
 //! * Basics: [`id`], [`shard`], [`majority`] and [`version`].
 
 mod admin;
+pub mod auth;
 #[cfg(test)]
 mod fuzz;
 pub mod id;
 pub mod limits;
 mod log;
 pub mod majority;
-pub mod refusal;
-pub mod rights;
 mod runtime;
 pub mod service;
 pub mod shard;
@@ -26,7 +25,7 @@ pub mod wire;
 
 pub use admin::{backup, cluster, snapshot, status};
 pub use log::{codec, command, meta, moves, outcome, payload, reshard, topology};
-pub use runtime::{budget, exit, figures, meter, terminal, throttle};
+pub use runtime::{budget, exit, meter, metrics, terminal, throttle};
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{
@@ -34,7 +33,14 @@ pub use id::{
     NodeId, RequestId, ShardId,
 };
 pub use meta::{Member, MetaCommand, MetaOperation};
-pub use outcome::{Answer, Answers, Outcome, Rejection, Verdict};
+pub use outcome::{ApplyError, CommandResult, CommandResults, Outcome, Verdict};
 pub use payload::{Content, Payload};
-pub use refusal::{Applied, Refusal};
+pub use service::{Applied, Unavailable};
 pub use shard::ShardSet;
+
+// The paths in release 0.2.0.
+#[doc(hidden)]
+pub use {
+    auth as rights, metrics as figures, outcome::Answer, outcome::Answers, outcome::Rejection,
+    service as refusal, service::Refusal,
+};

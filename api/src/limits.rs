@@ -182,7 +182,7 @@ pub const TOKEN_USE_EVERY: Duration = Duration::from_secs(60);
 pub const QUEUE_PERCENT_DEFAULT: u64 = 50;
 
 /// A node that has not heard from a majority of the meta group for so long doubts its rights.
-pub const RIGHTS_OLD_AFTER: Duration = Duration::from_secs(30);
+pub const AUTH_STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// Records of the audit log that are kept. A constant of the format.
 pub const AUDIT_RECORDS_KEPT: u64 = 100_000;

@@ -2,7 +2,7 @@
 
 pub mod budget;
 pub mod exit;
-pub mod figures;
 pub mod meter;
+pub mod metrics;
 pub mod terminal;
 pub mod throttle;

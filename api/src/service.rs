@@ -5,7 +5,8 @@
 //! has been checked against the limits; whatever a service refuses says
 //! whether it took effect.
 
-mod failure;
+mod error;
+mod unavailable;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -13,18 +14,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::auth::audit::{Actor, Record};
+use crate::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use crate::backup::{BackupId, Cut, Spool};
-use crate::cluster::{Map, Moves, Order, Plan};
+use crate::cluster::{AdminOp, Map, Moves, Plan};
 use crate::command::Operation;
-use crate::figures::Figures;
 use crate::id::{GroupId, RequestId, ShardId};
+use crate::metrics::Metrics;
 use crate::outcome::Outcome;
-use crate::rights::audit::{Actor, Record};
-use crate::rights::{self, Changed, Enforcement, Rights, TokenId};
-use crate::snapshot::Noted;
+use crate::snapshot::SnapshotRequested;
 use crate::status::{Diagnostics, Status};
 
-pub use failure::Failure;
+pub use error::RequestError;
+pub use unavailable::{Applied, Unavailable};
 
 /// A running node, as its doors see it. Works on whichever node is asked:
 /// calls are routed to the right group and forwarded to its leader.
@@ -35,43 +37,48 @@ pub trait Service: Send + Sync + 'static {
         &self,
         call: Call,
         write: Write,
-    ) -> impl Future<Output = Result<Written, Failure>> + Send;
+    ) -> impl Future<Output = Result<Written, RequestError>> + Send;
 
     /// Reads one row by key.
-    fn get(&self, call: Call, get: Get) -> impl Future<Output = Result<Found, Failure>> + Send;
+    fn get(&self, call: Call, get: Get)
+    -> impl Future<Output = Result<Found, RequestError>> + Send;
 
     /// Reads rows in order, over all shards of a collection. An unknown
     /// collection is an empty one.
-    fn scan(&self, call: Call, scan: Scan) -> impl Future<Output = Result<Page, Failure>> + Send;
+    fn scan(
+        &self,
+        call: Call,
+        scan: Scan,
+    ) -> impl Future<Output = Result<Page, RequestError>> + Send;
 
     /// Makes sure the collection exists.
     fn create_collection(
         &self,
         call: Call,
         name: String,
-    ) -> impl Future<Output = Result<Ran, Failure>> + Send;
+    ) -> impl Future<Output = Result<Ack, RequestError>> + Send;
 
     /// Drops the collection of that name; when this returns, no reader finds a row of it.
     fn drop_collection(
         &self,
         call: Call,
         name: String,
-    ) -> impl Future<Output = Result<Ran, Failure>> + Send;
+    ) -> impl Future<Output = Result<Ack, RequestError>> + Send;
 
     /// The names of all collections, in byte order.
     fn list_collections(
         &self,
         call: Call,
-    ) -> impl Future<Output = Result<Vec<String>, Failure>> + Send;
+    ) -> impl Future<Output = Result<Vec<String>, RequestError>> + Send;
 
     /// Has the meta group take an order, or says what it would do. Returns before the work is
     /// done, which goes on whoever dies; [`Status::cluster`] shows how far it is.
     fn order(
         &self,
         call: Call,
-        order: Order,
+        order: AdminOp,
         dry_run: bool,
-    ) -> impl Future<Output = Result<Plan, Failure>> + Send;
+    ) -> impl Future<Output = Result<Plan, RequestError>> + Send;
 
     /// The configuration with this number. Without one, or with one that is not reached yet,
     /// the latest, which is read linearizably.
@@ -79,30 +86,33 @@ pub trait Service: Send + Sync + 'static {
         &self,
         call: Call,
         number: Option<u64>,
-    ) -> impl Future<Output = Result<Map, Failure>> + Send;
+    ) -> impl Future<Output = Result<Map, RequestError>> + Send;
 
     /// The shards that move, as far as this node knows. Needs no majority.
-    fn moves(&self, call: Call) -> impl Future<Output = Result<Moves, Failure>> + Send;
+    fn moves(&self, call: Call) -> impl Future<Output = Result<Moves, RequestError>> + Send;
 
     /// Has the meta group change the rights, and waits a moment until all nodes judge by them.
-    fn change_rights(
+    fn change_auth(
         &self,
         call: Call,
-        change: rights::Change,
-    ) -> impl Future<Output = Result<Changed, Failure>> + Send;
+        change: auth::Change,
+    ) -> impl Future<Output = Result<Changed, RequestError>> + Send;
 
     /// The rights, read linearizably.
-    fn rights(&self, call: Call) -> impl Future<Output = Result<Arc<Rights>, Failure>> + Send;
+    fn auth_store(
+        &self,
+        call: Call,
+    ) -> impl Future<Output = Result<Arc<AuthStore>, RequestError>> + Send;
 
     /// Some of the audit log's records behind this number; none after the last.
     fn audit(
         &self,
         call: Call,
         after: u64,
-    ) -> impl Future<Output = Result<Vec<Record>, Failure>> + Send;
+    ) -> impl Future<Output = Result<Vec<Record>, RequestError>> + Send;
 
     /// Begins a backup: fixes the state of all groups at one instant, and has it spooled.
-    fn cut(&self, call: Call) -> impl Future<Output = Result<Cut, Failure>> + Send;
+    fn cut(&self, call: Call) -> impl Future<Output = Result<Cut, RequestError>> + Send;
 
     /// Some whole frames of a spool, from this byte on; none if they are not written yet.
     fn frames(
@@ -110,7 +120,7 @@ pub trait Service: Send + Sync + 'static {
         id: BackupId,
         spool: Spool,
         offset: u64,
-    ) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+    ) -> impl Future<Output = Result<Bytes, RequestError>> + Send;
 
     /// Ends a backup: frees its slot and spools on the nodes that can be reached.
     fn release(&self, id: BackupId) -> impl Future<Output = ()> + Send;
@@ -126,7 +136,7 @@ pub trait Service: Send + Sync + 'static {
 
     /// Takes note that every group here shall take a snapshot. Returns at once:
     /// cheap however often it is called.
-    fn ask_snapshots(&self) -> Result<Noted, Failure>;
+    fn ask_snapshots(&self) -> Result<SnapshotRequested, RequestError>;
 
     /// What this node knows of the cluster, without asking anyone and without
     /// touching the disk.
@@ -139,7 +149,7 @@ pub trait Service: Send + Sync + 'static {
     fn readiness(&self) -> Vec<Check>;
 
     /// What this node measures of itself. Blocks: some of it is read from the disk.
-    fn figures(&self) -> Figures;
+    fn metrics(&self) -> Metrics;
 }
 
 /// What every call carries.
@@ -313,7 +323,7 @@ pub struct Page {
 
 /// The answer to a change of the catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ran {
+pub struct Ack {
     /// It had run before; this is that answer again.
     pub replay: bool,
 }
@@ -337,3 +347,11 @@ pub struct Check {
     /// Why it fails, if it does.
     pub failure: Option<String>,
 }
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::Ack as Ran;
+#[doc(hidden)]
+pub use self::RequestError as Failure;
+#[doc(hidden)]
+pub use self::Unavailable as Refusal;

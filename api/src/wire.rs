@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
-use crate::refusal::Refusal;
+use crate::service::Unavailable;
 pub use generated::{dkv, gateway, kv, peer};
 
 #[allow(
@@ -96,38 +96,38 @@ impl TryFrom<peer::Member> for (NodeId, Member) {
     }
 }
 
-impl From<&Refusal> for peer::Refused {
-    fn from(refusal: &Refusal) -> Self {
+impl From<&Unavailable> for peer::Refused {
+    fn from(refusal: &Unavailable) -> Self {
         use peer::refused::Reason;
         let of = |reason: Reason| Self { reason: reason.into(), ..Self::default() };
         match *refusal {
-            Refusal::NoLeader { group } => Self { group: group.0, ..of(Reason::NoLeader) },
-            Refusal::NotLeader { group, leader } => {
+            Unavailable::NoLeader { group } => Self { group: group.0, ..of(Reason::NoLeader) },
+            Unavailable::NotLeader { group, leader } => {
                 let leader = leader.map_or(0, |node| node.0);
                 Self { group: group.0, leader, ..of(Reason::NotLeader) }
             }
-            Refusal::Busy { group } => Self { group: group.0, ..of(Reason::Busy) },
-            Refusal::Expired { group, waited } => {
+            Unavailable::Busy { group } => Self { group: group.0, ..of(Reason::Busy) },
+            Unavailable::Expired { group, waited } => {
                 Self { group: group.0, waited_ms: millis(waited), ..of(Reason::Expired) }
             }
-            Refusal::Unknown { group, waited } => {
+            Unavailable::Unknown { group, waited } => {
                 Self { group: group.0, waited_ms: millis(waited), ..of(Reason::Unknown) }
             }
-            Refusal::DiskFull { free_bytes, reserve_bytes } => {
+            Unavailable::DiskFull { free_bytes, reserve_bytes } => {
                 Self { free_bytes, reserve_bytes, ..of(Reason::DiskFull) }
             }
-            Refusal::MapFull { used_bytes, map_bytes } => {
+            Unavailable::MapFull { used_bytes, map_bytes } => {
                 Self { used_bytes, map_bytes, ..of(Reason::MapFull) }
             }
-            Refusal::NotReady { ref reason } => {
+            Unavailable::NotReady { ref reason } => {
                 Self { detail: reason.clone(), ..of(Reason::NotReady) }
             }
-            Refusal::Stopping => of(Reason::Stopping),
+            Unavailable::Stopping => of(Reason::Stopping),
         }
     }
 }
 
-impl From<peer::Refused> for Refusal {
+impl From<peer::Refused> for Unavailable {
     /// A reason this release does not know counts as an unknown outcome: the
     /// only claim that is true whatever it means.
     fn from(refused: peer::Refused) -> Self {
@@ -169,19 +169,19 @@ mod tests {
         let group = GroupId(2);
         let waited = Duration::from_millis(30);
         let refusals = [
-            Refusal::NoLeader { group },
-            Refusal::NotLeader { group, leader: Some(NodeId(3)) },
-            Refusal::NotLeader { group, leader: None },
-            Refusal::Busy { group },
-            Refusal::Expired { group, waited },
-            Refusal::Unknown { group, waited },
-            Refusal::DiskFull { free_bytes: 1, reserve_bytes: 2 },
-            Refusal::MapFull { used_bytes: 7, map_bytes: 8 },
-            Refusal::NotReady { reason: "empty".to_owned() },
-            Refusal::Stopping,
+            Unavailable::NoLeader { group },
+            Unavailable::NotLeader { group, leader: Some(NodeId(3)) },
+            Unavailable::NotLeader { group, leader: None },
+            Unavailable::Busy { group },
+            Unavailable::Expired { group, waited },
+            Unavailable::Unknown { group, waited },
+            Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 },
+            Unavailable::MapFull { used_bytes: 7, map_bytes: 8 },
+            Unavailable::NotReady { reason: "empty".to_owned() },
+            Unavailable::Stopping,
         ];
         for refusal in refusals {
-            assert_eq!(Refusal::from(peer::Refused::from(&refusal)), refusal);
+            assert_eq!(Unavailable::from(peer::Refused::from(&refusal)), refusal);
         }
     }
 }

@@ -10,7 +10,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::cluster::{Map, Order, Stage};
+use api::cluster::{AdminOp, Map, Stage};
 use api::{ShardId, ShardSet};
 use clap::Args;
 use load::{Action, Operation, Plan};
@@ -107,15 +107,15 @@ impl Grow {
     }
 
     /// The name of a round, and its order.
-    fn order(&self, round: u64, map: &Map) -> Result<(&'static str, Order), String> {
+    fn order(&self, round: u64, map: &Map) -> Result<(&'static str, AdminOp), String> {
         if self.shard_bytes.is_some() {
             let other = map.groups.iter().find(|group| !group.shards.contains(HUGE));
             let to = other.ok_or("--shard-bytes needs --groups 2 or more")?.gid;
-            return Ok(("pin", Order::Pin { shards: ShardSet::from_iter([HUGE]), to }));
+            return Ok(("pin", AdminOp::Pin { shards: ShardSet::from_iter([HUGE]), to }));
         }
         Ok(match map.groups.last().filter(|_| round % 2 == 1) {
-            Some(added) => ("remove", Order::RemoveGroup { gid: added.gid, last: None }),
-            None => ("add", Order::AddGroup { replicas: None }),
+            Some(added) => ("remove", AdminOp::RemoveGroup { gid: added.gid, last: None }),
+            None => ("add", AdminOp::AddGroup { replicas: None }),
         })
     }
 
@@ -123,7 +123,7 @@ impl Grow {
     async fn change(
         &self,
         cluster: &Cluster,
-        order: &Order,
+        order: &AdminOp,
         round: u64,
         peak: &mut Footprint,
     ) -> Result<Duration, String> {

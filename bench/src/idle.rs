@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use api::limits::GROUPS_MAX;
 use clap::{Args, value_parser};
 use tests::{Cluster, NODES, Node, Options, process};
@@ -50,7 +50,7 @@ impl Idle {
         let time = Duration::from_secs(self.seconds);
         let few = measure(&cluster, time.min(FEW_TIME_MAX)).await?;
         let (start, client) = (Instant::now(), cluster.library());
-        let add = Order::AddGroup { replicas: None };
+        let add = AdminOp::AddGroup { replicas: None };
         for _ in FEW + 1..self.groups {
             client.order(&add, false).await.map_err(|error| error.to_string())?;
         }

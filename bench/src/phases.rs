@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cluster::{self, Order, Overview};
+use api::cluster::{self, AdminOp, Overview};
 use clap::Args;
 use load::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
 use tests::{Cluster, NODES, Options};
@@ -94,7 +94,7 @@ pub(crate) async fn overview(cluster: &Cluster) -> Option<Overview> {
 }
 
 /// Gives an order, and waits until it is carried out and no shard moves.
-pub(crate) async fn carry_out(cluster: &Cluster, order: &Order) -> Result<cluster::Plan, String> {
+pub(crate) async fn carry_out(cluster: &Cluster, order: &AdminOp) -> Result<cluster::Plan, String> {
     let plan = cluster.library().order(order, false).await.map_err(|error| error.to_string())?;
     let rests = |it: Overview| it.has_done(order, &plan) && it.transfers.is_empty();
     until(async || overview(cluster).await.is_some_and(rests)).await?;

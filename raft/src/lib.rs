@@ -15,7 +15,7 @@
 //!
 //! * [`membership`]: who this node is, and the live view of the cluster.
 //! * `placement`: which nodes hold a group, and how replicas get there.
-//! * `rights`: what this node judges requests by, and how that changes.
+//! * `auth`: what this node judges requests by, and how that changes.
 //! * [`transport`]: authenticated connections, and which group a message is for.
 //! * [`node`]: one process: its groups, its disk, its clock, its status.
 //!
@@ -23,6 +23,7 @@
 //!
 //! HTTP, files of configuration, signals: crate `server` and the binaries.
 
+mod auth;
 pub mod backup;
 pub mod campaign;
 pub mod membership;
@@ -30,7 +31,6 @@ pub mod node;
 mod placement;
 pub mod replication;
 pub mod request;
-mod rights;
 mod sharding;
 pub mod snapshot;
 pub mod transport;

@@ -29,7 +29,7 @@ pub(crate) mod routes;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::rights::{ANONYMOUS, EVERYTHING, Enforcement, Right};
+use api::auth::{ANONYMOUS, EVERYTHING, Enforcement, Permission};
 use api::service::Service;
 use api::status::AuthStatus;
 use tokio::time::sleep;
@@ -49,9 +49,10 @@ impl<S: Service> Door<S> {
             Enforcement::Off => (false, true, false),
             Enforcement::Unknown => (false, false, false),
             Enforcement::Pending => (true, false, false),
-            Enforcement::On { rights, may_be_old } => {
-                let anonymous = rights.roles.get(ANONYMOUS);
-                let is_open = anonymous.is_some_and(|it| it.allows(Right::Admin, EVERYTHING, b""));
+            Enforcement::On { auth, may_be_old } => {
+                let anonymous = auth.roles.get(ANONYMOUS);
+                let is_open =
+                    anonymous.is_some_and(|it| it.allows(Permission::Admin, EVERYTHING, b""));
                 (true, is_open, may_be_old)
             }
         };

@@ -8,9 +8,9 @@ mod forms;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Refusal;
+use api::Unavailable;
 use api::budget::Reservation;
-use api::cluster::{Order, Overview, Plan};
+use api::cluster::{AdminOp, Overview, Plan};
 use api::service::{Call, Service};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -39,7 +39,7 @@ pub(crate) enum Resource {
     Map,
     Moves,
     /// The one order that the path takes.
-    Order(Order),
+    AdminOp(AdminOp),
     /// A group to remove or keep. `None`: the path has no number in its place.
     Group(Option<u32>),
     Keep(Option<u32>),
@@ -52,7 +52,7 @@ impl Resource {
         let known: &[_] = match self {
             Self::Map => &["number"],
             Self::Group(_) => &["dry_run", "wait", "last", "confirm"],
-            Self::Order(Order::Drain(_)) => &["dry_run", "wait", "shrink"],
+            Self::AdminOp(AdminOp::Drain(_)) => &["dry_run", "wait", "shrink"],
             _ if head.method.is_safe() => &[],
             _ => &["dry_run", "wait"],
         };
@@ -60,17 +60,19 @@ impl Resource {
     }
 
     /// What a writing request asks for.
-    fn order(self, query: &Query<'_>, body: &[u8]) -> Result<Order, Refused> {
+    fn order(self, query: &Query<'_>, body: &[u8]) -> Result<AdminOp, Refused> {
         let bare = |order| forms::nothing(body).map(|()| order);
         match self {
             Self::Settings => forms::settings(body),
             Self::Groups => forms::new_group(body),
             Self::Pin => forms::pin(body),
             Self::Unpin => forms::unpin(body),
-            Self::Order(Order::Drain(name)) if query.flag("shrink")? => bare(Order::Shrink(name)),
-            Self::Order(order) => bare(order),
-            Self::Group(Some(gid)) => bare(Order::RemoveGroup { gid, last: consent(query)? }),
-            Self::Keep(Some(gid)) => bare(Order::KeepGroup(gid)),
+            Self::AdminOp(AdminOp::Drain(name)) if query.flag("shrink")? => {
+                bare(AdminOp::Shrink(name))
+            }
+            Self::AdminOp(order) => bare(order),
+            Self::Group(Some(gid)) => bare(AdminOp::RemoveGroup { gid, last: consent(query)? }),
+            Self::Keep(Some(gid)) => bare(AdminOp::KeepGroup(gid)),
             Self::Group(None) | Self::Keep(None) => {
                 Err(Refused::bad_request("name the group by its number; GET /v1/groups lists them"))
             }
@@ -132,7 +134,7 @@ fn show(service: &impl Service, resource: &Resource) -> Result<Reply, Refused> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
-        return Err(Refused::by_service(&Refusal::NotReady { reason }.into(), false));
+        return Err(Refused::by_service(&Unavailable::NotReady { reason }.into(), false));
     };
     Ok(match resource {
         Resource::Nodes => Reply::json(&json!({"nodes": overview.nodes})),
@@ -163,7 +165,7 @@ async fn change<S: Service>(
         let plan =
             taken.map_err(|failure| match (Refused::by_service(&failure, !dry_run), &order) {
                 // The group is in the body, and the path exists.
-                (refused, Order::Pin { .. }) if refused.status == StatusCode::NOT_FOUND => {
+                (refused, AdminOp::Pin { .. }) if refused.status == StatusCode::NOT_FOUND => {
                     Refused { status: StatusCode::BAD_REQUEST, ..refused }
                 }
                 (refused, _) => refused,
@@ -184,7 +186,7 @@ async fn change<S: Service>(
 }
 
 /// 200 if the order is carried out, else 202; and the plan with the steps and transfers left.
-fn progress(overview: Option<Overview>, order: &Order, plan: &Plan) -> (StatusCode, Plan) {
+fn progress(overview: Option<Overview>, order: &AdminOp, plan: &Plan) -> (StatusCode, Plan) {
     let status = |is_done| if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let Some(overview) = overview.filter(|overview| overview.knows(plan)) else {
         // A group may have to form or end even if nothing moves.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::service::{Consistency, Get, Service, Write};
 use api::wire::dkv;
 use api::wire::error::Format;
-use api::{Condition, Operation, Refusal};
+use api::{Condition, Operation, Unavailable};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base64::Engine;
@@ -118,7 +118,7 @@ pub(crate) fn get(key: Bytes) -> Result<Get, Refused> {
 pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Refused> {
     let status = door.service.status();
     let reason = status.reason.unwrap_or_default();
-    let not_ready = || Refused::by_service(&Refusal::NotReady { reason }.into(), false);
+    let not_ready = || Refused::by_service(&Unavailable::NotReady { reason }.into(), false);
     let overview = status.cluster.ok_or_else(not_ready)?;
     let leader = overview.groups.into_iter().find(|it| it.gid > 0).and_then(|it| it.leader);
     let mut cluster = dkv::Cluster::default();

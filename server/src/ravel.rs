@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::service::{Call, Consistency, Failure, Get, Service, Write};
+use api::service::{Call, Consistency, Get, RequestError, Service, Write};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -143,7 +143,7 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
         guard.get(call, Get { collection, key: key.to_owned().into(), consistency }).await?;
     // Other APIs treat a cluster without groups as empty. Ravel's users wait for the first group.
     if found.route.is_none() && !guard.door.service.has_groups() {
-        return Err(Refused::by_service(&Failure::NoGroups, false));
+        return Err(Refused::by_service(&RequestError::NoGroups, false));
     }
     let Some(row) = found.row else {
         let mut reply =

@@ -6,9 +6,9 @@
 
 use std::borrow::Cow;
 
-use api::service::Failure;
+use api::service::RequestError;
 use api::wire::error::{Format, Problem};
-use api::{Applied, Operation, Refusal, Verdict};
+use api::{Applied, Operation, Unavailable, Verdict};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
 
@@ -128,11 +128,11 @@ impl Refused {
     }
 
     /// What the service refused, for a request that changes rows or not.
-    pub(crate) fn by_service(failure: &Failure, writes: bool) -> Self {
+    pub(crate) fn by_service(failure: &RequestError, writes: bool) -> Self {
         let (status, retryable) = status_of(failure);
         let text = match failure {
-            Failure::Refused(Refusal::Busy { .. }) => format!("busy: {failure}"),
-            Failure::Refused(Refusal::NotLeader { group, .. }) => {
+            RequestError::Unavailable(Unavailable::Busy { .. }) => format!("busy: {failure}"),
+            RequestError::Unavailable(Unavailable::NotLeader { group, .. }) => {
                 format!("no leader available for group {group} through this node")
             }
             _ => failure.to_string(),
@@ -142,7 +142,7 @@ impl Refused {
             applied: if writes { failure.applied() } else { Applied::No },
             retryable,
             limit: match failure {
-                Failure::TooManyCollections { limit } => {
+                RequestError::TooManyCollections { limit } => {
                     Some(Limit { most: *limit, setting: None })
                 }
                 _ => None,
@@ -203,34 +203,40 @@ impl Refused {
 /// A full disk is 507, not 503: no proxy should take the node out for it, since
 /// reads and deletes go on. A full catalogue is 409: the client's collections
 /// are in each other's way, not the node's disk.
-fn status_of(failure: &Failure) -> (StatusCode, bool) {
+fn status_of(failure: &RequestError) -> (StatusCode, bool) {
     match failure {
-        Failure::Refused(refusal) => match refusal {
-            Refusal::NoLeader { .. }
-            | Refusal::NotLeader { .. }
-            | Refusal::Expired { .. }
-            | Refusal::NotReady { .. }
-            | Refusal::Stopping => (StatusCode::SERVICE_UNAVAILABLE, true),
-            Refusal::Busy { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
+        RequestError::Unavailable(refusal) => match refusal {
+            Unavailable::NoLeader { .. }
+            | Unavailable::NotLeader { .. }
+            | Unavailable::Expired { .. }
+            | Unavailable::NotReady { .. }
+            | Unavailable::Stopping => (StatusCode::SERVICE_UNAVAILABLE, true),
+            Unavailable::Busy { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
             // Safe to repeat under the same idempotency key only.
-            Refusal::Unknown { .. } => (StatusCode::GATEWAY_TIMEOUT, true),
-            Refusal::DiskFull { .. } | Refusal::MapFull { .. } => {
+            Unavailable::Unknown { .. } => (StatusCode::GATEWAY_TIMEOUT, true),
+            Unavailable::DiskFull { .. } | Unavailable::MapFull { .. } => {
                 (StatusCode::INSUFFICIENT_STORAGE, false)
             }
         },
         // Another node's clock may agree with the proxy's.
-        Failure::Untimely { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),
-        Failure::Indexing | Failure::ShardMoving { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),
-        Failure::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
-        Failure::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
-        Failure::IdExpired | Failure::TooManyCollections { .. } => (StatusCode::CONFLICT, false),
-        Failure::ChangeRefused(_) | Failure::UpgradePending { .. } => (StatusCode::CONFLICT, false),
-        Failure::NoSuchNode { .. } | Failure::NoSuchGroup { .. } | Failure::NoSuchMap { .. } => {
-            (StatusCode::NOT_FOUND, false)
+        RequestError::Untimely { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),
+        RequestError::Indexing | RequestError::ShardMoving { .. } => {
+            (StatusCode::SERVICE_UNAVAILABLE, true)
         }
-        Failure::NoSuch { .. } => (StatusCode::NOT_FOUND, false),
-        Failure::BackupFailed { retryable, .. } => (StatusCode::CONFLICT, *retryable),
-        Failure::RightsOff => (StatusCode::CONFLICT, false),
-        Failure::BadCursor => (StatusCode::BAD_REQUEST, false),
+        RequestError::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
+        RequestError::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
+        RequestError::IdExpired | RequestError::TooManyCollections { .. } => {
+            (StatusCode::CONFLICT, false)
+        }
+        RequestError::ChangeRefused(_) | RequestError::UpgradePending { .. } => {
+            (StatusCode::CONFLICT, false)
+        }
+        RequestError::NoSuchNode { .. }
+        | RequestError::NoSuchGroup { .. }
+        | RequestError::NoSuchMap { .. } => (StatusCode::NOT_FOUND, false),
+        RequestError::NoSuch { .. } => (StatusCode::NOT_FOUND, false),
+        RequestError::BackupFailed { retryable, .. } => (StatusCode::CONFLICT, *retryable),
+        RequestError::AuthDisabled => (StatusCode::CONFLICT, false),
+        RequestError::BadCursor => (StatusCode::BAD_REQUEST, false),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `api/openapi.json` describes exactly these, and gRPC's own services are the only others.
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use api::wire::{dkv, kv};
 use axum::http::Method;
 
@@ -96,15 +96,15 @@ const ROUTES: &[Route] = &[
     route("/v1/cluster", READ, CLUSTER, |_| cluster(Cluster::Cluster)),
     route("/v1/cluster/settings", "GET, HEAD, PATCH", CLUSTER, |_| cluster(Cluster::Settings)),
     route("/v1/nodes", READ, CLUSTER, |_| cluster(Cluster::Nodes)),
-    route("/v1/nodes/{name}", "DELETE", CLUSTER, |it| order(Order::Remove(it.into()))),
-    route("/v1/nodes/{name}/drain", "POST", CLUSTER, |it| order(Order::Drain(it.into()))),
-    route("/v1/nodes/{name}/undrain", "POST", CLUSTER, |it| order(Order::Undrain(it.into()))),
+    route("/v1/nodes/{name}", "DELETE", CLUSTER, |it| order(AdminOp::Remove(it.into()))),
+    route("/v1/nodes/{name}/drain", "POST", CLUSTER, |it| order(AdminOp::Drain(it.into()))),
+    route("/v1/nodes/{name}/undrain", "POST", CLUSTER, |it| order(AdminOp::Undrain(it.into()))),
     route("/v1/groups", "GET, HEAD, POST", CLUSTER, |_| cluster(Cluster::Groups)),
     route("/v1/groups/{gid}", "DELETE", CLUSTER, |gid| cluster(Cluster::Group(gid.parse().ok()))),
     route("/v1/groups/{gid}/keep", "POST", CLUSTER, |gid| cluster(Cluster::Keep(gid.parse().ok()))),
     route("/v1/shards/move", "POST", CLUSTER, |_| cluster(Cluster::Pin)),
     route("/v1/shards/unpin", "POST", CLUSTER, |_| cluster(Cluster::Unpin)),
-    route("/v1/leaders/balance", "POST", CLUSTER, |_| order(Order::BalanceLeaders)),
+    route("/v1/leaders/balance", "POST", CLUSTER, |_| order(AdminOp::BalanceLeaders)),
     route("/v1/map", READ, CLUSTER, |_| cluster(Cluster::Map)),
     route("/v1/moves", READ, CLUSTER, |_| cluster(Cluster::Moves)),
     // A backup has every row, and the hashes of all tokens.
@@ -144,8 +144,8 @@ fn cluster(resource: Cluster) -> Target {
     Target::Node(Resource::Cluster(resource))
 }
 
-fn order(order: Order) -> Target {
-    cluster(Cluster::Order(order))
+fn order(order: AdminOp) -> Target {
+    cluster(Cluster::AdminOp(order))
 }
 
 impl Route {

@@ -3,8 +3,8 @@
 //! The request only sets a flag and is answered before the work begins, so it needs no permit.
 //! Its body is ignored.
 
-use api::Refusal;
-use api::service::{Failure, Service};
+use api::Unavailable;
+use api::service::{RequestError, Service};
 use axum::http::StatusCode;
 
 use crate::door::Door;
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 pub(crate) fn ask<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
     // A node that is told to stop promises nothing new.
     let noted = if door.draining.is_cancelled() {
-        Err(Failure::Refused(Refusal::Stopping))
+        Err(RequestError::Unavailable(Unavailable::Stopping))
     } else {
         door.service.ask_snapshots()
     };

@@ -52,7 +52,7 @@ use api::limits::{
     CLIENT_ID_SKEW, CLIENT_ID_TTL, DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY, INTERNAL_ID_SKEW,
     INTERNAL_ID_TTL,
 };
-use api::{Answer, Header, Outcome, Rejection, RequestClass, RequestId};
+use api::{ApplyError, CommandResult, Header, Outcome, RequestClass, RequestId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
@@ -169,7 +169,7 @@ impl Dedup {
         txn: &RoTxn<'_>,
         header: &Header,
         dropping: bool,
-    ) -> Result<Option<Answer>, Fault> {
+    ) -> Result<Option<CommandResult>, Fault> {
         let class = match header.class {
             RequestClass::Internal => &self.internal,
             RequestClass::Client => &self.client,
@@ -177,27 +177,27 @@ impl Dedup {
         let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
         let rejection = if class.places.contains_key(&header.id) {
             if let Some((_, outcome)) = class.recall(header, tables, txn, &mut None)? {
-                return Ok(Some(Answer::Executed { outcome, replay: true }));
+                return Ok(Some(CommandResult::Executed { outcome, replay: true }));
             }
-            Rejection::IdReused
+            ApplyError::IdReused
         } else if dropping {
-            Rejection::Dropping
+            ApplyError::Dropping
         } else if issued.saturating_add(class.ttl_ms) < now_ms || Some(issued) <= class.floor_ms {
             // D3: too old to tell whether it ran before.
-            Rejection::Stale { group_time_ms: now_ms }
+            ApplyError::Stale { group_time_ms: now_ms }
         } else if issued > now_ms.saturating_add(class.skew_ms) {
-            Rejection::FromFuture { group_time_ms: now_ms }
+            ApplyError::FromFuture { group_time_ms: now_ms }
         } else {
             return Ok(None);
         };
-        Ok(Some(Answer::Rejected(rejection)))
+        Ok(Some(CommandResult::Rejected(rejection)))
     }
 
     /// Remembers the outcome of a command that [`Self::judge`] let run, and returns its answer.
-    pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> Answer {
+    pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> CommandResult {
         let is_first = self.class_mut(header.class).push(header, &outcome);
         assert!(is_first, "D1: request {} ran twice", header.id);
-        Answer::Executed { outcome, replay: false }
+        CommandResult::Executed { outcome, replay: false }
     }
 
     /// Remembers requests that ran in another group, but not those that are remembered from an

@@ -19,7 +19,7 @@ use crate::machine::Machine;
 use crate::membership::{LogId, StoredMembership};
 use crate::meta::MetaView;
 use crate::recovery::{self, Marker, OpenError};
-use crate::snapshot::{BadSnapshot, SnapshotFile, shelf};
+use crate::snapshot::{BadSnapshot, SnapshotFile, store};
 use crate::system;
 use crate::tables::{TABLES_MAX, Table, Tables};
 use crate::view::View;
@@ -101,7 +101,7 @@ pub fn look(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
     let marker = recovery::read_marker(&folder)?;
     let environment =
         if folder.data().exists() { look_at_environment(directory, depth)? } else { None };
-    let paths = shelf::list(directory)?;
+    let paths = store::list(directory)?;
     let snapshots = paths.iter().map(|path| look_at_snapshot(path, depth)).collect();
     Ok(Report { directory: directory.to_owned(), marker, environment, snapshots })
 }

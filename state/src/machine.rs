@@ -6,7 +6,9 @@
 //! setting of a node.
 
 use api::codec::Malformed;
-use api::{Answer, Answers, Command, Content, GroupId, MetaCommand, Outcome, Payload};
+use api::{
+    Command, CommandResult, CommandResults, Content, GroupId, MetaCommand, Outcome, Payload,
+};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
 
@@ -51,7 +53,7 @@ impl Machine {
         txn: &mut RwTxn<'_>,
         index: u64,
         payload: &Payload,
-    ) -> Result<Answers, Fault> {
+    ) -> Result<CommandResults, Fault> {
         let tables = rows.tables.clone();
         let malformed = |error: Malformed| {
             Fault::corrupt("apply log entry", tables.path(), format!("entry {index}: {error}"))
@@ -79,8 +81,10 @@ impl Machine {
             Content::Assign { .. } | Content::Move(..) if lifecycle::is_closed(&tables, txn)? => {}
             Content::Move(id, step) => {
                 let verdict = moves::step(rows, txn, &mut self.dedup, id, &step)?;
-                answers
-                    .push(Answer::Executed { outcome: Outcome::bare(verdict, 0), replay: false });
+                answers.push(CommandResult::Executed {
+                    outcome: Outcome::bare(verdict, 0),
+                    replay: false,
+                });
             }
             Content::Prepare(prepare) => lifecycle::prepare(rows, txn, &mut self.dedup, &prepare)?,
             Content::Close => lifecycle::close(rows, txn)?,
@@ -98,6 +102,6 @@ impl Machine {
             }
         }
         self.dedup.finish(&tables, txn)?;
-        Ok(Answers(answers))
+        Ok(CommandResults(answers))
     }
 }

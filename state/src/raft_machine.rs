@@ -10,7 +10,7 @@
 
 use std::io;
 
-use api::{Answers, Member, NodeId, Payload};
+use api::{CommandResults, Member, NodeId, Payload};
 use futures::{Stream, TryStreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -34,7 +34,7 @@ const BUILD_RESERVE_BYTES: u64 = 64 << 20;
 pub trait Binding:
     RaftTypeConfig<
         D = Payload,
-        R = Answers,
+        R = CommandResults,
         NodeId = NodeId,
         Node = Member,
         Term = u64,
@@ -48,7 +48,7 @@ pub trait Binding:
 impl<C> Binding for C where
     C: RaftTypeConfig<
             D = Payload,
-            R = Answers,
+            R = CommandResults,
             NodeId = NodeId,
             Node = Member,
             Term = u64,
@@ -177,7 +177,7 @@ impl<C: Binding> Chunk<C> {
             return Ok(store.apply_soon(self.entries).await?);
         }
         let responders = self.responders;
-        let hand_out = move |answers: Vec<Answers>| {
+        let hand_out = move |answers: Vec<CommandResults>| {
             assert_eq!(answers.len(), responders.len(), "every entry has its answers");
             for (responder, answers) in responders.into_iter().zip(answers) {
                 if let Some(responder) = responder {

@@ -22,7 +22,7 @@ use crate::view::View;
 
 /// Why a read is not answered from a group's state. Each variant names who acts next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadRejection {
+pub enum ReadError {
     /// The group does not own the shard (any more, or yet); the router refreshes its map.
     #[error("the group does not own the shard (last known epoch {epoch})")]
     NotOwner {
@@ -45,13 +45,13 @@ impl View {
         shard: ShardId,
         collection: CollectionId,
         key: &[u8],
-    ) -> Result<Result<Option<service::Row>, ReadRejection>, Fault> {
+    ) -> Result<Result<Option<service::Row>, ReadError>, Fault> {
         let record = Shard::read(&self.tables, &self.txn, shard)?.unwrap_or_default();
         if !record.is_served() {
-            return Ok(Err(ReadRejection::NotOwner { epoch: record.epoch }));
+            return Ok(Err(ReadError::NotOwner { epoch: record.epoch }));
         }
         if self.fence(collection)?.is_some() {
-            return Ok(Err(ReadRejection::Dropping));
+            return Ok(Err(ReadError::Dropping));
         }
         if key.len() > KEY_BYTES_MAX {
             return Ok(Ok(None));

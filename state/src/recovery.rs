@@ -29,7 +29,7 @@ use failpoints::CrashPoint;
 use serde::{Deserialize, Serialize};
 
 use crate::folder::Folder;
-use crate::snapshot::shelf::Shelf;
+use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile};
 use crate::step::Steps;
 use crate::system::FORMAT;
@@ -158,7 +158,7 @@ pub fn rebuild(
 ) -> Result<(), BadSnapshot> {
     let folder = Folder::new(directory);
     folder.prepare()?;
-    let shelf = Shelf::scan(&folder, cluster, group)?;
+    let shelf = SnapshotStore::scan(&folder, cluster, group)?;
     let file = SnapshotFile::open(snapshot)?;
     shelf.check_owner(&file)?;
     file.verify_content()?;

@@ -35,7 +35,7 @@ use disk::fault::OrFault;
 use crate::data::counts::Counts;
 use crate::data::index;
 use crate::key::{self, PREFIX_BYTES};
-use crate::read::ReadRejection;
+use crate::read::ReadError;
 use crate::row::{self, Row};
 use crate::view::View;
 
@@ -89,19 +89,16 @@ impl Position {
 
 impl View {
     /// Reads rows in order, over the shards the group serves.
-    pub fn scan(
-        &self,
-        request: &ScanRequest<'_>,
-    ) -> Result<Result<ScanPart, ReadRejection>, Fault> {
+    pub fn scan(&self, request: &ScanRequest<'_>) -> Result<Result<ScanPart, ReadError>, Fault> {
         if self.fence(request.collection)?.is_some() {
-            return Ok(Err(ReadRejection::Dropping));
+            return Ok(Err(ReadError::Dropping));
         }
         let wanted: Option<BTreeSet<_>> = request.shards.map(|list| list.iter().collect());
         let mut served = self.owned_shards()?;
         served.retain(|(shard, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(shard)));
         let span = Span::of(request);
         if span.by_value && !self.is_indexed(request.collection)? {
-            return Ok(Err(ReadRejection::Unindexed));
+            return Ok(Err(ReadError::Unindexed));
         }
         let mut merge = Merge::open(self, request, &span, &served)?;
         let mut page = Page::new(request.limit);

@@ -24,7 +24,7 @@ mod header;
 mod hostile;
 pub(crate) mod install;
 pub(crate) mod pack;
-pub(crate) mod shelf;
+pub(crate) mod store;
 
 pub use file::SnapshotFile;
 pub use header::Header;

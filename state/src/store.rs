@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api::GroupId;
-use api::figures::StateFigures;
+use api::metrics::StateMetrics;
 use disk::Fault;
 use failpoints::InjectedBug;
 use openraft::EntryPayload;
@@ -51,7 +51,7 @@ use crate::membership::{LeaderId, LogId, StoredMembership};
 use crate::meta::MetaView;
 use crate::recovery::{self, OpenError};
 use crate::snapshot::install::{self, Prepared, Site};
-use crate::snapshot::shelf::Shelf;
+use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile, build};
 use crate::step::Steps;
 use crate::system::Position;
@@ -104,7 +104,7 @@ pub struct Store {
 pub(crate) struct Shared {
     pub(crate) folder: Folder,
     pub(crate) options: OpenOptions,
-    pub(crate) shelf: Shelf,
+    pub(crate) shelf: SnapshotStore,
     pub(crate) gate: Gate,
     pub(crate) health: Health,
     pub(crate) meter: Meter,
@@ -219,9 +219,9 @@ impl Store {
 
     /// What the store measures of itself. Blocks on the disk, briefly.
     #[must_use]
-    pub fn figures(&self) -> StateFigures {
+    pub fn metrics(&self) -> StateMetrics {
         let meter = &self.shared.meter;
-        StateFigures {
+        StateMetrics {
             apply: meter.apply.read(),
             build: meter.build.read(),
             install: meter.install.read(),

@@ -9,8 +9,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use api::GroupId;
-use api::figures::LogFigures;
-use api::meter::{Durations, Sizes};
+use api::meter::{DurationHistogram, SizeHistogram};
+use api::metrics::LogMetrics;
 use disk::Fault;
 use disk::fault::OrFault;
 use openraft::RaftTypeConfig;
@@ -95,8 +95,8 @@ impl Wal {
             store,
             queue: Queue::new(&options),
             marks: Mutex::default(),
-            sync: Durations::default(),
-            entries: Sizes::default(),
+            sync: DurationHistogram::default(),
+            entries: SizeHistogram::default(),
             on_fault: Box::new(on_fault),
         });
         let running = start(&shared, &options, driver)?;
@@ -148,9 +148,9 @@ impl Wal {
 
     /// What the logs measure of themselves. Blocks on the disk, briefly.
     #[must_use]
-    pub fn figures(&self) -> LogFigures {
+    pub fn metrics(&self) -> LogMetrics {
         let Shared { store, sync, entries, .. } = &*self.inner.shared;
-        LogFigures {
+        LogMetrics {
             sync: sync.read(),
             entries: entries.read(),
             // A fault that is met here will be met by the writer, who reports it.

@@ -25,7 +25,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use api::GroupId;
-use api::meter::{Durations, Sizes};
+use api::meter::{DurationHistogram, SizeHistogram};
 use disk::Fault;
 use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
@@ -49,9 +49,9 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) marks: Mutex<BTreeMap<GroupId, Flushed>>,
     /// How long each batch took to write and sync.
-    pub(crate) sync: Durations,
+    pub(crate) sync: DurationHistogram,
     /// How many entries each batch held.
-    pub(crate) entries: Sizes,
+    pub(crate) entries: SizeHistogram,
     pub(crate) on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 

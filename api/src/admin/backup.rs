@@ -12,10 +12,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::ClusterId;
+use crate::auth::{Binding, Role, Switch, Token};
 use crate::id::byte_id;
 use crate::moves::Part;
 use crate::reshard::Watermark;
-use crate::rights::{Binding, Role, Switch, Token};
 
 /// What a restore adds to the last version of each shard: more than the old cluster can have
 /// given out after the backup.

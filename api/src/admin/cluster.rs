@@ -41,7 +41,7 @@ pub enum Setting {
 
 /// What an operator asks for. Asking twice is asking once, but for `AddGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum AdminOp {
     /// Moves leaders and replicas away from the node of this name.
     Drain(String),
     /// The same, even if groups are left with fewer than three voters.
@@ -79,7 +79,7 @@ pub enum Order {
     BalanceLeaders,
 }
 
-/// The answer to an [`Order`].
+/// The answer to an [`AdminOp`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// An [`Overview`] of this version or a later one knows of the order.
@@ -326,7 +326,7 @@ impl Overview {
 
     /// Whether the order that was answered with `plan` is carried out.
     #[must_use]
-    pub fn has_done(&self, order: &Order, plan: &Plan) -> bool {
+    pub fn has_done(&self, order: &AdminOp, plan: &Plan) -> bool {
         let node = self.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
         let gid = plan.group.unwrap_or_default();
         let group = self.groups.iter().find(|group| group.gid == gid);
@@ -336,25 +336,25 @@ impl Overview {
         };
         self.knows(plan)
             && match order {
-                Order::Drain(_) | Order::Shrink(_) => {
+                AdminOp::Drain(_) | AdminOp::Shrink(_) => {
                     node.is_none_or(|node| node.state == NodeState::Drained)
                 }
-                Order::Remove(_) => node.is_none(),
-                Order::Undrain(_) | Order::Set(_) => {
+                AdminOp::Remove(_) => node.is_none(),
+                AdminOp::Undrain(_) | AdminOp::Set(_) => {
                     !plan.steps.iter().any(|step| self.steps.contains(step))
                 }
-                Order::AddGroup { .. } | Order::KeepGroup(_) => {
+                AdminOp::AddGroup { .. } | AdminOp::KeepGroup(_) => {
                     // One that could not form is replaced by a later one.
                     let heir = self.groups.iter().find(|group| group.gid >= gid);
                     heir.is_none_or(|group| group.state != GroupState::Forming)
                         && self.groups.iter().all(|group| group.state != GroupState::Closing)
                         && rests(&|it| it.to == gid)
                 }
-                Order::RemoveGroup { .. } => group.is_none(),
-                Order::Pin { shards, .. } | Order::Unpin(shards) => {
+                AdminOp::RemoveGroup { .. } => group.is_none(),
+                AdminOp::Pin { shards, .. } | AdminOp::Unpin(shards) => {
                     rests(&|it| it.shards.overlaps(*shards))
                 }
-                Order::BalanceLeaders => {
+                AdminOp::BalanceLeaders => {
                     let changed = |gid| plan.handovers.iter().any(|it| it.gid == gid);
                     !self.handovers.iter().any(|it| changed(it.gid))
                         && !self.groups.iter().any(|it| changed(it.gid) && it.leader.is_none())
@@ -362,3 +362,7 @@ impl Overview {
             }
     }
 }
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::AdminOp as Order;

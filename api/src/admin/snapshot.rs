@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The node has taken note, and will take the snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Noted {
+pub struct SnapshotRequested {
     /// The name of the node that answers.
     pub node: String,
     /// Every group with a replica there to which anything was applied.
@@ -25,6 +25,10 @@ pub struct Goal {
     pub index: u64,
 }
 
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::SnapshotRequested as Noted;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -33,9 +37,9 @@ mod tests {
     #[test]
     fn the_json_is_the_documented_one_and_is_read_back() {
         let goals = vec![Goal { gid: 0, index: 9 }, Goal { gid: 1, index: 1234 }];
-        let noted = Noted { node: "a".to_owned(), groups: goals };
+        let noted = SnapshotRequested { node: "a".to_owned(), groups: goals };
         let text = r#"{"node":"a","groups":[{"gid":0,"index":9},{"gid":1,"index":1234}]}"#;
         assert_eq!(serde_json::to_string(&noted).unwrap(), text);
-        assert_eq!(serde_json::from_str::<Noted>(text).unwrap(), noted);
+        assert_eq!(serde_json::from_str::<SnapshotRequested>(text).unwrap(), noted);
     }
 }

@@ -181,10 +181,10 @@ impl Command {
         Ok(Self { header, operation })
     }
 
-    /// [`Operation::takes_room`] of the log form `form`; true if it is none.
+    /// [`Operation::grows_state`] of the log form `form`; true if it is none.
     #[must_use]
-    pub fn takes_room(form: &[u8]) -> bool {
-        form.get(Header::ENCODED_BYTES).is_none_or(|tag| takes_room(*tag))
+    pub fn grows_state(form: &[u8]) -> bool {
+        form.get(Header::ENCODED_BYTES).is_none_or(|tag| grows_state(*tag))
     }
 }
 
@@ -192,14 +192,14 @@ impl Operation {
     /// Whether it may make the state larger. On a disk that is nearly full such
     /// operations are refused, while those that make room go on.
     #[must_use]
-    pub fn takes_room(&self) -> bool {
-        takes_room(self.tag())
+    pub fn grows_state(&self) -> bool {
+        grows_state(self.tag())
     }
 
     /// Whether it writes a row that is absent. Only such an operation creates its collection.
     #[must_use]
     pub fn creates_row(&self) -> bool {
-        self.takes_room() && self.condition().is_none_or(|condition| condition.holds(None))
+        self.grows_state() && self.condition().is_none_or(|condition| condition.holds(None))
     }
 
     /// The user key of the row it touches.
@@ -254,7 +254,7 @@ impl Operation {
     pub fn level(&self) -> u32 {
         let is_new = matches!(self, Self::Increment { .. })
             || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
-        if is_new { crate::rights::LEVEL } else { 0 }
+        if is_new { crate::auth::LEVEL } else { 0 }
     }
 
     /// The limit on the new value, for an operation that computes it from the old one.
@@ -353,7 +353,7 @@ impl Operation {
     }
 }
 
-fn takes_room(operation: u8) -> bool {
+fn grows_state(operation: u8) -> bool {
     !matches!(operation, OPERATION_DELETE | OPERATION_DELETE_VALUE)
 }
 
@@ -417,7 +417,7 @@ mod tests {
         fn a_command_decodes_to_itself_and_no_prefix_of_it_decodes(operation in operation()) {
             let command = Command { header: Header::sample(), operation };
             let form = command.encode();
-            prop_assert_eq!(Command::takes_room(&form), command.operation.takes_room());
+            prop_assert_eq!(Command::grows_state(&form), command.operation.grows_state());
             prop_assert_eq!(Command::decode(form.clone()), Ok(command));
             for end in 0..form.len() {
                 prop_assert!(Command::decode(form.slice(..end)).is_err());

@@ -8,12 +8,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::auth::{self, audit::Actor};
 use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
-use crate::rights::{self, audit::Actor};
 use crate::topology::{self, Change};
 
 /// One node as the others know it: its name, where peers reach it, and which
@@ -96,7 +96,7 @@ pub enum MetaOperation {
     /// Changes groups, pins or moves.
     Reshard(Reshard),
     /// Changes roles, tokens or certificates. The outcome has the rights' version.
-    Rights(rights::Change),
+    Auth(auth::Change),
     /// Takes in a backup's catalogue and rights.
     Restore(Restore),
 }
@@ -109,7 +109,7 @@ const OPERATION_ACK_SWEPT: u8 = 5;
 const OPERATION_INDEX_VALUES: u8 = 6;
 const OPERATION_CHANGE: u8 = 7;
 const OPERATION_RESHARD: u8 = 8;
-const OPERATION_RIGHTS: u8 = 9;
+const OPERATION_AUTH: u8 = 9;
 const OPERATION_RESTORE: u8 = 10;
 
 impl MetaCommand {
@@ -137,7 +137,7 @@ impl MetaCommand {
     /// Whether the command with the log form `form` may make the state larger by a
     /// client's wish: a drop, and whatever a drop needs, must go on.
     #[must_use]
-    pub fn takes_room(form: &[u8]) -> bool {
+    pub fn grows_state(form: &[u8]) -> bool {
         let operation = form.get(Header::ENCODED_BYTES);
         matches!(operation, Some(&(OPERATION_CREATE_COLLECTION | OPERATION_INDEX_VALUES)))
     }
@@ -192,8 +192,8 @@ impl MetaOperation {
                 form.put_u8(OPERATION_RESHARD);
                 put_bytes(form, &topology::encode(reshard));
             }
-            Self::Rights(change) => {
-                form.put_u8(OPERATION_RIGHTS);
+            Self::Auth(change) => {
+                form.put_u8(OPERATION_AUTH);
                 put_bytes(form, &topology::encode(change));
             }
             Self::Restore(step) => {
@@ -230,7 +230,7 @@ impl MetaOperation {
                 Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
             }
             OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
-            OPERATION_RIGHTS => Self::Rights(topology::decode(&reader.bytes("rights")?)?),
+            OPERATION_AUTH => Self::Auth(topology::decode(&reader.bytes("rights")?)?),
             OPERATION_RESTORE => Self::Restore(topology::decode(&reader.bytes("restore")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
@@ -311,7 +311,7 @@ mod tests {
                 command.operation,
                 MetaOperation::CreateCollection { .. } | MetaOperation::IndexValues { .. }
             );
-            assert_eq!(MetaCommand::takes_room(&form), grows);
+            assert_eq!(MetaCommand::grows_state(&form), grows);
             assert_eq!(MetaCommand::decode(form), Ok(command));
         }
     }

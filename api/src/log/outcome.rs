@@ -1,7 +1,7 @@
 //! Outcome: what the state machine answers, the same on every replica.
 //!
 //! "Compare failed" and "not found" are outcomes, not errors: they are decided
-//! by the log, remembered for retries and replayed. A [`Rejection`] is also
+//! by the log, remembered for retries and replayed. A [`ApplyError`] is also
 //! decided by the log, but changes nothing and is not remembered: the command
 //! went to a place or a time where it must not run.
 
@@ -13,11 +13,11 @@ use crate::limits::BATCH_COMMANDS_MAX;
 
 /// The answers to the commands of one log entry, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answers(pub Vec<Answer>);
+pub struct CommandResults(pub Vec<CommandResult>);
 
 /// The answer to one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum CommandResult {
     /// The command ran, now or when its request id was first seen.
     Executed {
         /// What it came to.
@@ -26,7 +26,7 @@ pub enum Answer {
         replay: bool,
     },
     /// The command did not run and changed nothing.
-    Rejected(Rejection),
+    Rejected(ApplyError),
 }
 
 /// What a command came to.
@@ -71,7 +71,7 @@ pub enum Verdict {
 
 /// Why a command did not run although it was in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rejection {
+pub enum ApplyError {
     /// The group does not own the shard (any more, or yet); the router refreshes its map.
     NotOwner {
         /// The epoch in which the group last knew of the shard; 0 if never.
@@ -168,24 +168,24 @@ impl Outcome {
     }
 }
 
-impl Answer {
+impl CommandResult {
     fn encode(&self, form: &mut BytesMut) {
         match self {
             Self::Executed { outcome, replay } => {
                 form.put_u8(if *replay { ANSWER_REPLAYED } else { ANSWER_EXECUTED });
                 outcome.encode(form);
             }
-            Self::Rejected(Rejection::NotOwner { epoch }) => {
+            Self::Rejected(ApplyError::NotOwner { epoch }) => {
                 form.put_u8(ANSWER_NOT_OWNER);
                 form.put_u64(epoch.0);
             }
-            Self::Rejected(Rejection::Dropping) => form.put_u8(ANSWER_DROPPING),
-            Self::Rejected(Rejection::IdReused) => form.put_u8(ANSWER_ID_REUSED),
-            Self::Rejected(Rejection::Stale { group_time_ms }) => {
+            Self::Rejected(ApplyError::Dropping) => form.put_u8(ANSWER_DROPPING),
+            Self::Rejected(ApplyError::IdReused) => form.put_u8(ANSWER_ID_REUSED),
+            Self::Rejected(ApplyError::Stale { group_time_ms }) => {
                 form.put_u8(ANSWER_STALE);
                 form.put_u64(*group_time_ms);
             }
-            Self::Rejected(Rejection::FromFuture { group_time_ms }) => {
+            Self::Rejected(ApplyError::FromFuture { group_time_ms }) => {
                 form.put_u8(ANSWER_FROM_FUTURE);
                 form.put_u64(*group_time_ms);
             }
@@ -198,19 +198,19 @@ impl Answer {
                 let outcome = Outcome::decode(reader)?;
                 return Ok(Self::Executed { outcome, replay: tag == ANSWER_REPLAYED });
             }
-            ANSWER_NOT_OWNER => Rejection::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
-            ANSWER_DROPPING => Rejection::Dropping,
-            ANSWER_ID_REUSED => Rejection::IdReused,
-            ANSWER_STALE => Rejection::Stale { group_time_ms: reader.u64("group time")? },
+            ANSWER_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
+            ANSWER_DROPPING => ApplyError::Dropping,
+            ANSWER_ID_REUSED => ApplyError::IdReused,
+            ANSWER_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
             ANSWER_FROM_FUTURE => {
-                Rejection::FromFuture { group_time_ms: reader.u64("group time")? }
+                ApplyError::FromFuture { group_time_ms: reader.u64("group time")? }
             }
             tag => return Err(Malformed::UnknownTag { field: "answer", tag: tag.into() }),
         }))
     }
 }
 
-impl Answers {
+impl CommandResults {
     /// The answers' form between nodes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -222,9 +222,17 @@ impl Answers {
     /// Reads the form back.
     pub fn decode(form: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(form);
-        reader.list("answers", BATCH_COMMANDS_MAX, Answer::decode).map(Self)
+        reader.list("answers", BATCH_COMMANDS_MAX, CommandResult::decode).map(Self)
     }
 }
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::ApplyError as Rejection;
+#[doc(hidden)]
+pub use self::CommandResult as Answer;
+#[doc(hidden)]
+pub use self::CommandResults as Answers;
 
 #[cfg(test)]
 mod tests {
@@ -232,28 +240,30 @@ mod tests {
 
     #[test]
     fn answers_decode_to_themselves() {
-        let executed = |value, replay| Answer::Executed {
+        let executed = |value, replay| CommandResult::Executed {
             outcome: Outcome { verdict: Verdict::Mismatch, version: 3, value },
             replay,
         };
-        let answers = Answers(vec![
+        let answers = CommandResults(vec![
             executed(Value::None, false),
             executed(Value::Bytes(Bytes::from_static(b"v")), true),
             executed(Value::Omitted, true),
-            Answer::Rejected(Rejection::NotOwner { epoch: Epoch(4) }),
-            Answer::Rejected(Rejection::Dropping),
-            Answer::Rejected(Rejection::IdReused),
-            Answer::Rejected(Rejection::Stale { group_time_ms: 1 }),
-            Answer::Rejected(Rejection::FromFuture { group_time_ms: 2 }),
+            CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(4) }),
+            CommandResult::Rejected(ApplyError::Dropping),
+            CommandResult::Rejected(ApplyError::IdReused),
+            CommandResult::Rejected(ApplyError::Stale { group_time_ms: 1 }),
+            CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ]);
-        assert_eq!(Answers::decode(answers.encode()), Ok(answers));
+        assert_eq!(CommandResults::decode(answers.encode()), Ok(answers));
     }
 
     #[test]
     fn more_answers_than_an_entry_has_commands_are_refused() {
-        let answers = |count| Answers(vec![Answer::Rejected(Rejection::Dropping); count]).encode();
-        assert!(Answers::decode(answers(BATCH_COMMANDS_MAX)).is_ok());
+        let answers = |count| {
+            CommandResults(vec![CommandResult::Rejected(ApplyError::Dropping); count]).encode()
+        };
+        assert!(CommandResults::decode(answers(BATCH_COMMANDS_MAX)).is_ok());
         let too_many = Malformed::TooMany { field: "answers", most: BATCH_COMMANDS_MAX };
-        assert_eq!(Answers::decode(answers(BATCH_COMMANDS_MAX + 1)), Err(too_many));
+        assert_eq!(CommandResults::decode(answers(BATCH_COMMANDS_MAX + 1)), Err(too_many));
     }
 }

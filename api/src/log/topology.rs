@@ -28,7 +28,7 @@ use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
 /// The highest level that this build reads. Release 0.1.0 reads 0, which has no [`Change`].
-pub const LEVEL: u32 = crate::rights::LEVEL;
+pub const LEVEL: u32 = crate::auth::LEVEL;
 
 /// The level from which nodes and replicas change.
 pub const NODES_LEVEL: u32 = 1;
@@ -43,7 +43,8 @@ pub struct Topology {
     /// Grows with every change.
     pub version: u64,
     /// Which forms every node must be able to read.
-    pub level: u32,
+    #[serde(rename = "level")]
+    pub cluster_version: u32,
     /// The cluster's settings.
     pub settings: Settings,
     /// Every node that ever had an id.
@@ -54,8 +55,8 @@ pub struct Topology {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_ended: Option<GroupId>,
     /// Rights are on. A node knows this from its identity, before it has the rights themselves.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_rights: bool,
+    #[serde(rename = "has_rights", default, skip_serializing_if = "std::ops::Not::not")]
+    pub auth_enabled: bool,
     /// The backup that is going in. Until it is, the cluster serves nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<BackupId>,
@@ -106,14 +107,14 @@ pub struct Placement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<usize>,
     /// Whether the group comes, stays or goes.
-    #[serde(default, skip_serializing_if = "Life::is_active")]
-    pub life: Life,
+    #[serde(rename = "life", default, skip_serializing_if = "GroupState::is_active")]
+    pub state: GroupState,
 }
 
 /// The life of a group, in order. One that has ended is not on record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Life {
+pub enum GroupState {
     /// It has had no leader yet. Its voters are its first membership, and cannot change.
     Forming,
     /// It may get shards.
@@ -125,18 +126,20 @@ pub enum Life {
     Closing,
 }
 
-impl Life {
+impl GroupState {
     fn is_active(&self) -> bool {
         *self == Self::Active
     }
 }
 
-/// One stay of a group on a node.
+/// One replica of a group on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replica {
-    /// The topology's version when it began; 0 for founders.
-    pub stay: u64,
+    /// The topology's version when the replica was added; 0 for initial members. It tells this
+    /// replica from earlier ones of the same group on the same node.
+    #[serde(rename = "stay")]
+    pub id: u64,
     /// How far it is.
     pub phase: Phase,
 }
@@ -170,12 +173,12 @@ impl Default for Topology {
         let settings = Settings { replicas: None, ..Settings::default() };
         Self {
             version: 0,
-            level: 0,
+            cluster_version: 0,
             settings,
             nodes: BTreeMap::new(),
             groups: BTreeMap::new(),
             last_ended: None,
-            has_rights: false,
+            auth_enabled: false,
             restoring: None,
         }
     }
@@ -203,8 +206,8 @@ impl Topology {
 
     /// How far a data group is in its life.
     #[must_use]
-    pub fn life(&self, group: GroupId) -> Option<Life> {
-        self.groups.get(&group).filter(|_| group != GroupId::META).map(|placement| placement.life)
+    pub fn group_state(&self, group: GroupId) -> Option<GroupState> {
+        self.groups.get(&group).filter(|_| group != GroupId::META).map(|placement| placement.state)
     }
 
     /// The highest id that a group has had.
@@ -277,7 +280,7 @@ impl Placement {
     /// Of a group that begins with these voters, in this version of the topology.
     #[must_use]
     pub fn founded(voters: BTreeSet<NodeId>, version: u64) -> Self {
-        let replica = Replica { stay: version, phase: Phase::Ready };
+        let replica = Replica { id: version, phase: Phase::Ready };
         let replicas = voters.iter().map(|id| (*id, replica)).collect();
         let settled_voters = voters.clone();
         Self { version, settled: true, voters, settled_voters, replicas, ..Self::default() }
@@ -306,3 +309,7 @@ pub fn decode<T: Serialize + DeserializeOwned>(form: &[u8]) -> Result<T, Malform
     let value = serde_json::from_slice(form).ok().filter(|value| encode(value) == form);
     value.ok_or(Malformed::UnknownForm { field: "topology" })
 }
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::GroupState as Life;

@@ -6,13 +6,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of [`Durations`], microseconds: 0.1 ms to 10 s in steps of 1, 2, 5.
+/// Upper bounds of [`DurationHistogram`], microseconds: 0.1 ms to 10 s in steps of 1, 2, 5.
 const MICROS: [u64; 16] = [
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
     1_000_000, 2_000_000, 5_000_000, 10_000_000,
 ];
 
-/// Upper bounds of [`Sizes`]: up to the largest batch of the log.
+/// Upper bounds of [`SizeHistogram`]: up to the largest batch of the log.
 const COUNTS: [u64; 13] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 2_048, 4_096];
 
 const MICROS_PER_SECOND: f64 = 1e6;
@@ -41,9 +41,9 @@ impl Counter {
 
 /// How long something took, each time.
 #[derive(Debug, Default)]
-pub struct Durations(Tally<{ MICROS.len() }>);
+pub struct DurationHistogram(Tally<{ MICROS.len() }>);
 
-impl Durations {
+impl DurationHistogram {
     /// It took this long.
     pub fn record(&self, took: Duration) {
         self.0.record(&MICROS, u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
@@ -58,9 +58,9 @@ impl Durations {
 
 /// How many things were in something, each time.
 #[derive(Debug, Default)]
-pub struct Sizes(Tally<{ COUNTS.len() }>);
+pub struct SizeHistogram(Tally<{ COUNTS.len() }>);
 
-impl Sizes {
+impl SizeHistogram {
     /// There were so many.
     pub fn record(&self, count: usize) {
         self.0.record(&COUNTS, u64::try_from(count).unwrap_or(u64::MAX));
@@ -120,6 +120,12 @@ impl<const N: usize> Default for Tally<N> {
     }
 }
 
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::DurationHistogram as Durations;
+#[doc(hidden)]
+pub use self::SizeHistogram as Sizes;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_bound_is_part_of_its_bucket() {
-        let durations = Durations::default();
+        let durations = DurationHistogram::default();
         for micros in [100, 101, 10_000_000, 10_000_001] {
             durations.record(Duration::from_micros(micros));
         }
@@ -142,7 +148,7 @@ mod tests {
 
     #[test]
     fn sizes_are_counted_by_number() {
-        let sizes = Sizes::default();
+        let sizes = SizeHistogram::default();
         for size in [0, 1, 3, 5_000] {
             sizes.record(size);
         }

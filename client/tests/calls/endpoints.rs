@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::status::{GroupStatus, Status};
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 use client::health::Probe;
 use client::snapshots::Goal;
 use client::{Error, Step};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::cluster::{Cluster, builder, impostor, nobody};
 
 fn no_leader() -> Mishap {
-    Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into())
+    Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn every_endpoint_is_asked_for_snapshots_and_says_what_it_noted() {
     assert_eq!((&*noted.node, &*noted.groups), ("n0", &[Goal { gid: 1, index: 7 }][..]));
     assert!(asked[1].noted.is_err() && asked[2].noted.is_err(), "{asked:?}");
 
-    *cluster.fake.snapshots_refused.lock() = Some(Refusal::Stopping.into());
+    *cluster.fake.snapshots_refused.lock() = Some(Unavailable::Stopping.into());
     let refused = client.ask_snapshots().await.remove(0).noted;
     assert!(matches!(refused, Err(Error::NotApplied { code, .. }) if code == "stopping"));
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use api::{Applied, GroupId, Refusal};
+use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::retry::Policy;
 use fake::Mishap;
@@ -11,11 +11,11 @@ use fake::Mishap;
 use crate::cluster::{Cluster, Thief, builder, impostor, nobody};
 
 fn no_leader() -> Mishap {
-    Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into())
+    Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
 }
 
-fn unknown() -> Refusal {
-    Refusal::Unknown { group: GroupId(1), waited: Duration::from_secs(1) }
+fn unknown() -> Unavailable {
+    Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) }
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn an_error_page_of_something_in_between_proves_nothing() {
 #[tokio::test]
 async fn a_busy_cluster_is_given_time() {
     let cluster = Cluster::start(3).await;
-    let busy = Mishap::Fail(Refusal::Busy { group: GroupId(1) }.into());
+    let busy = Mishap::Fail(Unavailable::Busy { group: GroupId(1) }.into());
     cluster.fake.plan(std::iter::repeat_n(busy, 3));
     let started = Instant::now();
     cluster.client().put("c", "k", "v").await.unwrap();

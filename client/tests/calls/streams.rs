@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use api::{Applied, GroupId, Refusal};
+use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::stream::{Condition, Stream};
 use fake::Mishap;
@@ -97,10 +97,10 @@ async fn a_door_that_closes_costs_no_call() {
 async fn refusals_are_sat_out_and_told_truthfully() {
     let cluster = Cluster::start(2).await;
     let stream = stream(&cluster);
-    let no_leader = || Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into());
+    let no_leader = || Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
     cluster.fake.plan(std::iter::repeat_with(no_leader).take(6));
     stream.put("c", "k", "v").await.unwrap();
-    let unknown = Refusal::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
+    let unknown = Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
     cluster.fake.plan([Mishap::RunThenFail(unknown.into())]);
     assert!(stream.append("c", "k", "w").await.unwrap().replay);
     assert_eq!(cluster.fake.value("c", b"k").unwrap(), "vw");

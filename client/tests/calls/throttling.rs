@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::rights::{Change, TokenHash};
+use api::auth::{Change, TokenHash};
 use client::Builder;
 use client::retry::Policy;
 use serde_json::json;

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use api::backup::{BackupId, Cut, Spool};
 use api::limits::{BACKUP_HOLD_MAX, SHARDS};
-use api::service::{Call, Failure};
+use api::service::{Call, RequestError};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
 use api::{GroupId, NodeId, ShardSet};
@@ -74,11 +74,11 @@ struct Attempt<'a> {
 
 impl Router {
     /// See [`Service::cut`](api::service::Service::cut).
-    pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, Failure> {
+    pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, RequestError> {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
         let nodes = cluster.outdated(api::topology::LEVEL);
         if !nodes.is_empty() {
-            return Err(Failure::UpgradePending { nodes });
+            return Err(RequestError::UpgradePending { nodes });
         }
         self.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
         let mut failure = again("it took too long");
@@ -89,7 +89,7 @@ impl Router {
                     tracing::info!(backup = %cut.manifest.id, by, "took a backup's cut");
                     return Ok(cut);
                 }
-                Ok(Err(Failure::NoGroups)) => return Err(Failure::NoGroups),
+                Ok(Err(RequestError::NoGroups)) => return Err(RequestError::NoGroups),
                 Ok(Err(last)) => failure = last,
                 Err(_) => break,
             }
@@ -99,13 +99,13 @@ impl Router {
         Err(failure)
     }
 
-    async fn try_cut(&self, cluster: &Cluster) -> Result<Cut, Failure> {
+    async fn try_cut(&self, cluster: &Cluster) -> Result<Cut, RequestError> {
         let groups = cluster.meta()?.groups.clone();
         if groups.is_empty() {
-            return Err(Failure::NoGroups);
+            return Err(RequestError::NoGroups);
         }
         let led = |&gid| Ok((gid, leader(cluster, gid).map_err(|it| of_group(gid, &it))?));
-        let leaders = groups.iter().map(led).collect::<Result<_, Failure>>()?;
+        let leaders = groups.iter().map(led).collect::<Result<_, RequestError>>()?;
         let id = BackupId(self.node.world.entropy.id());
         let attempt = Attempt { router: self, cluster, id, leaders };
         let bare = |_| peer::CutRequest::default();
@@ -115,7 +115,7 @@ impl Router {
             attempt.all(Step::Hold, bare).await?;
             let call = Call::within(Timeouts::of(&self.node).response);
             self.catch_up_with_meta(cluster, call).await?;
-            Ok::<_, Failure>(cluster.meta()?)
+            Ok::<_, RequestError>(cluster.meta()?)
         };
         let read = read.await;
         // Also after a failure, since it ends the holds.
@@ -147,7 +147,7 @@ impl Router {
         id: BackupId,
         Spool { group, node }: Spool,
         offset: u64,
-    ) -> Result<Bytes, Failure> {
+    ) -> Result<Bytes, RequestError> {
         let (cluster, node) = (self.node.cluster()?, NodeId(node));
         // By the meta group, which every node has: the replica may have left since.
         let route = Some(cluster.route(GroupId::META, node));
@@ -159,7 +159,7 @@ impl Router {
             let mut client = client(&cluster, node, |peer| &peer.bulk)?;
             Ok(client.fetch(request).await?.into_inner().frames)
         };
-        in_time(&self.node, fetch).await.map_err(|status| Failure::BackupFailed {
+        in_time(&self.node, fetch).await.map_err(|status| RequestError::BackupFailed {
             why: format!("group {group} on {}: {}", cluster.name(node), status.message()),
             retryable: status.code() != Code::NotFound,
         })
@@ -172,7 +172,7 @@ impl Attempt<'_> {
         &self,
         step: Step,
         request: impl Fn(GroupId) -> peer::CutRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         let Self { router, cluster, id, leaders } = self;
         let take = |(&gid, &leader): (&GroupId, &NodeId)| {
             let (route, id) = (Some(cluster.route(gid, leader)), id.0.to_vec().into());
@@ -199,10 +199,10 @@ async fn in_time<T>(
     timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("it did not answer")))
 }
 
-fn of_group(gid: GroupId, status: &Status) -> Failure {
+fn of_group(gid: GroupId, status: &Status) -> RequestError {
     again(&format!("group {gid}: {}", status.message()))
 }
 
-fn again(why: &str) -> Failure {
-    Failure::BackupFailed { why: why.to_owned(), retryable: true }
+fn again(why: &str) -> RequestError {
+    RequestError::BackupFailed { why: why.to_owned(), retryable: true }
 }

@@ -39,7 +39,7 @@ impl Backup for Backing {
         &self,
         request: Request<peer::CutRequest>,
     ) -> Result<Response<peer::Blank>, Status> {
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         spool::take_step(&self.0, group, request.into_inner()).await?;
         Ok(Response::new(peer::Blank {}))
     }
@@ -48,7 +48,7 @@ impl Backup for Backing {
         &self,
         request: Request<peer::FetchRequest>,
     ) -> Result<Response<peer::Frames>, Status> {
-        self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        self.0.groups.group(&request, |message| message.route.as_ref())?;
         Ok(Response::new(peer::Frames { frames: spool::read(&self.0, request.get_ref()).await? }))
     }
 
@@ -56,7 +56,7 @@ impl Backup for Backing {
         &self,
         request: Request<peer::ReleaseRequest>,
     ) -> Result<Response<peer::Blank>, Status> {
-        self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        self.0.groups.group(&request, |message| message.route.as_ref())?;
         spool::release(&self.0, spool::id(&request.get_ref().id)?);
         Ok(Response::new(peer::Blank {}))
     }
@@ -65,7 +65,7 @@ impl Backup for Backing {
         &self,
         request: Request<peer::RestoreRequest>,
     ) -> Result<Response<peer::Restored>, Status> {
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         restore::take_step(&self.0, &group, request.into_inner()).await.map(Response::new)
     }
 }

@@ -68,7 +68,7 @@ impl Router {
     ) -> Result<(), String> {
         let cluster = &*loop {
             let founded = |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
-            match self.node.switchboard.cluster().filter(|it| founded(it)) {
+            match self.node.groups.cluster().filter(|it| founded(it)) {
                 Some(cluster) => break cluster,
                 None => sleep(RETRY_PAUSE).await,
             }
@@ -228,7 +228,7 @@ pub(super) async fn take_step(
     group: &Group,
     request: peer::RestoreRequest,
 ) -> Result<peer::Restored, Status> {
-    let cluster = node.switchboard.cluster().ok_or_else(|| unavailable("it stops"))?;
+    let cluster = node.groups.cluster().ok_or_else(|| unavailable("it stops"))?;
     let bytes = request.payload.len() as u64;
     let step = Payload(request.payload).decode().map(|(_, step)| step).ok().filter(|step| {
         matches!(step, Content::Prepare(_) | Content::Move(MOVE, _))

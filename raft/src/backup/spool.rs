@@ -131,7 +131,7 @@ fn admit(node: &Node, group: &Group) -> Result<(), Status> {
         }
     }
     let bytes = group.store.used_bytes().map_err(unavailable)?;
-    let disk = disks::with_margin(node.space.figures());
+    let disk = disks::with_margin(node.space.metrics());
     if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
         let name = &node.options.name;
         return Err(unavailable(format!("{name} needs {bytes} bytes of disk above its reserve")));
@@ -208,7 +208,7 @@ async fn expire(node: Arc<Node>, key: Key, spool: Weak<Spool>) {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
             break Some("nobody reads it");
-        } else if disks::with_margin(node.space.figures()).is_short() {
+        } else if disks::with_margin(node.space.metrics()).is_short() {
             break Some("the disk is nearly full");
         }
     };

@@ -68,7 +68,7 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
     }
     let others = voters.into_iter().filter(|id| *id != gone);
     let candidates = candidates(group.gid, others, |id| match id == cluster.me {
-        true => space.figures().is_short(),
+        true => space.metrics().is_short(),
         false => space.disks.is_short(id),
     });
     let moment = turn / CHANCES;

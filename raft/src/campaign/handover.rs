@@ -144,7 +144,7 @@ pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
-        let is_unfit = is_slow || node.space.figures().is_short();
+        let is_unfit = is_slow || node.space.metrics().is_short();
         let made_way = is_unfit && pass_on(&cluster, &node.space).await;
         tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
     }

@@ -38,7 +38,7 @@ use crate::node::binding::Types;
 use crate::node::group::Group;
 use crate::transport::message;
 use crate::transport::network::{Link, unreachable};
-use crate::transport::switchboard::{Switchboard, peer_name, refuse};
+use crate::transport::registry::{GroupRegistry, peer_name, refuse};
 
 /// Asks a member for its vote, or whether it would give it.
 pub async fn ask_vote(
@@ -68,7 +68,7 @@ pub async fn tell_transfer(
 }
 
 /// Handles votes, transfers and checks of leadership.
-pub struct Campaigning(pub Arc<Switchboard>);
+pub struct Campaigning(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
 impl Campaign for Campaigning {
@@ -96,10 +96,10 @@ impl Campaign for Campaigning {
         &self,
         request: Request<Streaming<peer::ConfirmRequest>>,
     ) -> Result<Response<Self::ConfirmStream>, Status> {
-        let (name, switchboard) = (peer_name(&request)?, Arc::clone(&self.0));
+        let (name, groups) = (peer_name(&request)?, Arc::clone(&self.0));
         let answers = request.into_inner().map(move |question| {
             let question = question?;
-            let group = switchboard.group_of(question.route.as_ref(), &name)?;
+            let group = groups.group_of(question.route.as_ref(), &name)?;
             let vote = message::read_vote(question.vote).map_err(|bad| refuse(&bad))?;
             Ok(peer::ConfirmResponse { follows: group.follows(&vote) })
         });

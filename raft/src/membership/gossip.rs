@@ -13,10 +13,10 @@ use failpoints::CrashPoint;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use api::figures::SpaceFigures;
+use api::metrics::DiskSpace;
 use api::topology::{self, State, Topology};
 use api::wire::peer::{HelloResponse, hello_response};
-use api::{ClusterId, NodeId, Refusal, majority};
+use api::{ClusterId, NodeId, Unavailable, majority};
 use state::MetaView;
 
 use crate::membership::founding::{self, SEARCH_EVERY};
@@ -94,15 +94,17 @@ impl Node {
         &self,
         cluster: &Cluster,
         meta: &MetaView,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Unavailable> {
         if meta.cluster().is_none() {
-            return Err(Refusal::NotReady { reason: "the cluster is being founded".to_owned() });
+            return Err(Unavailable::NotReady {
+                reason: "the cluster is being founded".to_owned(),
+            });
         }
         self.learn(cluster, Arc::clone(&meta.topology)).await
     }
 
     /// Takes a committed topology, if it is news.
-    async fn learn(&self, cluster: &Cluster, topology: Arc<Topology>) -> Result<(), Refusal> {
+    async fn learn(&self, cluster: &Cluster, topology: Arc<Topology>) -> Result<(), Unavailable> {
         if topology.version <= cluster.topology().version {
             return Ok(());
         }
@@ -111,7 +113,10 @@ impl Node {
             adopted.topology.take_if(|old| old.version < new.version);
             adopted.topology.get_or_insert(new);
         };
-        self.registry.write(|registry| registry.note(keep)).await.map_err(|_| Refusal::Stopping)?;
+        self.registry
+            .write(|registry| registry.note(keep))
+            .await
+            .map_err(|_| Unavailable::Stopping)?;
         CrashPoint::TopologySaved.reached();
         cluster.update(|view| {
             if topology.version > view.topology.version {
@@ -143,7 +148,7 @@ async fn meet(
     }
     let HelloResponse { free_bytes, reserve_bytes, wall_ms, .. } = *hello;
     // Release 0.1.0 says nothing of its disk.
-    let disk = (reserve_bytes > 0).then_some(SpaceFigures { free_bytes, reserve_bytes });
+    let disk = (reserve_bytes > 0).then_some(DiskSpace { free_bytes, reserve_bytes });
     node.clock.heard(id, wall_ms);
     node.space.disks.heard(id, disk);
     if disk.is_none() {

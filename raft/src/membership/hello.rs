@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use api::Incarnation;
-use api::figures::SpaceFigures;
+use api::metrics::DiskSpace;
 use api::throttle::Throttle;
 use api::topology::{self, LEVEL};
 use api::wire::peer;
@@ -30,7 +30,7 @@ use crate::node::Node;
 use crate::request::router::Router;
 use crate::transport::latency::Latency;
 use crate::transport::peers::Peer;
-use crate::transport::switchboard::peer_name;
+use crate::transport::registry::peer_name;
 
 /// How long a hello may take on a local network.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ impl Founding for Greeting {
         }
         let incarnation = read_incarnation(&caller.incarnation)?;
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
-        let SpaceFigures { free_bytes, reserve_bytes } = node.space.figures();
+        let DiskSpace { free_bytes, reserve_bytes } = node.space.metrics();
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
         let restoring =
             node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
@@ -76,7 +76,7 @@ impl Founding for Greeting {
         hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
         hello.machine.clone_from(&node.machine);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
-        hello.rights_version = meta.map_or(0, |meta| meta.rights.version());
+        hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
         // Only members have a generation. Release 0.1.0 does not name its cluster.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
         let is_member = caller.generation > 0 && shown != hello.name;
@@ -134,7 +134,7 @@ impl Greeting {
         hello: &mut peer::HelloResponse,
     ) -> Result<(), Status> {
         let (node, view) = (&self.router.node, cluster.view());
-        if caller.level < view.topology.level {
+        if caller.level < view.topology.cluster_version {
             if let Some(left_out) = self.log.pass(Instant::now()) {
                 let peer = &caller.name;
                 tracing::warn!(

@@ -13,9 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use failpoints::CrashPoint;
 
+use api::auth::audit::Actor;
 use api::limits::NODES_MAX;
-use api::rights::audit::Actor;
-use api::service::{Call, Failure};
+use api::service::{Call, RequestError};
 use api::topology::{self, Change, State, Topology};
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
@@ -36,7 +36,7 @@ const NAME_KEPT: Duration = Duration::from_secs(10);
 /// Asks the member that answered `hello` for an id, and keeps it. `Err`: why it has none.
 pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(), String> {
     if hello.level == 0 {
-        return Err(Failure::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
+        return Err(RequestError::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
     }
     let request = peer::JoinRequest {
         cluster: hello.cluster.clone(),
@@ -116,7 +116,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     let mut nodes = cluster.outdated(topology::NODES_LEVEL);
     nodes.retain(|other| other != name);
     if !nodes.is_empty() {
-        return Err(Failure::UpgradePending { nodes }.to_string());
+        return Err(RequestError::UpgradePending { nodes }.to_string());
     }
     let known = topology.named(name);
     if let Some((id, old)) = known.filter(|(_, old)| old.state < State::Leaving) {
@@ -134,7 +134,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
         return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }
     let hello = node.greet(&node.peers.stranger(name, &member.peer)).await;
-    if hello.as_ref().is_some_and(|hello| hello.level < topology.level) {
+    if hello.as_ref().is_some_and(|hello| hello.level < topology.cluster_version) {
         return Err("this node runs an older release than the cluster; upgrade it".to_owned());
     }
     if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
@@ -145,7 +145,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     }
     let (principal, address) = (format!("node:{name}"), member.peer.clone());
     let actor = Actor { principal, address, node: node.options.name.clone() };
-    let call = Call { actor: topology.has_rights.then(|| actor.into()), ..OWN_CALL };
+    let call = Call { actor: topology.auth_enabled.then(|| actor.into()), ..OWN_CALL };
     if router.change_as(cluster, call, change).await.map_err(no_majority)? {
         tracing::info!(name, address = member.peer, "registered a node");
         CrashPoint::NodeRegistered.reached();

@@ -27,8 +27,8 @@ use futures::future::join_all;
 use api::backup::Restore;
 use api::cluster::{Setting, Settings};
 use api::limits::{ROWS_PER_STEP, SHARDS};
-use api::service::Failure;
-use api::topology::{Change, LEVEL, Life, NODES_LEVEL};
+use api::service::RequestError;
+use api::topology::{Change, GroupState, LEVEL, NODES_LEVEL};
 use api::{CollectionId, Content, GroupId, MetaOperation};
 
 use crate::membership::identity::Adopted;
@@ -80,7 +80,7 @@ impl Reconciler {
         );
     }
 
-    async fn found(&self) -> Result<bool, Failure> {
+    async fn found(&self) -> Result<bool, RequestError> {
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(false);
         }
@@ -93,7 +93,7 @@ impl Reconciler {
         let restoring = self.cluster.topology().restoring;
         let nodes = self.cluster.outdated(LEVEL);
         if (restoring.is_some() || self.adopted.groups == 0) && !nodes.is_empty() {
-            return Err(Failure::UpgradePending { nodes });
+            return Err(RequestError::UpgradePending { nodes });
         }
         // First, or a crash in between would leave a cluster that looks like an older release's.
         self.set_first_settings().await?;
@@ -115,7 +115,7 @@ impl Reconciler {
     }
 
     /// Unless a founder may run an older release. One that just missed a hello does not.
-    async fn set_first_settings(&self) -> Result<(), Failure> {
+    async fn set_first_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
         let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
         if let Some(peer) = peers.values().find(|peer| level(peer) < NODES_LEVEL) {
@@ -137,9 +137,10 @@ impl Reconciler {
 
     /// Starts to own the shards that the map gives this group from no other. `assigned` is the
     /// config as of which none was left.
-    async fn assign(&self, assigned: &AtomicU64) -> Result<bool, Failure> {
+    async fn assign(&self, assigned: &AtomicU64) -> Result<bool, RequestError> {
         let (view, gid) = (self.cluster.meta()?, self.group.gid);
-        if view.config.0 == assigned.load(Relaxed) || view.topology.life(gid) == Some(Life::Closing)
+        if view.config.0 == assigned.load(Relaxed)
+            || view.topology.group_state(gid) == Some(GroupState::Closing)
         {
             return Ok(false);
         }
@@ -164,7 +165,7 @@ impl Reconciler {
     }
 
     /// Fences the next dropping collections, and reports them.
-    async fn fence(&self) -> Result<bool, Failure> {
+    async fn fence(&self) -> Result<bool, RequestError> {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unfenced = view.unfenced(group);
@@ -181,7 +182,7 @@ impl Reconciler {
     }
 
     /// Deletes some rows of the next dropped collections, and reports those that have none.
-    async fn sweep(&self) -> Result<bool, Failure> {
+    async fn sweep(&self) -> Result<bool, RequestError> {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unswept = view.unswept(group);
@@ -200,7 +201,7 @@ impl Reconciler {
         &self,
         collections: &[CollectionId],
         swept: bool,
-    ) -> Result<Vec<CollectionId>, Failure> {
+    ) -> Result<Vec<CollectionId>, RequestError> {
         let mut found = Vec::new();
         for &collection in collections {
             let fence = self.group.look(|state| state.fence(collection))?;
@@ -213,7 +214,7 @@ impl Reconciler {
 
     /// Indexes some rows of the next collection that is searched by value. `indexed` is
     /// the config as of which none was left: there may be thousands to look at.
-    async fn index(&self, indexed: &AtomicU64) -> Result<bool, Failure> {
+    async fn index(&self, indexed: &AtomicU64) -> Result<bool, RequestError> {
         let view = self.cluster.meta()?;
         if view.config.0 == indexed.load(Relaxed) {
             return Ok(false);
@@ -243,13 +244,13 @@ impl Reconciler {
     }
 
     /// Proposes several steps at once. When it fails, some may have been taken.
-    async fn propose_all(&self, contents: Vec<Content>) -> Result<(), Failure> {
+    async fn propose_all(&self, contents: Vec<Content>) -> Result<(), RequestError> {
         let proposed = join_all(contents.into_iter().map(|content| self.group.take_step(content)));
         Ok(proposed.await.into_iter().try_for_each(|taken| taken.map(drop))?)
     }
 
     /// Tells the meta group what was done here. Returns whether that was anything.
-    async fn report(&self, done: Vec<MetaOperation>) -> Result<bool, Failure> {
+    async fn report(&self, done: Vec<MetaOperation>) -> Result<bool, RequestError> {
         if done.is_empty() {
             return Ok(false);
         }
@@ -260,7 +261,7 @@ impl Reconciler {
         Ok(true)
     }
 
-    async fn tell_meta(&self, operation: MetaOperation) -> Result<(), Failure> {
+    async fn tell_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
         self.router.meta_write(&self.cluster, OWN_CALL, operation).await?;
         Ok(())
     }

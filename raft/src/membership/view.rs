@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use api::majority::Voters;
 use api::topology::{Phase, State, Topology};
 use api::wire::peer;
-use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Refusal};
+use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable};
 use state::MetaView;
 
 use crate::membership::identity::Adopted;
@@ -133,7 +133,8 @@ impl Cluster {
     pub(crate) fn outdated(&self, level: u32) -> Vec<String> {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
-            view.topology.level < level && peer.contact.answer().is_none_or(|it| it.level < level)
+            view.topology.cluster_version < level
+                && peer.contact.answer().is_none_or(|it| it.level < level)
         };
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
@@ -145,19 +146,19 @@ impl Cluster {
     }
 
     /// The way to a group for one attempt of a request.
-    pub(crate) fn access(&self, group: GroupId) -> Result<Access, Refusal> {
+    pub(crate) fn access(&self, group: GroupId) -> Result<Access, Unavailable> {
         let view = self.view.borrow();
         let remote = || view.remotes.get(&group).cloned().map(Access::Remote);
         view.serving(group)
             .cloned()
             .map(Access::Local)
             .or_else(remote)
-            .ok_or(Refusal::NoLeader { group })
+            .ok_or(Unavailable::NoLeader { group })
     }
 
     /// The group's replica, if it is open here.
-    pub fn group(&self, group: GroupId) -> Result<Arc<Group>, Refusal> {
-        self.view.borrow().groups.get(&group).cloned().ok_or(Refusal::NoLeader { group })
+    pub fn group(&self, group: GroupId) -> Result<Arc<Group>, Unavailable> {
+        self.view.borrow().groups.get(&group).cloned().ok_or(Unavailable::NoLeader { group })
     }
 
     /// The groups that are open here.
@@ -167,12 +168,15 @@ impl Cluster {
     }
 
     /// The catalogue and the shard map, as far as they are applied here and as they change.
-    pub fn watch_meta(&self) -> Result<watch::Receiver<MetaView>, Refusal> {
-        self.group(GroupId::META)?.store.meta().ok_or(Refusal::NoLeader { group: GroupId::META })
+    pub fn watch_meta(&self) -> Result<watch::Receiver<MetaView>, Unavailable> {
+        self.group(GroupId::META)?
+            .store
+            .meta()
+            .ok_or(Unavailable::NoLeader { group: GroupId::META })
     }
 
     /// The same at this moment.
-    pub fn meta(&self) -> Result<MetaView, Refusal> {
+    pub fn meta(&self) -> Result<MetaView, Unavailable> {
         Ok(self.watch_meta()?.borrow().clone())
     }
 
@@ -181,12 +185,12 @@ impl Cluster {
         &self,
         config: u64,
         waited: Duration,
-    ) -> Result<MetaView, Refusal> {
+    ) -> Result<MetaView, Unavailable> {
         let mut views = self.watch_meta()?;
         let reached = tokio::time::timeout(waited, views.wait_for(|meta| meta.config.0 >= config));
         let reached =
-            reached.await.map_err(|_| Refusal::Expired { group: GroupId::META, waited })?;
-        reached.map(|meta| Arc::clone(&meta)).map_err(|_| Refusal::Stopping)
+            reached.await.map_err(|_| Unavailable::Expired { group: GroupId::META, waited })?;
+        reached.map(|meta| Arc::clone(&meta)).map_err(|_| Unavailable::Stopping)
     }
 
     /// Who leads a group, as far as this node knows.

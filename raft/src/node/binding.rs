@@ -8,7 +8,7 @@ use openraft::raft::responder::Responder;
 use openraft::raft::{ClientWriteResult, StreamAppendResult};
 use openraft::{EntryPayload, OptionalSend};
 
-use api::{Answers, Member, NodeId, Payload};
+use api::{CommandResults, Member, NodeId, Payload};
 
 use crate::node::runtime::Runtime;
 
@@ -36,7 +36,7 @@ pub type AppendResult = StreamAppendResult<Types>;
 // Written out because `openraft::declare_raft_types!` cannot set `Responder<T>`.
 impl openraft::RaftTypeConfig for Types {
     type D = Payload;
-    type R = Answers;
+    type R = CommandResults;
     type NodeId = NodeId;
     type Node = Member;
     type Term = u64;

@@ -12,9 +12,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use api::figures::SpaceFigures;
 use api::majority::{self, Voters};
-use api::{NodeId, Refusal};
+use api::metrics::DiskSpace;
+use api::{NodeId, Unavailable};
 
 /// How long a voter's word counts: for a few hellos. One that is silent for longer may
 /// take no entries.
@@ -36,7 +36,7 @@ pub struct Disks {
 struct Word {
     at: Instant,
     /// Absent if it runs a release that says nothing of its disk.
-    disk: Option<SpaceFigures>,
+    disk: Option<DiskSpace>,
 }
 
 impl Word {
@@ -46,14 +46,14 @@ impl Word {
 }
 
 /// The same disk with a reserve that only one with plenty has.
-pub(crate) fn with_margin(disk: SpaceFigures) -> SpaceFigures {
+pub(crate) fn with_margin(disk: DiskSpace) -> DiskSpace {
     let reserve_bytes = disk.reserve_bytes.saturating_add(disk.reserve_bytes / MARGIN_PARTS);
-    SpaceFigures { reserve_bytes, ..disk }
+    DiskSpace { reserve_bytes, ..disk }
 }
 
 impl Disks {
     /// A voter said this of its disk, or nothing.
-    pub fn heard(&self, voter: NodeId, disk: Option<SpaceFigures>) {
+    pub fn heard(&self, voter: NodeId, disk: Option<DiskSpace>) {
         self.heard.lock().insert(voter, Word { at: Instant::now(), disk });
     }
 
@@ -70,13 +70,13 @@ impl Disks {
         recent.and_then(|word| word.disk).is_some_and(|disk| !with_margin(disk).is_short())
     }
 
-    fn disk_of(&self, voter: NodeId) -> Option<SpaceFigures> {
+    fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
         self.heard.lock().get(&voter)?.disk
     }
 
     /// Refuses writes unless a majority of the voters has room; `own` is the disk of `me`.
     /// Nothing is refused while no voter's disk is known to be short.
-    pub fn admit(&self, me: NodeId, own: SpaceFigures, voters: &Voters) -> Result<(), Refusal> {
+    pub fn admit(&self, me: NodeId, own: DiskSpace, voters: &Voters) -> Result<(), Unavailable> {
         self.judge(me, own, voters, |disk| disk)
     }
 
@@ -84,19 +84,19 @@ impl Disks {
     pub fn admit_move(
         &self,
         me: NodeId,
-        own: SpaceFigures,
+        own: DiskSpace,
         voters: &Voters,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Unavailable> {
         self.judge(me, own, voters, with_margin)
     }
 
     fn judge(
         &self,
         me: NodeId,
-        own: SpaceFigures,
+        own: DiskSpace,
         voters: &Voters,
-        need: fn(SpaceFigures) -> SpaceFigures,
-    ) -> Result<(), Refusal> {
+        need: fn(DiskSpace) -> DiskSpace,
+    ) -> Result<(), Unavailable> {
         let heard = self.heard.lock();
         // A node of release 0.1.0 does not tell, and counts as the leader does.
         let disk =
@@ -104,10 +104,10 @@ impl Disks {
         let is_there = |id| id == me || heard.get(&id).is_some_and(Word::is_recent);
         let has_room = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
         match voters.iter().flatten().filter_map(|id| disk(*id)).find(|disk| disk.is_short()) {
-            Some(SpaceFigures { free_bytes, reserve_bytes })
+            Some(DiskSpace { free_bytes, reserve_bytes })
                 if !majority::agrees(voters, has_room) =>
             {
-                Err(Refusal::DiskFull { free_bytes, reserve_bytes })
+                Err(Unavailable::DiskFull { free_bytes, reserve_bytes })
             }
             _ => Ok(()),
         }
@@ -119,15 +119,15 @@ mod tests {
     use super::*;
 
     const VOTERS: usize = 5;
-    const ROOM: SpaceFigures = SpaceFigures { free_bytes: 1_000, reserve_bytes: 800 };
-    const SHORT: SpaceFigures = SpaceFigures { free_bytes: 799, reserve_bytes: 800 };
+    const ROOM: DiskSpace = DiskSpace { free_bytes: 1_000, reserve_bytes: 800 };
+    const SHORT: DiskSpace = DiskSpace { free_bytes: 799, reserve_bytes: 800 };
 
     fn five() -> [std::collections::BTreeSet<NodeId>; 1] {
         [(1..=5).map(NodeId).collect()]
     }
 
     /// The voters 2 to 5, after they said this.
-    fn heard(words: [Option<SpaceFigures>; VOTERS - 1]) -> Disks {
+    fn heard(words: [Option<DiskSpace>; VOTERS - 1]) -> Disks {
         let disks = Disks::default();
         (2..).map(NodeId).zip(words).for_each(|(voter, disk)| disks.heard(voter, disk));
         disks
@@ -149,7 +149,7 @@ mod tests {
                 "{own:?} {others:?}"
             );
         }
-        let refusal = Refusal::DiskFull { free_bytes: 799, reserve_bytes: 800 };
+        let refusal = Unavailable::DiskFull { free_bytes: 799, reserve_bytes: 800 };
         assert_eq!(heard([short; 4]).admit(NodeId(1), ROOM, &five()), Err(refusal));
     }
 
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_move_needs_a_majority_with_plenty() {
-        let just = SpaceFigures { free_bytes: 999, ..ROOM };
+        let just = DiskSpace { free_bytes: 999, ..ROOM };
         let disks = heard([ROOM, ROOM, just, just].map(Some));
         assert_eq!(disks.admit_move(NodeId(1), ROOM, &five()), Ok(()));
         assert!(disks.admit_move(NodeId(1), just, &five()).is_err());
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn plenty_is_more_than_just_enough() {
-        let just = SpaceFigures { free_bytes: 999, ..ROOM };
+        let just = DiskSpace { free_bytes: 999, ..ROOM };
         let disks = heard([Some(ROOM), Some(just), Some(SHORT), None]);
         let plenty = [2, 3, 4, 5, 6].map(|voter| disks.has_plenty(NodeId(voter)));
         assert_eq!(plenty, [true, false, false, false, false]);

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use api::service::Failure;
-use api::{Answers, Content, Payload, Refusal};
+use api::service::RequestError;
+use api::{CommandResults, Content, Payload, Unavailable};
 use disk::Fault;
 
 use crate::membership::view::Cluster;
@@ -26,7 +26,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Takes steps whenever this node leads the group. A step returns whether there may be another.
 /// Then the duty rests for `rest_percent` of the step's time, so that slow steps are rare.
-pub(crate) async fn perform<F: Future<Output = Result<bool, Failure>>>(
+pub(crate) async fn perform<F: Future<Output = Result<bool, RequestError>>>(
     cluster: &Cluster,
     group: &Group,
     rest_percent: u32,
@@ -67,12 +67,12 @@ impl Group {
     pub(crate) fn look<T>(
         &self,
         read: impl FnOnce(&state::View) -> Result<T, Fault>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, Unavailable> {
         self.store.view().and_then(|state| read(&state)).map_err(|fault| self.broken(&fault))
     }
 
     /// Puts a step into the log, and waits until it is applied.
-    pub(crate) async fn propose(&self, content: Content) -> Result<Answers, Refusal> {
+    pub(crate) async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let _under_way = self.proposals.read().await;
         let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
         drop(content);
@@ -80,22 +80,22 @@ impl Group {
     }
 
     /// The same, and until the next look finds what it came to.
-    pub(crate) async fn take_step(&self, content: Content) -> Result<Answers, Refusal> {
+    pub(crate) async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let answers = self.propose(content).await?;
         self.store.settle().await.map_err(|fault| self.broken(&fault))?;
         Ok(answers)
     }
 
     /// Waits until a look finds all that the group committed before the call.
-    pub(crate) async fn catch_up(&self, patience: Duration) -> Result<(), Refusal> {
+    pub(crate) async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
         let read = self.reader.read_index(false, patience).await?;
         self.wait_applied(read, Instant::now() + patience).await
     }
 
-    fn broken(&self, fault: &Fault) -> Refusal {
+    fn broken(&self, fault: &Fault) -> Unavailable {
         if !self.is_closed() {
             tracing::error!(group = %self.gid, %fault, "cannot read the group's state");
         }
-        Refusal::Stopping
+        Unavailable::Stopping
     }
 }

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use api::meter::{Counter, Durations};
-use api::{Answer, Command, Content, GroupId, MetaCommand, NodeId, Payload, Refusal};
+use api::meter::{Counter, DurationHistogram};
+use api::{Command, CommandResult, Content, GroupId, MetaCommand, NodeId, Payload, Unavailable};
 use state::{Applied, Store};
 
 use crate::campaign::changes::LeaderChanges;
@@ -87,7 +87,7 @@ pub struct Group {
     /// Snapshots from a peer that broke off or were refused.
     pub(crate) arrivals_failed: Counter,
     /// How long entries of this node took until a majority had them.
-    pub(crate) commits: Arc<Durations>,
+    pub(crate) commits: Arc<DurationHistogram>,
     /// When it last took entries or a heartbeat from a leader.
     pub(crate) heard: Arc<Mutex<Option<Instant>>>,
     /// What its leader knows of the shards that it sends away.
@@ -121,7 +121,7 @@ impl Group {
         let changes = Arc::clone(&leader_changes);
         let leadership = watch_leadership(gid, &handle, Arc::clone(&cluster), changes);
         let applied = store.applied();
-        let commits = Arc::<Durations>::default();
+        let commits = Arc::<DurationHistogram>::default();
         let confirmations = Arc::new(Confirmations::new(gid, Arc::clone(&cluster), log.clone()));
         let time = Arc::<GroupTime>::default();
         let path = Arc::new(Path {
@@ -222,7 +222,11 @@ impl Group {
     }
 
     /// Waits until this replica may answer a read.
-    pub async fn wait_applied(&self, read: ReadIndex, deadline: Instant) -> Result<(), Refusal> {
+    pub async fn wait_applied(
+        &self,
+        read: ReadIndex,
+        deadline: Instant,
+    ) -> Result<(), Unavailable> {
         self.store.want(read.index);
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| read.is_covered_by(applied));
@@ -231,10 +235,10 @@ impl Group {
             biased;
             reached = reached => match reached {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(_)) => Err(Refusal::Stopping),
-                Err(_) => Err(Refusal::NoLeader { group: self.gid }),
+                Ok(Err(_)) => Err(Unavailable::Stopping),
+                Err(_) => Err(Unavailable::NoLeader { group: self.gid }),
             },
-            () = self.stopped() => Err(Refusal::Stopping),
+            () = self.stopped() => Err(Unavailable::Stopping),
         }
     }
 
@@ -279,7 +283,7 @@ impl Group {
     }
 
     /// Refuses what takes so many bytes if the group has no room for them. Its leader judges.
-    pub fn admit_bytes(&self, bytes: u64) -> Result<(), Refusal> {
+    pub fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
         self.path.admit_bytes(bytes)
     }
 
@@ -303,17 +307,17 @@ fn watch_leadership(
     cluster: Arc<Cluster>,
     changes: Arc<LeaderChanges>,
 ) -> watch::Receiver<Leadership> {
-    let mut figures = handle.0.server_metrics();
+    let mut metrics = handle.0.server_metrics();
     let (sender, receiver) = watch::channel(Leadership::default());
     tokio::spawn(async move {
         // The same leader, lost from sight and seen again, did not change.
         let mut in_office = Leadership::default();
         loop {
             let (now, membership) = {
-                let figures = figures.borrow_and_update();
-                let vote = &figures.vote.leader_id;
-                let now = Leadership::paired((vote.term, vote.node_id), figures.current_leader);
-                (now, Arc::clone(&figures.membership_config))
+                let metrics = metrics.borrow_and_update();
+                let vote = &metrics.vote.leader_id;
+                let now = Leadership::paired((vote.term, vote.node_id), metrics.current_leader);
+                (now, Arc::clone(&metrics.membership_config))
             };
             if cluster.view().memberships.get(&group) != Some(&membership) {
                 cluster.update(|view| drop(view.memberships.insert(group, membership)));
@@ -337,7 +341,7 @@ fn watch_leadership(
                 }
                 None => {}
             }
-            if figures.changed().await.is_err() {
+            if metrics.changed().await.is_err() {
                 return;
             }
         }
@@ -359,7 +363,7 @@ struct Path {
     proposals: Arc<RwLock<()>>,
     /// Commands sent on to the leader.
     forwarded: Counter,
-    commits: Arc<Durations>,
+    commits: Arc<DurationHistogram>,
 }
 
 /// Where a call goes.
@@ -369,13 +373,13 @@ enum Target {
 }
 
 impl Path {
-    fn target(&self, may_forward: bool) -> Result<Target, Refusal> {
+    fn target(&self, may_forward: bool) -> Result<Target, Unavailable> {
         let group = self.gid;
         match self.leadership.borrow().leader {
             Some(leader) if leader == self.cluster.me => Ok(Target::Here),
             Some(leader) if may_forward => Ok(Target::There(leader)),
-            leader @ Some(_) => Err(Refusal::NotLeader { group, leader }),
-            None => Err(Refusal::NoLeader { group }),
+            leader @ Some(_) => Err(Unavailable::NotLeader { group, leader }),
+            None => Err(Unavailable::NoLeader { group }),
         }
     }
 
@@ -390,14 +394,14 @@ impl Path {
     }
 
     /// Refuses what there is no room for, wherever it came from.
-    fn admit(&self, commands: &[Bytes]) -> Result<(), Refusal> {
-        if !self.takes_room(commands) {
+    fn admit(&self, commands: &[Bytes]) -> Result<(), Unavailable> {
+        if !self.grows_state(commands) {
             return Ok(());
         }
         self.admit_bytes(commands.iter().map(|command| command.len() as u64).sum())
     }
 
-    fn admit_bytes(&self, bytes: u64) -> Result<(), Refusal> {
+    fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
         self.space.admit(bytes, self.cluster.me, self.cluster.view().voters(self.gid))
     }
 }
@@ -408,7 +412,7 @@ impl Propose for Path {
         mut commands: Vec<Bytes>,
         may_forward: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
+    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
         let group = self.gid;
         match self.target(may_forward) {
             Err(refusal) => Box::pin(async { Err(refusal) }),
@@ -447,16 +451,16 @@ impl Propose for Path {
         self.leadership.borrow().leader == Some(self.cluster.me)
     }
 
-    fn takes_room(&self, commands: &[Bytes]) -> bool {
+    fn grows_state(&self, commands: &[Bytes]) -> bool {
         commands.iter().any(|command| match self.gid {
-            GroupId::META => MetaCommand::takes_room(command),
-            _ => Command::takes_room(command),
+            GroupId::META => MetaCommand::grows_state(command),
+            _ => Command::grows_state(command),
         })
     }
 }
 
 impl Confirm for Path {
-    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Refusal>> {
+    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>> {
         let group = self.gid;
         match self.target(may_forward) {
             Err(refusal) => Box::pin(async { Err(refusal) }),
@@ -465,7 +469,7 @@ impl Confirm for Path {
                     (self.handle.clone(), Arc::clone(&self.confirmations));
                 let limit = CONFIRMED_MAX + self.round_trip();
                 Box::pin(async move {
-                    let no_leader = || Refusal::NoLeader { group };
+                    let no_leader = || Unavailable::NoLeader { group };
                     if InjectedBug::ReadWithoutQuorum.is_active() {
                         return handle
                             .metrics()

@@ -21,8 +21,8 @@ use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use api::meter::Durations;
-use api::{Answers, GroupId, Member, NodeId, Payload, Refusal};
+use api::meter::DurationHistogram;
+use api::{CommandResults, GroupId, Member, NodeId, Payload, Unavailable};
 
 use crate::node::binding::{
     AppendResult, Callback, EntryContent, LeaderId, LogId, Membership, ProposalResult, Snapshot,
@@ -44,8 +44,8 @@ impl Handle {
         &self,
         group: GroupId,
         payload: Payload,
-        commits: Arc<Durations>,
-    ) -> Result<Answers, Refusal> {
+        commits: Arc<DurationHistogram>,
+    ) -> Result<CommandResults, Unavailable> {
         let (begun, (done, outcome)) = (Instant::now(), oneshot::channel());
         let committed = move || commits.record(begun.elapsed());
         let callback = Callback::new(committed, move |result: ProposalResult| {
@@ -53,9 +53,9 @@ impl Handle {
         });
         let proposed = self.0.client_write_ff(payload, Some(callback)).await;
         if proposed.is_err() {
-            return Err(Refusal::Stopping);
+            return Err(Unavailable::Stopping);
         }
-        let unknown = Refusal::Unknown { group, waited: std::time::Duration::ZERO };
+        let unknown = Unavailable::Unknown { group, waited: std::time::Duration::ZERO };
         match outcome.await {
             Ok(Ok(written)) => Ok(written.data),
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(not_leader(group, &forward)),
@@ -67,7 +67,11 @@ impl Handle {
     /// The entry that a linearizable read must see applied, if its leader led after the call
     /// (the other half of a read: [`crate::request::confirmations`]). Where a follower will
     /// serve the read, `tell_followers` at once that they may apply so far.
-    pub async fn read_index(&self, group: GroupId, tell_followers: bool) -> Result<LogId, Refusal> {
+    pub async fn read_index(
+        &self,
+        group: GroupId,
+        tell_followers: bool,
+    ) -> Result<LogId, Unavailable> {
         let linearizer = if tell_followers {
             self.0.get_read_linearizer(ReadPolicy::ReadIndex).await
         } else {
@@ -80,9 +84,9 @@ impl Handle {
                 Err(not_leader(group, &forward))
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(Refusal::NoLeader { group })
+                Err(Unavailable::NoLeader { group })
             }
-            Err(RaftError::Fatal(_)) => Err(Refusal::Stopping),
+            Err(RaftError::Fatal(_)) => Err(Unavailable::Stopping),
         }
     }
 
@@ -113,7 +117,7 @@ impl Handle {
         leader: LeaderId,
         last: &StoredMembership,
         next: Membership,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Unavailable> {
         let conditions = [
             Precondition::CommittedLeaderId { committed_leader_id: leader },
             Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() },
@@ -121,7 +125,7 @@ impl Handle {
         let appended = self.0.append_membership(next, EntryContent::Blank, conditions).await;
         appended.map(drop).map_err(|error| {
             tracing::debug!(%group, %error, "a change of the membership got no answer");
-            Refusal::Unknown { group, waited: std::time::Duration::ZERO }
+            Unavailable::Unknown { group, waited: std::time::Duration::ZERO }
         })
     }
 
@@ -222,13 +226,13 @@ impl Handle {
     }
 }
 
-fn not_leader(group: GroupId, forward: &ForwardToLeader<Types>) -> Refusal {
+fn not_leader(group: GroupId, forward: &ForwardToLeader<Types>) -> Unavailable {
     use openraft::errors::ForwardReason;
     match (&forward.reason, forward.leader_id) {
         (ForwardReason::NotLeader, Some(leader)) => {
-            Refusal::NotLeader { group, leader: Some(leader) }
+            Unavailable::NotLeader { group, leader: Some(leader) }
         }
         // A leader without a recent quorum, or one that is handing over.
-        _ => Refusal::NoLeader { group },
+        _ => Unavailable::NoLeader { group },
     }
 }

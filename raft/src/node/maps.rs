@@ -11,7 +11,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api::Refusal;
+use api::Unavailable;
 
 /// Room in the maps.
 pub struct Maps {
@@ -102,20 +102,20 @@ impl Maps {
     }
 
     /// Refuses what would take room when there is none.
-    pub fn admit(&self) -> Result<(), Refusal> {
+    pub fn admit(&self) -> Result<(), Unavailable> {
         let admitted = self.admitted_bytes.iter().map(|bytes| bytes.load(Ordering::Relaxed));
         let used_bytes = self.used_bytes.load(Ordering::Relaxed) + MAP_COST * admitted.sum::<u64>();
         if self.fills_map(used_bytes) {
-            return Err(Refusal::MapFull { used_bytes, map_bytes: self.map_bytes });
+            return Err(Unavailable::MapFull { used_bytes, map_bytes: self.map_bytes });
         }
         Ok(())
     }
 
     /// Refuses a move that leaves less than twice the usual room in its state or in the log.
-    pub fn admit_move(&self, state_bytes: u64) -> Result<(), Refusal> {
+    pub fn admit_move(&self, state_bytes: u64) -> Result<(), Unavailable> {
         let used_bytes = state_bytes.max(self.log_bytes.load(Ordering::Relaxed));
         if self.fills_map(used_bytes + self.map_bytes / MAP_PARTS) {
-            return Err(Refusal::MapFull { used_bytes, map_bytes: self.map_bytes });
+            return Err(Unavailable::MapFull { used_bytes, map_bytes: self.map_bytes });
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ mod tests {
         maps.note_used(0, 7000);
         assert_eq!(maps.admit(), Ok(()));
         maps.note_used(0, 7001);
-        let full = Refusal::MapFull { used_bytes: 7001, map_bytes: MAP_BYTES };
+        let full = Unavailable::MapFull { used_bytes: 7001, map_bytes: MAP_BYTES };
         assert_eq!(maps.admit(), Err(full));
         maps.note_used(0, 9000);
         assert!(maps.admit().is_err());
@@ -152,7 +152,7 @@ mod tests {
         let maps = Maps::of(MAP_BYTES);
         maps.note_used(6000, MAP_BYTES);
         assert_eq!(maps.admit_move(6000), Ok(()));
-        let full = Err(Refusal::MapFull { used_bytes: 6001, map_bytes: MAP_BYTES });
+        let full = Err(Unavailable::MapFull { used_bytes: 6001, map_bytes: MAP_BYTES });
         assert_eq!(maps.admit_move(6001), full);
         maps.note_used(6001, 0);
         assert_eq!((maps.admit_move(0), maps.admit()), (full, Ok(())));

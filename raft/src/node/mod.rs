@@ -10,10 +10,10 @@ pub mod clock;
 pub mod codec;
 pub mod disks;
 pub(crate) mod duty;
-pub mod figures;
 pub mod group;
 pub mod handle;
 pub mod maps;
+pub mod metrics;
 pub mod opening;
 pub mod runtime;
 pub mod scrubber;
@@ -36,14 +36,15 @@ use tokio_util::task::TaskTracker;
 
 use api::backup::BackupId;
 use api::cluster::Settings;
-use api::figures::ScrubFigures;
 use api::limits::SCANS_MAX;
+use api::metrics::ScrubMetrics;
 use api::service::Check;
-use api::snapshot::Noted;
+use api::snapshot::SnapshotRequested;
 use api::topology::State;
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 use disk::{DirectoryLock, Fault};
 
+use crate::auth::Upkeep;
 use crate::backup::spool::Spools;
 use crate::campaign::handover;
 use crate::membership::registry::Registry;
@@ -54,11 +55,10 @@ use crate::node::maps::Maps;
 use crate::node::opening::Opened;
 use crate::node::space::Space;
 use crate::node::storage::{Storage, StorageOptions};
-use crate::rights::Upkeep;
 use crate::snapshot::asked::Asked;
 use crate::transport::Transport;
 use crate::transport::peers::Peers;
-use crate::transport::switchboard::Switchboard;
+use crate::transport::registry::GroupRegistry;
 
 /// What a node is told at its start.
 #[derive(Clone, Debug)]
@@ -146,11 +146,11 @@ pub struct Node {
     pub(crate) sizes: Mutex<sizes::Sizes>,
     /// When its disk was last found much slower than those of the others.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
-    pub(crate) rights: Upkeep,
+    pub(crate) auth: Upkeep,
     pub(crate) spools: Spools,
     asked: Arc<Asked>,
-    scrubbed: Mutex<ScrubFigures>,
-    pub(crate) switchboard: Arc<Switchboard>,
+    scrubbed: Mutex<ScrubMetrics>,
+    pub(crate) groups: Arc<GroupRegistry>,
     reason: watch::Sender<String>,
     /// Groups that have not caught up since the start.
     behind: Mutex<BTreeSet<GroupId>>,
@@ -187,11 +187,11 @@ impl Node {
             space: Arc::new(space),
             sizes: Mutex::default(),
             slow_at: Mutex::default(),
-            rights: Upkeep::default(),
+            auth: Upkeep::default(),
             spools: Spools::default(),
             asked: Arc::default(),
             scrubbed: Mutex::default(),
-            switchboard: Arc::default(),
+            groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),
             draining: AtomicBool::new(false),
@@ -205,15 +205,15 @@ impl Node {
     }
 
     /// The cluster, or why this node serves none.
-    pub fn cluster(&self) -> Result<Arc<Cluster>, Refusal> {
+    pub fn cluster(&self) -> Result<Arc<Cluster>, Unavailable> {
         if let Some(reason) = self.hindrance() {
-            return Err(Refusal::NotReady { reason });
+            return Err(Unavailable::NotReady { reason });
         }
         if self.stop.is_cancelled() {
-            return Err(Refusal::Stopping);
+            return Err(Unavailable::Stopping);
         }
-        let reason = || Refusal::NotReady { reason: self.reason.borrow().clone() };
-        self.switchboard.cluster().ok_or_else(reason)
+        let reason = || Unavailable::NotReady { reason: self.reason.borrow().clone() };
+        self.groups.cluster().ok_or_else(reason)
     }
 
     /// Waits until this node knows that it was removed, and says so in words. It is to be
@@ -261,11 +261,11 @@ impl Node {
 
     /// Storage is broken: ends the process, and returns what the request is told. A node that
     /// stops closes its states under their readers, and that is no fault.
-    pub fn fault(&self, fault: &Fault) -> Refusal {
+    pub fn fault(&self, fault: &Fault) -> Unavailable {
         if !self.stop.is_cancelled() {
             self.world.on_fault()(fault);
         }
-        Refusal::Stopping
+        Unavailable::Stopping
     }
 
     /// The checks behind `/readyz`. Never "has a leader": one election would
@@ -274,7 +274,7 @@ impl Node {
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
         let hindrance = self.hindrance();
-        let has_cluster = self.switchboard.cluster().is_some() && hindrance.is_none();
+        let has_cluster = self.groups.cluster().is_some() && hindrance.is_none();
         let reason = hindrance.unwrap_or_else(|| self.reason.borrow().clone());
         let behind = self.behind.lock();
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -297,20 +297,20 @@ impl Node {
     }
 
     /// Marks every group here for a snapshot of what is applied now.
-    pub fn ask_snapshots(&self) -> Result<Noted, Refusal> {
+    pub fn ask_snapshots(&self) -> Result<SnapshotRequested, Unavailable> {
         let cluster = self.cluster()?;
         if self.draining.load(Ordering::Relaxed) {
-            return Err(Refusal::Stopping);
+            return Err(Unavailable::Stopping);
         }
         let node = self.options.name.clone();
-        Ok(Noted { node, groups: self.asked.mark_all(&cluster.view()) })
+        Ok(SnapshotRequested { node, groups: self.asked.mark_all(&cluster.view()) })
     }
 
     /// Not ready from here on, so that a proxy sends nothing new; others lead
     /// what this node led. It still serves.
     pub async fn retire(&self) {
         self.draining.store(true, Ordering::Relaxed);
-        if let Some(cluster) = self.switchboard.cluster() {
+        if let Some(cluster) = self.groups.cluster() {
             handover::hand_over(&cluster, &self.space).await;
         }
     }
@@ -319,7 +319,7 @@ impl Node {
     pub async fn stop(&self) {
         self.retire().await;
         self.stop.cancel();
-        self.switchboard.0.store(None);
+        self.groups.0.store(None);
         self.tasks.close();
         if let Some(opened) = self.opened.get() {
             opened.close().await;

@@ -11,7 +11,7 @@ use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
 
 use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
-use api::topology::{Life, Phase};
+use api::topology::{GroupState, Phase};
 use api::{ClusterId, GroupId};
 use disk::Fault;
 
@@ -98,9 +98,11 @@ impl Node {
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
             self.open_group(gid).await?.set_caught_up();
-            self.behind.lock().extend((topology.life(gid) != Some(Life::Forming)).then_some(gid));
+            self.behind
+                .lock()
+                .extend((topology.group_state(gid) != Some(GroupState::Forming)).then_some(gid));
         }
-        self.switchboard.0.store(Some(Arc::clone(cluster)));
+        self.groups.0.store(Some(Arc::clone(cluster)));
         Ok(())
     }
 
@@ -229,7 +231,7 @@ impl Node {
     /// For the meta group, which is open as long as the node runs.
     pub(crate) async fn close_group(&self, gid: GroupId) {
         assert_ne!(gid, GroupId::META, "the view needs the meta group");
-        let Some(cluster) = self.switchboard.cluster() else { return };
+        let Some(cluster) = self.groups.cluster() else { return };
         let Ok(group) = cluster.group(gid) else { return };
         cluster.update(|view| drop(view.groups.remove(&gid)));
         group.closed.store(true, Ordering::SeqCst);
@@ -315,9 +317,9 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
 pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
     let topology = cluster.topology();
     let Some(placement) = topology.groups.get(&group.gid) else { return };
-    let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.stay == 0);
+    let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.id == 0);
     let (members, first) =
-        if placement.life == Life::Forming && placement.voters.contains(&cluster.me) {
+        if placement.state == GroupState::Forming && placement.voters.contains(&cluster.me) {
             // Until the others have opened it. The meta leader comes first, if it is one of them.
             tokio::time::sleep(OPENED_AFTER + cluster.round_trip()).await;
             let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));

@@ -35,11 +35,11 @@ pub(super) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
         let Some(()) = pass(&node, &cluster, &wal).await else { return };
-        let mut figures = node.scrubbed.lock();
-        figures.last_pass_ms = Some(node.wall_ms());
-        figures.passes += 1;
-        let (rows, seconds) = (figures.rows - before, started.elapsed().as_secs());
-        drop(figures);
+        let mut metrics = node.scrubbed.lock();
+        metrics.last_pass_ms = Some(node.wall_ms());
+        metrics.passes += 1;
+        let (rows, seconds) = (metrics.rows - before, started.elapsed().as_secs());
+        drop(metrics);
         tracing::info!(rows, seconds, "scrubbed: everything is as it was");
     }
 }

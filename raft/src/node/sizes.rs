@@ -36,5 +36,5 @@ pub(super) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
 fn measure(view: &View, wal: &wal::Wal) -> Sizes {
     let states = view.groups.values();
     let states = states.filter_map(|group| Some((group.gid, group.store.used_bytes().ok()?)));
-    Sizes { states: states.collect(), log: wal.figures().used_bytes }
+    Sizes { states: states.collect(), log: wal.metrics().used_bytes }
 }

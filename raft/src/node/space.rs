@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api::figures::SpaceFigures;
 use api::majority::Voters;
-use api::{NodeId, Refusal};
+use api::metrics::DiskSpace;
+use api::{NodeId, Unavailable};
 use disk::Fault;
 
 use crate::node::disks::Disks;
@@ -62,19 +62,19 @@ impl Space {
     }
 
     /// Whether this node itself has room, or what it has none in.
-    pub fn own(&self) -> Result<(), Refusal> {
-        let disk = self.figures();
+    pub fn own(&self) -> Result<(), Unavailable> {
+        let disk = self.metrics();
         if disk.is_short() {
-            let SpaceFigures { free_bytes, reserve_bytes } = disk;
-            return Err(Refusal::DiskFull { free_bytes, reserve_bytes });
+            let DiskSpace { free_bytes, reserve_bytes } = disk;
+            return Err(Unavailable::DiskFull { free_bytes, reserve_bytes });
         }
         self.maps.admit()
     }
 
     /// Refuses commands of so many bytes if a group of these `voters`, which this node
     /// leads, has no room for them. They count from here on.
-    pub fn admit(&self, bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Refusal> {
-        self.disks.admit(me, self.figures(), voters)?;
+    pub fn admit(&self, bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Unavailable> {
+        self.disks.admit(me, self.metrics(), voters)?;
         self.maps.admit()?;
         self.maps.count(bytes);
         Ok(())
@@ -82,16 +82,21 @@ impl Space {
 
     /// Refuses shards that would make the state of such a group so large. They must leave room
     /// for clients. Other states do not count: a full one is relieved by moving its shards.
-    pub fn admit_move(&self, state_bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Refusal> {
-        self.disks.admit_move(me, self.figures(), voters)?;
+    pub fn admit_move(
+        &self,
+        state_bytes: u64,
+        me: NodeId,
+        voters: &Voters,
+    ) -> Result<(), Unavailable> {
+        self.disks.admit_move(me, self.metrics(), voters)?;
         self.maps.admit_move(state_bytes)
     }
 
     /// What was measured last.
     #[must_use]
-    pub fn figures(&self) -> SpaceFigures {
+    pub fn metrics(&self) -> DiskSpace {
         let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        SpaceFigures { free_bytes, reserve_bytes: self.reserve_bytes }
+        DiskSpace { free_bytes, reserve_bytes: self.reserve_bytes }
     }
 }
 
@@ -111,10 +116,10 @@ mod tests {
     fn below_the_reserve_there_is_no_room_and_the_process_goes_on() {
         let data = tempfile::tempdir().unwrap();
         let space = measure(data.path(), (u64::MAX, 0));
-        assert!(matches!(space.own(), Err(Refusal::DiskFull { .. })));
+        assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
         assert!(matches!(
             space.admit(1, NodeId(1), &[[NodeId(1)].into()]),
-            Err(Refusal::DiskFull { .. })
+            Err(Unavailable::DiskFull { .. })
         ));
         assert_eq!(space.refresh().unwrap(), Ok(()));
     }

@@ -4,7 +4,7 @@
 
 use openraft::ServerState;
 
-use api::figures::SpaceFigures;
+use api::metrics::DiskSpace;
 use api::status::{
     Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
     Status, StorageStatus,
@@ -23,9 +23,9 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
-        let SpaceFigures { free_bytes, reserve_bytes } = self.space.figures();
+        let DiskSpace { free_bytes, reserve_bytes } = self.space.metrics();
         let (sizes, member) = (self.sizes.lock().clone(), self.member.get());
-        let groups = self.switchboard.cluster().map_or_else(Vec::new, |cluster| {
+        let groups = self.groups.cluster().map_or_else(Vec::new, |cluster| {
             cluster.view().groups.values().map(|group| of_group(&sizes, &cluster, group)).collect()
         });
         Status {

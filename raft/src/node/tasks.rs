@@ -11,6 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use api::GroupId;
 use state::MetaView;
 
+use crate::auth;
 use crate::campaign::{failover, handover, idle};
 use crate::membership::identity::Adopted;
 use crate::membership::reconciler::Reconciler;
@@ -23,7 +24,6 @@ use crate::placement::keeper::Keeper;
 use crate::placement::{controller, leaders, overview, planner};
 use crate::request::remote;
 use crate::request::router::Router;
-use crate::rights;
 use crate::sharding::Mover;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
@@ -165,9 +165,9 @@ impl Node {
             }
         };
         let planner = planner::run(&router, &cluster);
-        let rights = Box::pin(rights::run(&router, &cluster));
+        let auth = Box::pin(auth::run(&router, &cluster));
         let controller = Box::pin(controller::run(&router, &cluster));
-        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), rights, controller);
+        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), auth, controller);
     }
 
     /// Feeds the view from the meta group.
@@ -188,7 +188,7 @@ impl Node {
         }
         // Before the founding is applied, nobody knows who owns a shard.
         if let Some(mut meta) = group.store.meta() {
-            self.rights.caught_up(Instant::now());
+            self.auth.caught_up(Instant::now());
             drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
             // All founders vote at first; `cluster.replicas` may ask for fewer.
             let (state, until) = (Arc::clone(&meta.borrow()), Instant::now() + PATIENCE);

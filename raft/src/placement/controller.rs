@@ -16,7 +16,7 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let (node, controller) = (cluster.me, router.node.options.controller);
     let mut views = cluster.subscribe();
     while cluster.topology().nodes.get(&node).is_some_and(|it| it.controller != controller) {
-        drop(views.wait_for(|view| view.topology.level >= LEVEL).await);
+        drop(views.wait_for(|view| view.topology.cluster_version >= LEVEL).await);
         if !matches!(router.change(cluster, Change::Control { node, controller }).await, Ok(true)) {
             tracing::warn!(
                 "node.controller is not in force yet: it needs a majority, other nodes for the \

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use failpoints::CrashPoint;
 
-use api::service::Failure;
+use api::service::RequestError;
 use api::topology::{Change, Phase, Placement, Topology};
 use api::{NodeId, majority};
 
@@ -57,7 +57,7 @@ impl Driver<'_> {
         super::repeat(self.cluster, rests, || self.step()).await;
     }
 
-    async fn step(&self) -> Result<bool, Failure> {
+    async fn step(&self) -> Result<bool, RequestError> {
         let Self { router, cluster, group } = *self;
         let topology = cluster.topology();
         let placement = topology.groups.get(&group.gid);
@@ -81,10 +81,10 @@ impl Driver<'_> {
                 && self.cluster.is_reachable(**node)
         })?;
         let (group, to) = (self.group.gid, Some(Phase::Copying));
-        Some(Change::Advance { group, node, stay: replica.stay, to })
+        Some(Change::Advance { group, node, id: replica.id, to })
     }
 
-    async fn settle(&self) -> Result<bool, Failure> {
+    async fn settle(&self) -> Result<bool, RequestError> {
         let Self { router, cluster, group } = *self;
         let Some((leader, now)) = group.handle.committed_membership(cluster.me).await else {
             return Ok(false);

@@ -13,9 +13,9 @@ use failpoints::CrashPoint;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use api::service::Failure;
+use api::service::RequestError;
 use api::topology::{Change, Phase, Replica};
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 
 use super::{LOOK_EVERY, OWN_CALL};
 use crate::membership::view::Cluster;
@@ -65,7 +65,7 @@ impl Keeper<'_> {
         self.cluster.topology().replica(self.gid, self.cluster.me)
     }
 
-    async fn step(&self) -> Result<bool, Failure> {
+    async fn step(&self) -> Result<bool, RequestError> {
         let (node, replica) = (&self.router.node, self.replica());
         if replica.is_some_and(|replica| replica.phase.is_member()) {
             node.open_group(self.gid).await.map_err(|error| self.broken(error))?;
@@ -92,8 +92,8 @@ impl Keeper<'_> {
         if self.replica() != Some(replica) {
             return Ok(true);
         }
-        let (group, node, stay) = (self.gid, self.cluster.me, replica.stay);
-        self.router.change(self.cluster, Change::Advance { group, node, stay, to }).await
+        let (group, node, id) = (self.gid, self.cluster.me, replica.id);
+        self.router.change(self.cluster, Change::Advance { group, node, id, to }).await
     }
 
     /// Waits while the replica copies. Returns its next phase.
@@ -124,8 +124,8 @@ impl Keeper<'_> {
         Phase::Waiting
     }
 
-    fn broken(&self, error: OpenError) -> Refusal {
+    fn broken(&self, error: OpenError) -> Unavailable {
         (self.router.node.world.on_fatal)(error.into());
-        Refusal::Stopping
+        Unavailable::Stopping
     }
 }

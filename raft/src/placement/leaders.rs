@@ -58,7 +58,7 @@ pub(super) fn wanted(
     topology: &Topology,
     health: &Health,
 ) -> Vec<(GroupId, NodeId, NodeId)> {
-    let groups = topology.data_groups().filter(|_| topology.level >= LEVEL);
+    let groups = topology.data_groups().filter(|_| topology.cluster_version >= LEVEL);
     let now = groups.filter_map(|(gid, _)| Some((gid, cluster.leader(gid)?))).collect();
     let changes = spread(topology, health, &now).into_iter();
     changes.filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()

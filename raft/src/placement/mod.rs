@@ -28,9 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::limits::REQUEST_TIMEOUT_DEFAULT;
-use api::service::{Call, Failure};
+use api::service::{Call, RequestError};
 use api::topology::{Change, LEVEL, Topology};
-use api::{GroupId, MetaOperation, Refusal, Verdict};
+use api::{GroupId, MetaOperation, Unavailable, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
@@ -43,7 +43,7 @@ pub(crate) const OWN_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
 
 /// Takes steps for ever. A step returns whether there may be another. While the loop `rests`,
 /// only a new view can bring one.
-async fn repeat<F: Future<Output = Result<bool, Failure>>>(
+async fn repeat<F: Future<Output = Result<bool, RequestError>>>(
     cluster: &Cluster,
     rests: impl Fn() -> bool,
     step: impl Fn() -> F,
@@ -70,7 +70,7 @@ impl Router {
         &self,
         cluster: &Cluster,
         call: Call,
-    ) -> Result<Arc<Topology>, Failure> {
+    ) -> Result<Arc<Topology>, RequestError> {
         self.catch_up_with_meta(cluster, call).await?;
         self.node.learn_from(cluster, &cluster.meta()?).await?;
         Ok(cluster.topology())
@@ -81,23 +81,27 @@ impl Router {
         &self,
         cluster: &Cluster,
         time: Duration,
-    ) -> Result<(), Failure> {
-        if cluster.topology().level >= LEVEL {
+    ) -> Result<(), RequestError> {
+        if cluster.topology().cluster_version >= LEVEL {
             return Ok(());
         }
         let nodes = cluster.outdated(LEVEL);
         if !nodes.is_empty() {
-            return Err(Failure::UpgradePending { nodes });
+            return Err(RequestError::UpgradePending { nodes });
         }
         let raise = MetaOperation::Change(Change::RaiseToRights);
         let raised = self.meta_write(cluster, Call::within(time), raise).await;
         // Whatever became of it, the caller's own request has not begun.
-        raised.map(drop).map_err(|_| Refusal::NoLeader { group: GroupId::META }.into())
+        raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
     }
 
     /// Proposes a change of the node's own, and waits until the view shows what came of it.
     /// Returns whether it was made.
-    pub(crate) async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, Failure> {
+    pub(crate) async fn change(
+        &self,
+        cluster: &Cluster,
+        change: Change,
+    ) -> Result<bool, RequestError> {
         self.change_as(cluster, OWN_CALL, change).await
     }
 
@@ -107,7 +111,7 @@ impl Router {
         cluster: &Cluster,
         call: Call,
         change: Change,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RequestError> {
         let (outcome, _) = self.meta_write(cluster, call, MetaOperation::Change(change)).await?;
         self.topology(cluster, OWN_CALL).await?;
         Ok(outcome.verdict == Verdict::Done)

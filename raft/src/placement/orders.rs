@@ -5,10 +5,10 @@
 use failpoints::CrashPoint;
 use tokio::time::Instant;
 
-use api::cluster::{Order, Plan, Setting};
+use api::cluster::{AdminOp, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
-use api::service::{Call, Failure};
-use api::topology::{Change, LEVEL, Life, NODES_LEVEL, State, Topology, VOTERS_MIN};
+use api::service::{Call, RequestError};
+use api::topology::{Change, GroupState, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
 use api::{MetaOperation, NodeId, Verdict};
 
 use super::health::Health;
@@ -22,9 +22,9 @@ impl Router {
     pub(crate) async fn take_order(
         &self,
         call: Call,
-        order: &Order,
+        order: &AdminOp,
         dry_run: bool,
-    ) -> Result<Plan, Failure> {
+    ) -> Result<Plan, RequestError> {
         let (cluster, begun) = (self.node.cluster()?, Instant::now());
         let mut topology = Topology::clone(&*self.topology(&cluster, call.clone()).await?);
         // A node that was killed a moment ago counts as dead.
@@ -32,28 +32,28 @@ impl Router {
         let health = self.node.health(&cluster, &topology);
         let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
         let (change, node) = match order {
-            Order::Drain(name) => mark(&topology, name, State::Draining)?,
-            Order::Shrink(name) => {
+            AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
+            AdminOp::Shrink(name) => {
                 let node = named(&topology, name)?;
                 (Change::Shrink(node), Some(node))
             }
-            Order::Undrain(name) => mark(&topology, name, State::Active)?,
-            Order::Remove(name) => mark(&topology, name, State::Leaving)?,
-            Order::Set(settings) => {
+            AdminOp::Undrain(name) => mark(&topology, name, State::Active)?,
+            AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
+            AdminOp::Set(settings) => {
                 settings.iter().try_for_each(|setting| check(*setting))?;
                 (Change::Set(settings.clone()), None)
             }
-            Order::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
+            AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
             _ => return Box::pin(self.reshard(&cluster, call, order, dry_run)).await,
         };
         let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-        let level = if matches!(order, Order::Shrink(_)) { LEVEL } else { NODES_LEVEL };
+        let level = if matches!(order, AdminOp::Shrink(_)) { LEVEL } else { NODES_LEVEL };
         let mut nodes = cluster.outdated(level);
-        if matches!(order, Order::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
+        if matches!(order, AdminOp::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
             nodes.retain(|other| *other != name);
         }
         if !nodes.is_empty() {
-            return Err(Failure::UpgradePending { nodes });
+            return Err(RequestError::UpgradePending { nodes });
         }
         let future = try_out(&mut topology, &health, &change, &name)?;
         let steps = overview::steps(&topology, &future);
@@ -78,10 +78,10 @@ async fn balance(
     topology: &Topology,
     health: &Health,
     dry_run: bool,
-) -> Result<Plan, Failure> {
+) -> Result<Plan, RequestError> {
     let nodes = cluster.outdated(api::reshard::LEVEL);
     if !nodes.is_empty() {
-        return Err(Failure::UpgradePending { nodes });
+        return Err(RequestError::UpgradePending { nodes });
     }
     let wanted = leaders::wanted(cluster, topology, health);
     if !dry_run {
@@ -96,20 +96,20 @@ fn mark(
     topology: &Topology,
     name: &str,
     state: State,
-) -> Result<(Change, Option<NodeId>), Failure> {
+) -> Result<(Change, Option<NodeId>), RequestError> {
     let node = named(topology, name)?;
     Ok((Change::Mark { node, state }, Some(node)))
 }
 
-fn named(topology: &Topology, name: &str) -> Result<NodeId, Failure> {
+fn named(topology: &Topology, name: &str) -> Result<NodeId, RequestError> {
     topology.named(name).map(|(id, _)| id).ok_or_else(|| {
         let nodes = topology.members().map(|(_, member)| member.name.clone()).collect();
-        Failure::NoSuchNode { name: name.to_owned(), nodes }
+        RequestError::NoSuchNode { name: name.to_owned(), nodes }
     })
 }
 
-fn check(setting: Setting) -> Result<(), Failure> {
-    Err(Failure::ChangeRefused(match setting {
+fn check(setting: Setting) -> Result<(), RequestError> {
+    Err(RequestError::ChangeRefused(match setting {
         Setting::Replicas(replicas) if !(1..=NODES_MAX).contains(&replicas) => {
             format!("cluster.replicas must be from 1 to {NODES_MAX}, not {replicas}")
         }
@@ -126,7 +126,7 @@ pub(super) fn try_out(
     health: &Health,
     change: &Change,
     name: &str,
-) -> Result<Topology, Failure> {
+) -> Result<Topology, RequestError> {
     let before = topology.clone();
     judge(topology.apply(change), name)?;
     let future = policy::forecast(topology, health);
@@ -141,7 +141,7 @@ pub(super) fn try_out(
     let is_drained =
         before.state(node) == Some(State::Draining) && !policy::is_needed(&before, node);
     if state == State::Leaving && health.answers(node) && !is_drained {
-        return Err(Failure::ChangeRefused(format!(
+        return Err(RequestError::ChangeRefused(format!(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
         )));
     }
@@ -149,17 +149,17 @@ pub(super) fn try_out(
     // A forming group has no data, and is replaced as a whole.
     let lost = before.groups.iter().find(|(_, group)| {
         let voters = &group.settled_voters;
-        group.life != Life::Forming && voters.contains(&node) && !health.has_majority(voters)
+        group.state != GroupState::Forming && voters.contains(&node) && !health.has_majority(voters)
     });
     if let Some((gid, _)) = lost {
-        return Err(Failure::ChangeRefused(format!(
+        return Err(RequestError::ChangeRefused(format!(
             "{name} is a voter of group {gid}, which has no majority and so cannot replace it. \
              Keep its disk, and start the group's missing nodes with their data; if they are lost \
              for good, see `rdb recover --help`"
         )));
     }
     if policy::is_needed(&future, node) {
-        return Err(Failure::ChangeRefused(format!(
+        return Err(RequestError::ChangeRefused(format!(
             "no node can take the place of {name}: those that could do not answer, or have no \
              room; start or remove dead nodes, or add a node first"
         )));
@@ -167,8 +167,8 @@ pub(super) fn try_out(
     Ok(future)
 }
 
-fn judge(verdict: Verdict, name: &str) -> Result<(), Failure> {
-    Err(Failure::ChangeRefused(match verdict {
+fn judge(verdict: Verdict, name: &str) -> Result<(), RequestError> {
+    Err(RequestError::ChangeRefused(match verdict {
         Verdict::Done | Verdict::Already => return Ok(()),
         Verdict::Conflict => format!(
             "without {name} too few nodes would be left: a group keeps {VOTERS_MIN} voters if \

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use api::cluster::{
-    self, Action, GroupState, NodeState, Overview, Role, Step, Transfer, Warning, WarningCode,
-};
-use api::service::Failure;
-use api::topology::{LEVEL, Life, NODES_LEVEL, Phase, Placement, State, Topology};
+use api::cluster::{self, Action, NodeState, Overview, Role, Step, Transfer, Warning, WarningCode};
+use api::service::RequestError;
+use api::topology::{GroupState, LEVEL, NODES_LEVEL, Phase, Placement, State, Topology};
 use api::{GroupId, Member, NodeId, ShardSet};
 use state::MetaState;
 
@@ -42,16 +40,16 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         gid: gid.0,
         leader: cluster.leader(*gid).map(|id| cluster.name(id)),
         shards: owners.get(gid).map_or(0, ShardSet::len),
-        state: match placement.life {
-            Life::Forming => GroupState::Forming,
-            Life::Active => GroupState::Active,
-            Life::Leaving => GroupState::Leaving,
-            Life::Closing => GroupState::Closing,
+        state: match placement.state {
+            GroupState::Forming => cluster::GroupState::Forming,
+            GroupState::Active => cluster::GroupState::Active,
+            GroupState::Leaving => cluster::GroupState::Leaving,
+            GroupState::Closing => cluster::GroupState::Closing,
         },
     });
     Overview {
         version: topology.version,
-        level: topology.level,
+        level: topology.cluster_version,
         settings: topology.settings,
         nodes: topology.members().map(|(id, member)| look.node(id, member)).collect(),
         removed: removed.collect(),
@@ -181,7 +179,9 @@ impl Look<'_> {
     fn upgrade_pending(&self) -> Option<String> {
         let old = Some(self.cluster.outdated(LEVEL).join(", ")).filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.answers(id)) {
-            _ if self.topology.level >= NODES_LEVEL => "every change of groups waits".to_owned(),
+            _ if self.topology.cluster_version >= NODES_LEVEL => {
+                "every change of groups waits".to_owned()
+            }
             Some(silent) => format!("the replacement of {silent} waits"),
             None => "every change of nodes waits".to_owned(),
         };
@@ -211,7 +211,7 @@ impl Look<'_> {
     }
 
     fn no_groups(&self) -> Option<String> {
-        self.topology.data_groups().next().is_none().then(|| Failure::NoGroups.to_string())
+        self.topology.data_groups().next().is_none().then(|| RequestError::NoGroups.to_string())
     }
 
     fn moves_fail(&self) -> Option<String> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 
 use api::GroupId;
-use api::service::Failure;
+use api::service::RequestError;
 use api::topology::{Change, LEVEL, NODES_LEVEL, Topology};
 
 use super::health::Health;
@@ -22,7 +22,7 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     super::repeat(cluster, || false, || step(router, cluster)).await;
 }
 
-async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
+async fn step(router: &Router, cluster: &Cluster) -> Result<bool, RequestError> {
     let leads = cluster.group(GroupId::META)?.leader() == Some(cluster.me);
     if !leads || cluster.meta()?.cluster().is_none() {
         return Ok(false);
@@ -33,11 +33,11 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, Failure> {
         (api::reshard::LEVEL, Change::RaiseToReshard),
         (NODES_LEVEL, Change::Raise),
     ] {
-        if topology.level < level && cluster.outdated(level).is_empty() {
+        if topology.cluster_version < level && cluster.outdated(level).is_empty() {
             return router.change(cluster, raise).await;
         }
     }
-    if topology.level < NODES_LEVEL {
+    if topology.cluster_version < NODES_LEVEL {
         return Ok(false);
     }
     let health = router.node.health(cluster, &topology);
@@ -59,7 +59,7 @@ impl Node {
         let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
         let mut health = Health { bytes: bytes.collect(), ..Health::default() };
         health.bytes.extend(self.sizes.lock().states.clone());
-        let own = self.space.figures();
+        let own = self.space.metrics();
         health.room.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, self.machine.clone());
         let is_fit = !self.has_slow_disk() && !disks::with_margin(own).is_short();

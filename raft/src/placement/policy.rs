@@ -9,7 +9,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::topology::{Change, Life, Move, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
+use api::topology::{
+    Change, GroupState, Move, Phase, Placement, Replica, State, Topology, VOTERS_MIN,
+};
 use api::{GroupId, NodeId, majority};
 
 use super::health::Health;
@@ -78,7 +80,9 @@ fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
         (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
     }));
     let (mut most, mut best) = ((0, 0), None);
-    for choice in choices.iter().filter(|it| it.placement.life == Life::Active && it.is_whole()) {
+    for choice in
+        choices.iter().filter(|it| it.placement.state == GroupState::Active && it.is_whole())
+    {
         let (holders, others): (Vec<_>, Vec<_>) =
             nodes.iter().copied().partition(|(id, ..)| choice.holds(*id));
         let on =
@@ -114,7 +118,7 @@ pub(crate) fn founders(
 /// Every status request asks for it, so each round takes a step of all groups.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = topology.clone();
-    future.groups.values_mut().for_each(|it| it.life = it.life.max(Life::Active));
+    future.groups.values_mut().for_each(|it| it.state = it.state.max(GroupState::Active));
     for _ in 0..ROUNDS_MAX {
         let (version, mut loaded) = (future.version, loads(&future));
         for &group in topology.groups.keys().rev() {
@@ -142,7 +146,7 @@ fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
     let (group, to) =
         spread(&choices(future, health, &loads(future))).map(|(it, to)| (it.group, to))?;
     future.version += 1;
-    let replica = Replica { stay: future.version, phase: Phase::Ready };
+    let replica = Replica { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
     let loads = loads(future);
     let choice = Choice::of(future, health, &loads, group)?;
@@ -162,7 +166,7 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<Change> {
             reports.push(Change::Settled { group, version: placement.version });
         }
         for (&node, replica) in placement.replicas.iter().filter(|(id, _)| health.answers(**id)) {
-            let advance = |to| Change::Advance { group, node, stay: replica.stay, to };
+            let advance = |to| Change::Advance { group, node, id: replica.id, to };
             match replica.phase {
                 Phase::Waiting => {
                     reports.extend([Phase::Copying, Phase::Ready].map(Some).map(advance))
@@ -207,7 +211,7 @@ impl<'a> Choice<'a> {
         loads: &'a Loads,
         group: GroupId,
     ) -> Option<Self> {
-        let placement = topology.groups.get(&group).filter(|it| it.life != Life::Forming)?;
+        let placement = topology.groups.get(&group).filter(|it| it.state != GroupState::Forming)?;
         Some(Self {
             topology,
             health,

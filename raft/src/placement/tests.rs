@@ -19,8 +19,8 @@ use super::policy;
 
 const GROUP: GroupId = GroupId(1);
 
-fn member(name: u64, life: u64) -> Member {
-    let incarnation = Incarnation(u128::from(life).to_be_bytes());
+fn member(name: u64, state: u64) -> Member {
+    let incarnation = Incarnation(u128::from(state).to_be_bytes());
     Member { name: format!("n{name}"), peer: format!("n{name}:1"), incarnation }
 }
 
@@ -95,8 +95,8 @@ impl Model {
         placement.nodes(Phase::is_member).map(show).collect::<Vec<_>>().join(" ")
     }
 
-    fn advance(&mut self, group: GroupId, node: u64, stay: u64, to: Option<Phase>) -> Verdict {
-        self.topology.apply(&Change::Advance { group, node: NodeId(node), stay, to })
+    fn advance(&mut self, group: GroupId, node: u64, id: u64, to: Option<Phase>) -> Verdict {
+        self.topology.apply(&Change::Advance { group, node: NodeId(node), id, to })
     }
 }
 
@@ -122,8 +122,8 @@ fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare(
     assert_eq!(model.topology.state(NodeId(2)), Some(State::Leaving));
     assert_eq!(model.rest(), "1 3 4 5 7");
     assert!(model.topology.groups.values().all(|it| it.voters == ids([1, 3, 4, 5, 7])));
-    for life in [2, 7] {
-        let again = Change::Register { member: member(2, life), replaces: Some(NodeId(7)) };
+    for state in [2, 7] {
+        let again = Change::Register { member: member(2, state), replaces: Some(NodeId(7)) };
         assert_eq!(model.topology.apply(&again), Verdict::Already);
     }
     assert!(model.mark(2, State::Active).unwrap_err().contains("was removed"));

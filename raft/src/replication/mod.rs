@@ -38,7 +38,7 @@ use crate::node::binding::{AppendResult, Types};
 use crate::transport::message;
 use crate::transport::network::{Link, unreachable};
 use crate::transport::peers::MESSAGE_BYTES_MAX;
-use crate::transport::switchboard::{PeerName, Switchboard, peer_name};
+use crate::transport::registry::{GroupRegistry, PeerName, peer_name};
 
 /// How long opening a stream may take at least, however short heartbeats are.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
@@ -133,7 +133,7 @@ fn holding_commits(
 }
 
 /// Takes entries and heartbeats from leaders.
-pub struct Replicating(pub Arc<Switchboard>);
+pub struct Replicating(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
 impl Replication for Replicating {
@@ -173,11 +173,11 @@ impl Replicating {
         kind: Kind,
     ) -> Result<Responses, Status> {
         let name = peer_name(&request)?;
-        let switchboard = Arc::clone(&self.0);
+        let groups = Arc::clone(&self.0);
         // The answer's head must not wait for the first message: the leader may
         // have nothing to send yet, and takes a silent stream for a dead one.
         let results = async move {
-            match open(switchboard, &name, request.into_inner(), kind).await {
+            match open(groups, &name, request.into_inner(), kind).await {
                 Ok(results) => results,
                 Err(status) => Box::pin(stream::once(async { Err(status) })),
             }
@@ -188,14 +188,14 @@ impl Replicating {
 
 /// Finds the group of the stream's first message and lets it take in all of them.
 async fn open(
-    switchboard: Arc<Switchboard>,
+    groups: Arc<GroupRegistry>,
     name: &PeerName,
     mut messages: Streaming<peer::AppendRequest>,
     kind: Kind,
 ) -> Result<Responses, Status> {
     let Some(first) = messages.message().await? else { return Ok(Box::pin(stream::empty())) };
-    let group = switchboard.group_of(first.route.as_ref(), name)?;
-    let cluster = switchboard.cluster().ok_or_else(|| Status::unavailable("the node stops"))?;
+    let group = groups.group_of(first.route.as_ref(), name)?;
+    let cluster = groups.cluster().ok_or_else(|| Status::unavailable("the node stops"))?;
     let route = first.route.clone();
     let messages = stream::once(async { Ok(first) }).chain(messages);
     // Every frame names its route: one that strays from the stream's ends it,
@@ -206,7 +206,7 @@ async fn open(
     });
     // Nor does a group that stops take any more.
     let gid = group.gid;
-    let is_open = move || switchboard.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
+    let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = requests.take_while(taken).filter_map(ready);
     let results = group.handle.append(Box::pin(whole));

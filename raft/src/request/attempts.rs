@@ -22,12 +22,12 @@ use rand::RngExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use api::auth::audit::Actor;
 use api::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
-use api::rights::audit::Actor;
-use api::service::{Call, Failure, OutsideId};
+use api::service::{Call, OutsideId, RequestError};
 use api::{
-    Answer, Applied, CollectionId, Fingerprint, GroupId, Header, Outcome, Refusal, Rejection,
-    RequestClass, RequestId, ShardId,
+    Applied, ApplyError, CollectionId, CommandResult, Fingerprint, GroupId, Header, Outcome,
+    RequestClass, RequestId, ShardId, Unavailable,
 };
 use state::MetaView;
 
@@ -84,7 +84,7 @@ pub(super) struct Attempts {
     /// Some attempt may have taken effect.
     pub(super) ambiguous: bool,
     /// What the last attempt was refused with.
-    last: Option<Refusal>,
+    last: Option<Unavailable>,
 }
 
 impl Attempts {
@@ -133,17 +133,17 @@ impl Attempts {
     }
 
     /// The end of a request that may have taken effect.
-    pub(super) fn unknown(&self, group: GroupId) -> Failure {
-        Refusal::Unknown { group, waited: self.started.elapsed() }.into()
+    pub(super) fn unknown(&self, group: GroupId) -> RequestError {
+        Unavailable::Unknown { group, waited: self.started.elapsed() }.into()
     }
 
     /// The end of a request whose time is up (U3).
-    fn out_of_time(&self, group: GroupId) -> Failure {
+    fn out_of_time(&self, group: GroupId) -> RequestError {
         if self.ambiguous {
             return self.unknown(group);
         }
         match &self.last {
-            Some(Refusal::NotLeader { .. }) | None => Refusal::NoLeader { group }.into(),
+            Some(Unavailable::NotLeader { .. }) | None => Unavailable::NoLeader { group }.into(),
             Some(last) => last.clone().into(),
         }
     }
@@ -165,7 +165,7 @@ impl Attempts {
     /// got its issue time: a node may stand still at any moment, for minutes. If
     /// it does so before this question, the answer is no; if after it, the issue
     /// time tells the replicas how old the attempt is (U4).
-    fn in_time(&self, group: GroupId, wall_ms: u64) -> Result<(), Failure> {
+    fn in_time(&self, group: GroupId, wall_ms: u64) -> Result<(), RequestError> {
         if self.left().is_zero() {
             return Err(self.out_of_time(group));
         }
@@ -175,21 +175,29 @@ impl Attempts {
         match taken.contains(&age_ms) {
             true => Ok(()),
             false if self.ambiguous => Err(self.unknown(group)),
-            false => Err(Failure::Untimely { age_ms }),
+            false => Err(RequestError::Untimely { age_ms }),
         }
     }
 
     /// Takes in a refusal of `group`'s: `Ok` to try again after a pause, or the end (U3).
-    pub(super) fn refused(&mut self, group: GroupId, refusal: Refusal) -> Result<(), Failure> {
+    pub(super) fn refused(
+        &mut self,
+        group: GroupId,
+        refusal: Unavailable,
+    ) -> Result<(), RequestError> {
         self.ambiguous |= refusal.applied() == Applied::Unknown;
         let again = match &refusal {
-            Refusal::NoLeader { .. } | Refusal::NotLeader { .. } | Refusal::Unknown { .. } => true,
+            Unavailable::NoLeader { .. }
+            | Unavailable::NotLeader { .. }
+            | Unavailable::Unknown { .. } => true,
             // Full queues, disks and maps are the client's to wait for, unless an
             // earlier attempt is still open.
-            Refusal::Busy { .. } | Refusal::DiskFull { .. } | Refusal::MapFull { .. } => {
-                self.ambiguous
+            Unavailable::Busy { .. }
+            | Unavailable::DiskFull { .. }
+            | Unavailable::MapFull { .. } => self.ambiguous,
+            Unavailable::Expired { .. } | Unavailable::NotReady { .. } | Unavailable::Stopping => {
+                false
             }
-            Refusal::Expired { .. } | Refusal::NotReady { .. } | Refusal::Stopping => false,
         };
         if InjectedBug::RetryWithoutId.is_active() && self.ambiguous {
             self.id = RequestId(self.id.0.map(|byte| byte.wrapping_add(1)));
@@ -202,7 +210,7 @@ impl Attempts {
     }
 
     /// The end of a request that cannot go on, for this reason (U3).
-    pub(super) fn give_up(&self, group: GroupId, failure: Failure) -> Failure {
+    pub(super) fn give_up(&self, group: GroupId, failure: RequestError) -> RequestError {
         if self.ambiguous { self.unknown(group) } else { failure }
     }
 
@@ -213,9 +221,9 @@ impl Attempts {
         mut maps: watch::Receiver<MetaView>,
         group: GroupId,
         shard: ShardId,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         if self.left() <= RETRY_PAUSE {
-            return Err(self.give_up(group, Failure::ShardMoving { shard }));
+            return Err(self.give_up(group, RequestError::ShardMoving { shard }));
         }
         let is_frozen = maps.borrow().sharding.is_undecided(shard);
         let pause = if is_frozen {
@@ -237,7 +245,7 @@ impl Attempts {
 
     /// Waits before the next attempt: for a change of leader, or a moment. Fails if the
     /// group has stopped with its node.
-    pub(super) async fn pause(&self, group: &Access) -> Result<(), Failure> {
+    pub(super) async fn pause(&self, group: &Access) -> Result<(), RequestError> {
         if self.left() <= RETRY_PAUSE {
             return Err(self.out_of_time(group.gid()));
         }
@@ -246,7 +254,7 @@ impl Attempts {
         if change_or_pause(&mut leadership).await || group.is_closed() {
             return Ok(());
         }
-        Err(self.give_up(group.gid(), Refusal::Stopping.into()))
+        Err(self.give_up(group.gid(), Unavailable::Stopping.into()))
     }
 }
 
@@ -260,7 +268,7 @@ async fn change_or_pause(leadership: &mut watch::Receiver<Leadership>) -> bool {
 }
 
 /// What became of one attempt.
-pub(super) enum Tried {
+pub(super) enum AttemptResult {
     Executed {
         outcome: Outcome,
         replay: bool,
@@ -284,62 +292,68 @@ pub(super) async fn attempt(
     command: Bytes,
     (issued_at_ms, wall_ms): (u64, u64),
     attempts: &mut Attempts,
-) -> Result<Tried, Failure> {
+) -> Result<AttemptResult, RequestError> {
     attempts.in_time(group.gid(), wall_ms)?;
     // One without an issue time is too old everywhere: it asks for the time, and runs nowhere.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
     let result = group.writer().write(vec![command], Origin::Here, attempts.left()).await;
     let answer = match result {
         Ok(answers) => answers.into_iter().next(),
-        Err(Refusal::Stopping) if group.is_closed() => return Ok(Tried::Again),
+        Err(Unavailable::Stopping) if group.is_closed() => return Ok(AttemptResult::Again),
         Err(refusal) => {
             let was_ambiguous = attempts.ambiguous;
             attempts.refused(group.gid(), refusal)?;
             attempts.ambiguous &= may_run || was_ambiguous;
-            return Ok(Tried::Again);
+            return Ok(AttemptResult::Again);
         }
     };
     match answer {
-        Some(Answer::Executed { outcome, replay }) => Ok(Tried::Executed { outcome, replay }),
-        Some(Answer::Rejected(Rejection::IdReused))
+        Some(CommandResult::Executed { outcome, replay }) => {
+            Ok(AttemptResult::Executed { outcome, replay })
+        }
+        Some(CommandResult::Rejected(ApplyError::IdReused))
             if attempts.is_alias_shared && attempts.alias.take().is_some() =>
         {
-            Ok(Tried::New)
+            Ok(AttemptResult::New)
         }
-        Some(Answer::Rejected(rejection)) => {
-            if let Rejection::Stale { group_time_ms } | Rejection::FromFuture { group_time_ms } =
+        Some(CommandResult::Rejected(rejection)) => {
+            if let ApplyError::Stale { group_time_ms } | ApplyError::FromFuture { group_time_ms } =
                 rejection
             {
                 group.time().told(group_time_ms);
                 if attempts.alias.take().is_some() {
-                    return Ok(Tried::New);
+                    return Ok(AttemptResult::New);
                 }
             }
             rejected(rejection, may_run, attempts)
         }
         None => {
             attempts.ambiguous |= may_run;
-            Ok(Tried::Again)
+            Ok(AttemptResult::Again)
         }
     }
 }
 
 /// What comes after a rejection. `may_run`: the attempt had an issue time.
-fn rejected(rejection: Rejection, may_run: bool, attempts: &Attempts) -> Result<Tried, Failure> {
+fn rejected(
+    rejection: ApplyError,
+    may_run: bool,
+    attempts: &Attempts,
+) -> Result<AttemptResult, RequestError> {
     match rejection {
-        Rejection::NotOwner { .. } => Ok(Tried::Elsewhere),
-        Rejection::Dropping => Ok(Tried::Dropping),
-        Rejection::IdReused => Err(Failure::IdReused),
+        ApplyError::NotOwner { .. } => Ok(AttemptResult::Elsewhere),
+        ApplyError::Dropping => Ok(AttemptResult::Dropping),
+        ApplyError::IdReused => Err(RequestError::IdReused),
         // It is forgotten whether an earlier attempt ran (U5): of this node, or of another
         // that had the request before.
-        Rejection::Stale { .. } if may_run && (attempts.ambiguous || attempts.is_from_outside) => {
-            Err(Failure::IdExpired)
+        ApplyError::Stale { .. } if may_run && (attempts.ambiguous || attempts.is_from_outside) => {
+            Err(RequestError::IdExpired)
         }
         // An earlier attempt may be on its way still, and its time may come (U5).
-        Rejection::FromFuture { .. } if attempts.ambiguous => Ok(Tried::Again),
+        ApplyError::FromFuture { .. } if attempts.ambiguous => Ok(AttemptResult::Again),
         // Our estimate of the group's time was off.
-        Rejection::Stale { group_time_ms } | Rejection::FromFuture { group_time_ms } => {
-            Ok(Tried::Restamp(group_time_ms))
+        ApplyError::Stale { group_time_ms } | ApplyError::FromFuture { group_time_ms } => {
+            Ok(AttemptResult::Restamp(group_time_ms))
         }
     }
 }
@@ -371,21 +385,21 @@ mod tests {
     fn open() -> Attempts {
         let mut attempts = begun();
         let waited = Duration::ZERO;
-        attempts.refused(GROUP, Refusal::Unknown { group: GROUP, waited }).unwrap();
+        attempts.refused(GROUP, Unavailable::Unknown { group: GROUP, waited }).unwrap();
         attempts
     }
 
-    fn all() -> [Refusal; 8] {
+    fn all() -> [Unavailable; 8] {
         let (group, waited) = (GROUP, Duration::ZERO);
         [
-            Refusal::NoLeader { group },
-            Refusal::NotLeader { group, leader: None },
-            Refusal::Busy { group },
-            Refusal::Expired { group, waited },
-            Refusal::Unknown { group, waited },
-            Refusal::DiskFull { free_bytes: 0, reserve_bytes: 1 },
-            Refusal::NotReady { reason: String::new() },
-            Refusal::Stopping,
+            Unavailable::NoLeader { group },
+            Unavailable::NotLeader { group, leader: None },
+            Unavailable::Busy { group },
+            Unavailable::Expired { group, waited },
+            Unavailable::Unknown { group, waited },
+            Unavailable::DiskFull { free_bytes: 0, reserve_bytes: 1 },
+            Unavailable::NotReady { reason: String::new() },
+            Unavailable::Stopping,
         ]
     }
 
@@ -417,23 +431,23 @@ mod tests {
     #[test]
     fn u5_an_attempt_that_may_have_run_is_not_repeated_with_a_younger_issue_time() {
         for group_time_ms in [60_002, 95_002, 3_600_000, u64::MAX] {
-            let end = rejected(Rejection::Stale { group_time_ms }, true, &open());
+            let end = rejected(ApplyError::Stale { group_time_ms }, true, &open());
             assert_eq!(end.err().map(|end| end.applied()), Some(Applied::Unknown));
         }
         // It may be on its way still, and run when its time has come.
-        let early = rejected(Rejection::FromFuture { group_time_ms: 1 }, true, &open());
-        assert!(matches!(early, Ok(Tried::Again)));
+        let early = rejected(ApplyError::FromFuture { group_time_ms: 1 }, true, &open());
+        assert!(matches!(early, Ok(AttemptResult::Again)));
     }
 
     #[test]
     fn a_wrong_estimate_of_the_groups_time_fails_no_request() {
         for (rejection, may_run) in [
-            (Rejection::Stale { group_time_ms: 95_002 }, true),
-            (Rejection::Stale { group_time_ms: 95_002 }, false),
-            (Rejection::FromFuture { group_time_ms: 95_002 }, true),
+            (ApplyError::Stale { group_time_ms: 95_002 }, true),
+            (ApplyError::Stale { group_time_ms: 95_002 }, false),
+            (ApplyError::FromFuture { group_time_ms: 95_002 }, true),
         ] {
             let tried = rejected(rejection, may_run, &begun());
-            assert!(matches!(tried, Ok(Tried::Restamp(95_002))));
+            assert!(matches!(tried, Ok(AttemptResult::Restamp(95_002))));
         }
     }
 
@@ -450,7 +464,7 @@ mod tests {
             assert_eq!(sent(taken).in_time(GROUP, now_ms), Ok(()));
         }
         for (refused, age_ms) in [(now_ms - 30_001, 30_001), (now_ms + 5_001, -5_001)] {
-            let end = Err(Failure::Untimely { age_ms });
+            let end = Err(RequestError::Untimely { age_ms });
             assert_eq!(sent(refused).in_time(GROUP, now_ms), end);
         }
         let mut later = sent(now_ms);
@@ -478,10 +492,13 @@ mod tests {
         for id in [dated, OutsideId::Client(RequestId::from_idempotency_key(b"r"))] {
             let call = Call { request_id: Some(id), ..Call::within(Duration::from_secs(5)) };
             let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
-            let stale = || Rejection::Stale { group_time_ms: 3_600_000 };
-            assert!(matches!(rejected(stale(), true, &attempts), Err(Failure::IdExpired)));
+            let stale = || ApplyError::Stale { group_time_ms: 3_600_000 };
+            assert!(matches!(rejected(stale(), true, &attempts), Err(RequestError::IdExpired)));
             // It had no issue time: this node has only asked for the group's time.
-            assert!(matches!(rejected(stale(), false, &attempts), Ok(Tried::Restamp(3_600_000))));
+            assert!(matches!(
+                rejected(stale(), false, &attempts),
+                Ok(AttemptResult::Restamp(3_600_000))
+            ));
         }
     }
 

@@ -15,7 +15,7 @@ use tonic::{Code, Response, Status};
 
 use api::wire::peer;
 use api::wire::peer::request_client::RequestClient;
-use api::{Answer, Answers, GroupId, NodeId, Refusal};
+use api::{CommandResult, CommandResults, GroupId, NodeId, Unavailable};
 use state::membership::decode_log_id;
 
 use crate::membership::view::Cluster;
@@ -36,8 +36,8 @@ pub async fn propose(
     leadership: watch::Receiver<Leadership>,
     commands: Vec<Bytes>,
     deadline: Instant,
-) -> Result<Vec<Answer>, Refusal> {
-    let Some(peer) = cluster.peer(leader) else { return Err(Refusal::NoLeader { group }) };
+) -> Result<Vec<CommandResult>, Unavailable> {
+    let Some(peer) = cluster.peer(leader) else { return Err(Unavailable::NoLeader { group }) };
     let mut client = RequestClient::new(peer.request.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -50,14 +50,14 @@ pub async fn propose(
     let call = client.propose(request);
     let response = attempt(group, leader, leadership, timeout, call).await?;
     match response.result {
-        Some(peer::propose_response::Result::Answers(form)) => match Answers::decode(form) {
+        Some(peer::propose_response::Result::Answers(form)) => match CommandResults::decode(form) {
             Ok(answers) => Ok(answers.0),
-            Err(_) => Err(Refusal::Unknown { group, waited: timeout }),
+            Err(_) => Err(Unavailable::Unknown { group, waited: timeout }),
         },
         Some(peer::propose_response::Result::Refused(refused)) => {
             Err(refused_there(group, refused.into()))
         }
-        None => Err(Refusal::Unknown { group, waited: timeout }),
+        None => Err(Unavailable::Unknown { group, waited: timeout }),
     }
 }
 
@@ -67,8 +67,8 @@ pub async fn read_index(
     group: GroupId,
     leader: NodeId,
     leadership: watch::Receiver<Leadership>,
-) -> Result<ReadIndex, Refusal> {
-    let no_leader = Refusal::NoLeader { group };
+) -> Result<ReadIndex, Unavailable> {
+    let no_leader = Unavailable::NoLeader { group };
     let Some(peer) = cluster.peer(leader) else { return Err(no_leader) };
     let mut client = RequestClient::new(peer.control.clone());
     let timeout = READ_ROUND_TIMEOUT + ROUND_TRIPS * cluster.round_trip();
@@ -87,7 +87,7 @@ pub async fn read_index(
         Some(peer::read_index_response::Result::Refused(refused)) => {
             Err(match refused_there(group, refused.into()) {
                 // The leader's round timed out; the reader here may have time left.
-                Refusal::Unknown { .. } | Refusal::Expired { .. } => no_leader,
+                Unavailable::Unknown { .. } | Unavailable::Expired { .. } => no_leader,
                 refusal => refusal,
             })
         }
@@ -102,8 +102,8 @@ pub(super) async fn read(
     replica: NodeId,
     query: &Query,
     timeout: Duration,
-) -> Result<Reply, Refusal> {
-    let no_leader = || Refusal::NoLeader { group };
+) -> Result<Reply, Unavailable> {
+    let no_leader = || Unavailable::NoLeader { group };
     let peer = cluster.peer(replica).ok_or_else(no_leader)?;
     let mut client =
         RequestClient::new(peer.read.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -115,9 +115,9 @@ pub(super) async fn read(
 
 /// What a refusal of the leader's means here: that *it* stops, or is not ready, is
 /// no reason to send our client away. Another one will lead.
-fn refused_there(group: GroupId, refusal: Refusal) -> Refusal {
+fn refused_there(group: GroupId, refusal: Unavailable) -> Unavailable {
     match refusal {
-        Refusal::Stopping | Refusal::NotReady { .. } => Refusal::NoLeader { group },
+        Unavailable::Stopping | Unavailable::NotReady { .. } => Unavailable::NoLeader { group },
         other => other,
     }
 }
@@ -129,14 +129,14 @@ async fn attempt<T>(
     mut leadership: watch::Receiver<Leadership>,
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Refusal> {
-    let unknown = Refusal::Unknown { group, waited: timeout };
+) -> Result<T, Unavailable> {
+    let unknown = Unavailable::Unknown { group, waited: timeout };
     let deposed = leadership.wait_for(|now| now.leader.is_some_and(|other| other != leader));
     tokio::select! {
         biased;
         answer = call => match answer {
             Ok(response) => Ok(response.into_inner()),
-            Err(status) if was_not_sent(&status) => Err(Refusal::NoLeader { group }),
+            Err(status) if was_not_sent(&status) => Err(Unavailable::NoLeader { group }),
             Err(status) => {
                 tracing::debug!(%group, %leader, %status, "a forwarded call got no answer");
                 Err(unknown)
@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn a_leader_that_stops_is_one_that_is_not_there() {
         let group = GroupId(3);
-        assert_eq!(refused_there(group, Refusal::Stopping), Refusal::NoLeader { group });
-        let busy = Refusal::Busy { group };
+        assert_eq!(refused_there(group, Unavailable::Stopping), Unavailable::NoLeader { group });
+        let busy = Unavailable::Busy { group };
         assert_eq!(refused_there(group, busy.clone()), busy);
     }
 }

@@ -40,7 +40,7 @@ use api::codec::Malformed;
 use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, ENTRY_BYTES_MAX, REQUEST_TIMEOUT_MAX};
 use api::wire::peer;
 use api::wire::peer::request_server;
-use api::{Answers, Command, GroupId, MetaCommand};
+use api::{Command, CommandResults, GroupId, MetaCommand};
 use state::membership::encode_log_id;
 
 use crate::node::Node;
@@ -60,13 +60,13 @@ impl request_server::Request for Requesting {
         request: Request<peer::ProposeRequest>,
     ) -> Result<Response<peer::ProposeResponse>, Status> {
         use peer::propose_response::Result as Outcome;
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         let message = request.into_inner();
         // Refused before proposing, as every message that is not whole.
         admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
         let timeout = timeout(message.timeout_ms);
         let result = match group.writer.write(message.commands, Origin::Peer, timeout).await {
-            Ok(answers) => Outcome::Answers(Answers(answers).encode()),
+            Ok(answers) => Outcome::Answers(CommandResults(answers).encode()),
             Err(refusal) => Outcome::Refused((&refusal).into()),
         };
         Ok(Response::new(peer::ProposeResponse { result: Some(result) }))
@@ -77,7 +77,7 @@ impl request_server::Request for Requesting {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Outcome;
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         let timeout = timeout(request.into_inner().timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
             Ok(read) => (Outcome::Index(read.index), read.entry()),
@@ -91,7 +91,7 @@ impl request_server::Request for Requesting {
         &self,
         request: Request<peer::ReadRequest>,
     ) -> Result<Response<peer::ReadResponse>, Status> {
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         if group.gid == GroupId::META || !group.has_caught_up() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
@@ -108,7 +108,7 @@ impl request_server::Request for Requesting {
         &self,
         request: Request<peer::Route>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let group = self.0.switchboard.group(&request, |route| Some(route))?;
+        let group = self.0.groups.group(&request, |route| Some(route))?;
         Ok(Response::new(remote::news(Arc::clone(&self.0), &group).map(Ok).boxed()))
     }
 }

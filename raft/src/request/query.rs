@@ -14,8 +14,8 @@ use api::service::{Bounds, Range, Row};
 use api::wire::peer;
 use api::wire::peer::read_request::{self, scan};
 use api::wire::peer::read_response::{self, Result as Outcome};
-use api::{CollectionId, Epoch, Refusal, ShardId, ShardSet};
-use state::read::ReadRejection;
+use api::{CollectionId, Epoch, ShardId, ShardSet, Unavailable};
+use state::read::ReadError;
 use state::scan::{Position, ScanPart, ScanRequest};
 
 use crate::node::Node;
@@ -38,7 +38,7 @@ pub(super) enum Rows {
 }
 
 /// The rows that a replica has, or why it does not answer for them.
-pub(crate) type Reply = Result<ScanPart, ReadRejection>;
+pub(crate) type Reply = Result<ScanPart, ReadError>;
 
 impl Query {
     /// Reads the replica as it is; `None` if it is closed. A page blocks on the disk.
@@ -68,7 +68,7 @@ impl Query {
         node: &Node,
         group: Arc<Group>,
         timeout: Duration,
-    ) -> Result<Reply, Refusal> {
+    ) -> Result<Reply, Unavailable> {
         let (deadline, gid) = (Instant::now() + timeout, group.gid);
         if self.stale {
             group.fresh().await;
@@ -79,11 +79,11 @@ impl Query {
             self.run(&group)
         } else {
             let permit = timeout_at(deadline, Arc::clone(&node.scans_for_peers).acquire_owned());
-            let permit = permit.await.map_err(|_| Refusal::Busy { group: gid })?;
+            let permit = permit.await.map_err(|_| Unavailable::Busy { group: gid })?;
             let reading = disk::blocking::run(move || (self.run(&group), permit).0);
-            reading.await.map_err(|_| Refusal::Stopping)?
+            reading.await.map_err(|_| Unavailable::Stopping)?
         };
-        read.map_err(|fault| node.fault(&fault))?.ok_or(Refusal::NoLeader { group: gid })
+        read.map_err(|fault| node.fault(&fault))?.ok_or(Unavailable::NoLeader { group: gid })
     }
 
     pub(crate) fn encode(&self, route: peer::Route, timeout_ms: u32) -> peer::ReadRequest {
@@ -142,7 +142,7 @@ fn shard(number: u32) -> Option<ShardId> {
     u16::try_from(number).ok().filter(|number| *number < SHARDS).map(ShardId)
 }
 
-pub(crate) fn encode_reply(reply: Result<Reply, Refusal>) -> peer::ReadResponse {
+pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadResponse {
     let row = |Row { key, value, version }| peer::Row { key, value, version };
     let served = |(shard, epoch): (ShardId, Epoch)| read_response::Served {
         shard: shard.0.into(),
@@ -154,16 +154,16 @@ pub(crate) fn encode_reply(reply: Result<Reply, Refusal>) -> peer::ReadResponse 
             served: part.served.into_iter().map(served).collect(),
             more: part.more,
         }),
-        Ok(Err(ReadRejection::NotOwner { epoch })) => Outcome::NotOwnerSince(epoch.0),
-        Ok(Err(ReadRejection::Dropping)) => Outcome::Dropping(peer::Blank {}),
-        Ok(Err(ReadRejection::Unindexed)) => Outcome::Unindexed(peer::Blank {}),
+        Ok(Err(ReadError::NotOwner { epoch })) => Outcome::NotOwnerSince(epoch.0),
+        Ok(Err(ReadError::Dropping)) => Outcome::Dropping(peer::Blank {}),
+        Ok(Err(ReadError::Unindexed)) => Outcome::Unindexed(peer::Blank {}),
         Err(refusal) => Outcome::Refused((&refusal).into()),
     };
     peer::ReadResponse { result: Some(result) }
 }
 
 /// `None` if it is not whole.
-pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, Refusal>> {
+pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, Unavailable>> {
     let row = |peer::Row { key, value, version }| Row { key, value, version };
     let served = |it: read_response::Served| Some((shard(it.shard)?, Epoch(it.epoch)));
     Some(match message.result? {
@@ -172,9 +172,9 @@ pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, 
             served: part.served.into_iter().map(served).collect::<Option<_>>()?,
             more: part.more,
         })),
-        Outcome::NotOwnerSince(epoch) => Ok(Err(ReadRejection::NotOwner { epoch: Epoch(epoch) })),
-        Outcome::Dropping(_) => Ok(Err(ReadRejection::Dropping)),
-        Outcome::Unindexed(_) => Ok(Err(ReadRejection::Unindexed)),
+        Outcome::NotOwnerSince(epoch) => Ok(Err(ReadError::NotOwner { epoch: Epoch(epoch) })),
+        Outcome::Dropping(_) => Ok(Err(ReadError::Dropping)),
+        Outcome::Unindexed(_) => Ok(Err(ReadError::Unindexed)),
         Outcome::Refused(refused) => Err(refused.into()),
     })
 }

@@ -25,8 +25,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use api::limits::READERS_MAX;
-use api::meter::Durations;
-use api::{GroupId, Refusal};
+use api::meter::DurationHistogram;
+use api::{GroupId, Unavailable};
 
 use super::group_commit::GroupCommit;
 use super::read_index::ReadIndex;
@@ -46,7 +46,7 @@ pub(crate) const ROUND_TRIPS: u32 = 5;
 pub trait Confirm: Send + Sync + 'static {
     /// The read index: asked of openraft here, or of the leader. `may_forward`
     /// is false if another node asks.
-    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Refusal>>;
+    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>>;
 
     /// What a timeout must allow for each round trip.
     fn round_trip(&self) -> Duration;
@@ -59,12 +59,12 @@ pub struct Reader {
     queue: Mutex<Queue>,
     group_commit: GroupCommit,
     /// How long readers waited for their index.
-    pub(crate) waits: Durations,
+    pub(crate) waits: DurationHistogram,
 }
 
 #[derive(Default)]
 struct Queue {
-    waiting: Vec<oneshot::Sender<Result<ReadIndex, Refusal>>>,
+    waiting: Vec<oneshot::Sender<Result<ReadIndex, Unavailable>>>,
     /// A reader for another node waits: the round must not be forwarded.
     for_peer: bool,
     round_runs: bool,
@@ -74,7 +74,7 @@ impl Reader {
     /// A reader without waiters.
     #[must_use]
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
-        let (queue, waits) = (Mutex::default(), Durations::default());
+        let (queue, waits) = (Mutex::default(), DurationHistogram::default());
         Arc::new(Self {
             group,
             confirmer,
@@ -89,12 +89,12 @@ impl Reader {
         self: &Arc<Self>,
         for_peer: bool,
         timeout: Duration,
-    ) -> Result<ReadIndex, Refusal> {
+    ) -> Result<ReadIndex, Unavailable> {
         let (since, (done, answer)) = (Instant::now(), oneshot::channel());
         let start = {
             let mut queue = self.queue.lock();
             if queue.waiting.len() >= READERS_MAX {
-                return Err(Refusal::Busy { group: self.group });
+                return Err(Unavailable::Busy { group: self.group });
             }
             queue.waiting.push(done);
             self.group_commit.set_queued(queue.waiting.len());
@@ -104,7 +104,7 @@ impl Reader {
         if start {
             tokio::spawn(Arc::clone(self).run());
         }
-        let expired = Refusal::Expired { group: self.group, waited: timeout };
+        let expired = Unavailable::Expired { group: self.group, waited: timeout };
         let answer = tokio::time::timeout(timeout, answer).await;
         self.waits.record(since.elapsed());
         match answer {
@@ -130,7 +130,7 @@ impl Reader {
             let limit = ROUND_MAX + ROUND_TRIPS * self.confirmer.round_trip();
             let result = match tokio::time::timeout(limit, round).await {
                 Ok(result) => result,
-                Err(_) => Err(Refusal::NoLeader { group: self.group }),
+                Err(_) => Err(Unavailable::NoLeader { group: self.group }),
             };
             if InjectedBug::JoinRoundInFlight.is_active() {
                 readers.append(&mut self.queue.lock().waiting);

@@ -14,10 +14,10 @@ use futures::stream::{self, Stream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use api::service::Failure;
+use api::service::RequestError;
 use api::wire::peer;
 use api::wire::peer::request_client::RequestClient;
-use api::{Answer, Command, GroupId, NodeId, Refusal};
+use api::{Command, CommandResult, GroupId, NodeId, Unavailable};
 
 use crate::membership::view::{Cluster, View};
 use crate::node::Node;
@@ -91,7 +91,7 @@ pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::G
     stream::unfold((node, leadership), move |(node, mut leadership)| async move {
         timeout(TELL_EVERY, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
         let Leadership { term, leader } = *leadership.borrow_and_update();
-        let group = node.switchboard.cluster()?.group(gid).ok()?;
+        let group = node.groups.cluster()?.group(gid).ok()?;
         let time_ms = group.applied.borrow().group_time_ms;
         let state_bytes = node.sizes.lock().states.get(&gid).copied().unwrap_or(0);
         let news = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
@@ -131,7 +131,7 @@ impl Remote {
         cluster: &Cluster,
         query: &Query,
         attempts: &mut Attempts,
-    ) -> Result<Option<Reply>, Failure> {
+    ) -> Result<Option<Reply>, RequestError> {
         match self.read(cluster, query, attempts.deadline).await {
             Ok(reply) => Ok(Some(reply)),
             Err(refusal) => attempts.refused(self.gid, refusal).map(|()| None),
@@ -143,10 +143,10 @@ impl Remote {
         cluster: &Cluster,
         query: &Query,
         deadline: Instant,
-    ) -> Result<Reply, Refusal> {
+    ) -> Result<Reply, Unavailable> {
         let (group, leader) = (self.gid, self.leadership.borrow().leader);
         let left = || deadline.saturating_duration_since(Instant::now());
-        let no_leader = Refusal::NoLeader { group };
+        let no_leader = Unavailable::NoLeader { group };
         if query.stale {
             let mut voters = Vec::from_iter(cluster.view().holders(group));
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
@@ -195,11 +195,11 @@ impl Propose for Path {
         commands: Vec<Bytes>,
         _may_forward: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
+    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
         let (cluster, group) = (Arc::clone(&self.cluster), self.gid);
         let leadership = self.leadership.clone();
         Box::pin(async move {
-            let leader = leadership.borrow().leader.ok_or(Refusal::NoLeader { group })?;
+            let leader = leadership.borrow().leader.ok_or(Unavailable::NoLeader { group })?;
             forward::propose(cluster, group, leader, leadership, commands, deadline).await
         })
     }
@@ -208,7 +208,7 @@ impl Propose for Path {
         false
     }
 
-    fn takes_room(&self, commands: &[Bytes]) -> bool {
-        commands.iter().any(|command| Command::takes_room(command))
+    fn grows_state(&self, commands: &[Bytes]) -> bool {
+        commands.iter().any(|command| Command::grows_state(command))
     }
 }

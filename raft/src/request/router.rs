@@ -24,15 +24,15 @@ mod write;
 
 use std::sync::Arc;
 
-use api::service::{Call, Consistency, Failure, Found, Get, Route};
+use api::service::{Call, Consistency, Found, Get, RequestError, Route};
 use api::{CollectionId, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
 use state::MetaView;
-use state::read::ReadRejection;
+use state::read::ReadError;
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::request::access::Access;
-use crate::request::attempts::{Attempts, RequestIds, Tried, attempt, header};
+use crate::request::attempts::{AttemptResult, Attempts, RequestIds, attempt, header};
 use crate::request::group_time::UNKNOWN_MS;
 use crate::request::query::{Query, Rows};
 
@@ -50,7 +50,7 @@ struct Owner {
 
 impl Owner {
     /// Waits after the group did not serve the shard.
-    async fn wait(&self, cluster: &Cluster, attempts: &Attempts) -> Result<(), Failure> {
+    async fn wait(&self, cluster: &Cluster, attempts: &Attempts) -> Result<(), RequestError> {
         Box::pin(attempts.wait_for_shard(cluster.watch_meta()?, self.group.gid(), self.shard)).await
     }
 
@@ -76,14 +76,18 @@ impl Router {
         &self,
         cluster: &Cluster,
         attempts: &mut Attempts,
-    ) -> Result<MetaView, Failure> {
+    ) -> Result<MetaView, RequestError> {
         let meta = &cluster.access(GroupId::META)?;
         self.linearize(meta, attempts).await?;
         Ok(cluster.meta()?)
     }
 
     /// Returns once this node's view has all that the meta group decided before the call.
-    pub async fn catch_up_with_meta(&self, cluster: &Cluster, call: Call) -> Result<(), Failure> {
+    pub async fn catch_up_with_meta(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+    ) -> Result<(), RequestError> {
         self.linearize(&cluster.access(GroupId::META)?, &mut self.attempts(call)).await
     }
 
@@ -93,7 +97,7 @@ impl Router {
         access: &Access,
         stale: bool,
         mut attempts: Attempts,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         match access {
             Access::Local(group) if stale => group.fresh().await,
             _ => self.linearize(access, &mut attempts).await?,
@@ -103,7 +107,11 @@ impl Router {
 
     /// Returns once this node's replica, if it has one, has applied everything that was
     /// acknowledged before the call, or is closed, so that it cannot be read.
-    async fn linearize(&self, access: &Access, attempts: &mut Attempts) -> Result<(), Failure> {
+    async fn linearize(
+        &self,
+        access: &Access,
+        attempts: &mut Attempts,
+    ) -> Result<(), RequestError> {
         let Access::Local(group) = access else { return Ok(()) };
         while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
@@ -125,7 +133,7 @@ impl Router {
         cluster: &Cluster,
         name: &str,
         attempts: &mut Attempts,
-    ) -> Result<Option<CollectionId>, Failure> {
+    ) -> Result<Option<CollectionId>, RequestError> {
         if let Some(found) = cluster.meta()?.active(name) {
             return Ok(Some(found));
         }
@@ -138,7 +146,7 @@ impl Router {
         cluster: &Cluster,
         name: &str,
         attempts: &mut Attempts,
-    ) -> Result<Option<CollectionId>, Failure> {
+    ) -> Result<Option<CollectionId>, RequestError> {
         loop {
             let view = self.fresh_meta_view(cluster, attempts).await?;
             if !view.is_dropping(name) {
@@ -157,7 +165,7 @@ impl Router {
         key: &[u8],
         stale: bool,
         attempts: &mut Attempts,
-    ) -> Result<Option<Owner>, Failure> {
+    ) -> Result<Option<Owner>, RequestError> {
         let shard = api::shard::of_key(name, key);
         loop {
             let mut map = cluster.meta()?;
@@ -182,7 +190,7 @@ impl Router {
         cluster: &Cluster,
         call: Call,
         operation: MetaOperation,
-    ) -> Result<(Outcome, bool), Failure> {
+    ) -> Result<(Outcome, bool), RequestError> {
         let meta = &cluster.access(GroupId::META)?;
         let mut attempts = self.attempts(call);
         let fingerprint = operation.fingerprint();
@@ -195,15 +203,15 @@ impl Router {
                 actor: attempts.actor.as_deref().cloned(),
             };
             match attempt(meta, command.encode(), (issued, wall_ms), &mut attempts).await? {
-                Tried::Executed { outcome, replay } => return Ok((outcome, replay)),
-                Tried::New => continue,
-                Tried::Restamp(now_ms) => {
+                AttemptResult::Executed { outcome, replay } => return Ok((outcome, replay)),
+                AttemptResult::New => continue,
+                AttemptResult::Restamp(now_ms) => {
                     let restamped = attempts.issue_time(now_ms, self.node.wall_ms());
                     if std::mem::replace(&mut issued, restamped) == UNKNOWN_MS {
                         continue;
                     }
                 }
-                Tried::Again | Tried::Elsewhere | Tried::Dropping => {}
+                AttemptResult::Again | AttemptResult::Elsewhere | AttemptResult::Dropping => {}
             }
             attempts.pause(meta).await?;
         }
@@ -217,7 +225,7 @@ impl Router {
         name: &str,
         collection: CollectionId,
         attempts: &mut Attempts,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         if cluster.meta()?.is_indexed(name) {
             return Ok(());
         }
@@ -235,7 +243,7 @@ impl Router {
         cluster: &Cluster,
         get: &Get,
         attempts: &mut Attempts,
-    ) -> Result<Found, Failure> {
+    ) -> Result<Found, RequestError> {
         let stale = get.consistency == Consistency::Stale;
         loop {
             let collection = if stale {
@@ -261,10 +269,10 @@ impl Router {
                 Some(Ok(mut part)) => {
                     return Ok(Found { row: part.rows.pop(), route: Some(place.route(cluster)) });
                 }
-                Some(Err(ReadRejection::Dropping)) if stale => {
+                Some(Err(ReadError::Dropping)) if stale => {
                     return Ok(Found { row: None, route: None });
                 }
-                Some(Err(ReadRejection::NotOwner { .. })) => place.wait(cluster, attempts).await?,
+                Some(Err(ReadError::NotOwner { .. })) => place.wait(cluster, attempts).await?,
                 // The replica moved, or the collection goes: look again.
                 _ => attempts.pause(&place.group).await?,
             }
@@ -277,6 +285,6 @@ fn collection_of(outcome: &Outcome) -> CollectionId {
     CollectionId(u32::try_from(outcome.version).expect("the meta machine puts an id here"))
 }
 
-fn too_many_collections() -> Failure {
-    Failure::TooManyCollections { limit: api::limits::COLLECTIONS_MAX }
+fn too_many_collections() -> RequestError {
+    RequestError::TooManyCollections { limit: api::limits::COLLECTIONS_MAX }
 }

@@ -14,12 +14,12 @@
 use std::sync::Arc;
 
 use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX};
-use api::service::{Consistency, Failure, Get, Page, Range, Row, Scan};
-use api::{CollectionId, GroupId, Refusal, ShardSet};
+use api::service::{Consistency, Get, Page, Range, RequestError, Row, Scan};
+use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use bytes::Bytes;
 use disk::Fault;
 use futures::future::try_join_all;
-use state::read::ReadRejection;
+use state::read::ReadError;
 use state::scan::{Position, ScanPart};
 
 use crate::membership::view::Cluster;
@@ -38,7 +38,7 @@ impl Router {
         collection: CollectionId,
         scan: &Scan,
         attempts: &mut Attempts,
-    ) -> Result<Option<Page>, Failure> {
+    ) -> Result<Option<Page>, RequestError> {
         let begin = self.begin(cluster, collection, scan, attempts).await?;
         let stale = scan.consistency == Consistency::Stale;
         let query = |shards: ShardSet| {
@@ -69,7 +69,7 @@ impl Router {
             attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
         }
         let page = merge(parts, collection, scan);
-        if begin.is_certain(&page) { Ok(Some(page)) } else { Err(Failure::BadCursor) }
+        if begin.is_certain(&page) { Ok(Some(page)) } else { Err(RequestError::BadCursor) }
     }
 
     /// Reads many rows of the meta group's state here, which takes a scan's place.
@@ -77,11 +77,12 @@ impl Router {
         &self,
         cluster: &Cluster,
         read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, Unavailable> {
         let (group, permit) = (GroupId::META, Arc::clone(&self.node.scans).try_acquire_owned());
-        let (permit, meta) = (permit.map_err(|_| Refusal::Busy { group })?, cluster.group(group)?);
+        let (permit, meta) =
+            (permit.map_err(|_| Unavailable::Busy { group })?, cluster.group(group)?);
         let read = disk::blocking::run(move || (read(&meta.store.view()?), permit).0);
-        read.await.map_err(|_| Refusal::Stopping)?.map_err(|fault| self.node.fault(&fault))
+        read.await.map_err(|_| Unavailable::Stopping)?.map_err(|fault| self.node.fault(&fault))
     }
 
     async fn begin(
@@ -90,9 +91,9 @@ impl Router {
         collection: CollectionId,
         scan: &Scan,
         attempts: &mut Attempts,
-    ) -> Result<Begin, Failure> {
+    ) -> Result<Begin, RequestError> {
         let Some(text) = &scan.cursor else { return Ok(Begin::default()) };
-        let place = cursor::read(text, collection, &scan.range).ok_or(Failure::BadCursor)?;
+        let place = cursor::read(text, collection, &scan.range).ok_or(RequestError::BadCursor)?;
         let mut now = None;
         if place.version.is_some() {
             let (collection, key) = (scan.collection.clone(), place.position.key.clone());
@@ -109,36 +110,37 @@ impl Router {
         asked: &[(GroupId, Query)],
         by_value: bool,
         attempts: &mut Attempts,
-    ) -> Result<Option<Vec<ScanPart>>, Failure> {
+    ) -> Result<Option<Vec<ScanPart>>, RequestError> {
         let mut met_unindexed = false;
         loop {
             let groups =
                 asked.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
-            let Ok::<Vec<_>, Refusal>(groups) = groups else { return Ok(None) };
+            let Ok::<Vec<_>, Unavailable>(groups) = groups else { return Ok(None) };
             let is_indexed = || is_indexed(&groups).map_err(|it| self.node.fault(&it));
             // Without read rounds for as long as possible: the indexing makes way for those.
             let read = match met_unindexed && !is_indexed()? {
-                true => Ok(vec![Err(ReadRejection::Unindexed)]),
+                true => Ok(vec![Err(ReadError::Unindexed)]),
                 false => self.read_all(cluster, &groups, attempts).await,
             };
             match read.map(Result::from_iter) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
-                Ok(Err(ReadRejection::Unindexed)) => met_unindexed = true,
-                Ok(Err(ReadRejection::NotOwner { .. } | ReadRejection::Dropping)) => {
+                Ok(Err(ReadError::Unindexed)) => met_unindexed = true,
+                Ok(Err(ReadError::NotOwner { .. } | ReadError::Dropping)) => {
                     return Ok(None);
                 }
                 // Groups that have a leader are slow because they make the index.
-                Err(Failure::Refused(Refusal::Expired { .. } | Refusal::NoLeader { .. }))
-                    if by_value
-                        && groups.iter().all(|(group, _)| group.leader().is_some())
-                        && (met_unindexed || !is_indexed()?) => {}
-                Err(Failure::Refused(refusal)) => {
+                Err(RequestError::Unavailable(
+                    Unavailable::Expired { .. } | Unavailable::NoLeader { .. },
+                )) if by_value
+                    && groups.iter().all(|(group, _)| group.leader().is_some())
+                    && (met_unindexed || !is_indexed()?) => {}
+                Err(RequestError::Unavailable(refusal)) => {
                     return attempts.refused(GroupId::META, refusal).map(|()| None);
                 }
                 Err(failure) => return Err(failure),
             }
             let pause = attempts.pause(&cluster.access(GroupId::META)?).await;
-            pause.map_err(|_late| Failure::Indexing)?;
+            pause.map_err(|_late| RequestError::Indexing)?;
         }
     }
 
@@ -148,7 +150,7 @@ impl Router {
         cluster: &Cluster,
         groups: &[(Access, Query)],
         attempts: &Attempts,
-    ) -> Result<Vec<Reply>, Failure> {
+    ) -> Result<Vec<Reply>, RequestError> {
         try_join_all(groups.iter().map(|it| self.prepare(&it.0, it.1.stale, attempts.clone())))
             .await?;
         let (mut here, mut there) = (Vec::new(), Vec::new());
@@ -162,7 +164,7 @@ impl Router {
         }
         let group = GroupId::META;
         let permit = Arc::clone(&self.node.scans).try_acquire_owned();
-        let permit = permit.map_err(|_| Refusal::Busy { group })?;
+        let permit = permit.map_err(|_| Unavailable::Busy { group })?;
         let mut replies = try_join_all(there).await?;
         let waited = attempts.left();
         let reading = disk::blocking::run(move || {
@@ -172,8 +174,9 @@ impl Router {
                 .collect::<Result<Vec<_>, _>>()
         });
         let read = tokio::time::timeout(waited, reading).await;
-        let read = read.map_err(|_| Refusal::Expired { group, waited })?;
-        replies.extend(read.map_err(|_| Refusal::Stopping)?.map_err(|it| self.node.fault(&it))?);
+        let read = read.map_err(|_| Unavailable::Expired { group, waited })?;
+        replies
+            .extend(read.map_err(|_| Unavailable::Stopping)?.map_err(|it| self.node.fault(&it))?);
         Ok(replies)
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //!
-//! * Q1: a command that is refused with anything but [`Refusal::Unknown`] was
+//! * Q1: a command that is refused with anything but [`Unavailable::Unknown`] was
 //!   not proposed and never will be: it left the queue before it was taken.
 //! * Q2: a slot is held by a spawned task, never by a caller's future, so that
 //!   a caller that goes away leaves nothing hanging.
@@ -31,8 +31,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, QUEUE_BYTES_MAX, QUEUE_COMMANDS_MAX};
-use api::meter::{Counter, Durations};
-use api::{Answer, GroupId, Refusal};
+use api::meter::{Counter, DurationHistogram};
+use api::{CommandResult, GroupId, Unavailable};
 
 use super::group_commit::GroupCommit;
 use crate::transport::BoxFuture;
@@ -65,13 +65,13 @@ pub trait Propose: Send + Sync + 'static {
         commands: Vec<Bytes>,
         may_forward: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>>;
+    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>>;
 
     /// Whether this node leads the group, as far as it knows.
     fn leads(&self) -> bool;
 
     /// Whether any of them may be refused for want of room on a disk.
-    fn takes_room(&self, commands: &[Bytes]) -> bool;
+    fn grows_state(&self, commands: &[Bytes]) -> bool;
 }
 
 /// One group's writes on one node.
@@ -83,9 +83,9 @@ pub struct Writer {
     /// Commands whose batch was refused or got no answer.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
-    pub(crate) waits: Durations,
+    pub(crate) waits: DurationHistogram,
     /// How long batches took, from the queue to their answers.
-    pub(crate) batches: Durations,
+    pub(crate) batches: DurationHistogram,
 }
 
 #[derive(Default)]
@@ -105,7 +105,7 @@ struct Unit {
     since: Instant,
     deadline: Instant,
     stage: Arc<AtomicU8>,
-    done: oneshot::Sender<Result<Vec<Answer>, Refusal>>,
+    done: oneshot::Sender<Result<Vec<CommandResult>, Unavailable>>,
 }
 
 /// The unit waits; its caller may still give up.
@@ -120,7 +120,7 @@ impl Writer {
     #[must_use]
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
         let (queue, failed) = (Mutex::default(), Counter::default());
-        let (waits, batches) = (Durations::default(), Durations::default());
+        let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
         let group_commit = GroupCommit::new(LINGER_FROM);
         Arc::new(Self { group, proposer, queue, group_commit, failed, waits, batches })
     }
@@ -131,7 +131,7 @@ impl Writer {
         commands: Vec<Bytes>,
         origin: Origin,
         timeout: Duration,
-    ) -> Result<Vec<Answer>, Refusal> {
+    ) -> Result<Vec<CommandResult>, Unavailable> {
         let (done, answer) = oneshot::channel();
         let stage = Arc::new(AtomicU8::new(WAITING));
         let bytes = commands.iter().map(Bytes::len).sum();
@@ -147,7 +147,7 @@ impl Writer {
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(result)) => result,
             // The task that held it is gone: the process is stopping.
-            Ok(Err(_)) => Err(Refusal::Unknown { group, waited: timeout }),
+            Ok(Err(_)) => Err(Unavailable::Unknown { group, waited: timeout }),
             Err(_) => Err(give_up(&stage, group, timeout)),
         }
     }
@@ -159,12 +159,12 @@ impl Writer {
     }
 
     /// Adds a unit, and takes the slot if it is free.
-    fn enqueue(&self, unit: Unit) -> Result<Option<Vec<Unit>>, Refusal> {
+    fn enqueue(&self, unit: Unit) -> Result<Option<Vec<Unit>>, Unavailable> {
         let mut queue = self.queue.lock();
         let commands = queue.commands + unit.commands.len();
         let bytes = queue.bytes + unit.bytes;
         if !queue.waiting.is_empty() && (commands > QUEUE_COMMANDS_MAX || bytes > QUEUE_BYTES_MAX) {
-            return Err(Refusal::Busy { group: self.group });
+            return Err(Unavailable::Busy { group: self.group });
         }
         self.group_commit.set_queued(commands);
         queue.commands = commands;
@@ -208,15 +208,15 @@ impl Writer {
         self.batches.record(started.elapsed());
         match answers {
             Ok(answers) => self.hand_out(units, answers),
-            Err(refusal) if refusal.is_for_room() => self.submit_frugal(units, &refusal).await,
+            Err(refusal) if refusal.is_out_of_space() => self.submit_frugal(units, &refusal).await,
             Err(refusal) => self.refuse(units, &refusal),
         }
     }
 
     /// Submits the deletes of a batch that was refused for lack of space: they make space.
-    async fn submit_frugal(&self, units: Vec<Unit>, refusal: &Refusal) {
+    async fn submit_frugal(&self, units: Vec<Unit>, refusal: &Unavailable) {
         let (greedy, frugal): (_, Vec<_>) =
-            units.into_iter().partition(|unit| self.proposer.takes_room(&unit.commands));
+            units.into_iter().partition(|unit| self.proposer.grows_state(&unit.commands));
         self.refuse(greedy, refusal);
         if frugal.is_empty() {
             return;
@@ -227,14 +227,14 @@ impl Writer {
         }
     }
 
-    async fn propose(&self, units: &[Unit]) -> Result<Vec<Answer>, Refusal> {
+    async fn propose(&self, units: &[Unit]) -> Result<Vec<CommandResult>, Unavailable> {
         let may_forward = units.iter().all(|unit| unit.origin == Origin::Here);
         let deadline = units.iter().map(|unit| unit.deadline).max().unwrap_or_else(Instant::now);
         let commands = units.iter().flat_map(|unit| unit.commands.iter().cloned()).collect();
         self.proposer.propose(commands, may_forward, deadline).await
     }
 
-    fn refuse(&self, units: Vec<Unit>, refusal: &Refusal) {
+    fn refuse(&self, units: Vec<Unit>, refusal: &Unavailable) {
         for unit in units {
             self.failed.add_many(unit.commands.len() as u64);
             let _gone = unit.done.send(Err(refusal.clone()));
@@ -242,16 +242,16 @@ impl Writer {
     }
 
     /// Gives each unit its share of the answers.
-    fn hand_out(&self, units: Vec<Unit>, answers: Vec<Answer>) {
+    fn hand_out(&self, units: Vec<Unit>, answers: Vec<CommandResult>) {
         let mut answers = answers.into_iter();
         for unit in units {
-            let share: Vec<Answer> = answers.by_ref().take(unit.commands.len()).collect();
+            let share: Vec<CommandResult> = answers.by_ref().take(unit.commands.len()).collect();
             let whole = share.len() == unit.commands.len();
             // Too few answers would mean a state machine of another release:
             // the commands may have run.
             let waited = Duration::ZERO;
             let result =
-                whole.then_some(share).ok_or(Refusal::Unknown { group: self.group, waited });
+                whole.then_some(share).ok_or(Unavailable::Unknown { group: self.group, waited });
             let _gone = unit.done.send(result);
         }
     }
@@ -260,7 +260,7 @@ impl Writer {
         let (here, forwarded): (_, Vec<_>) =
             units.into_iter().partition(|unit| unit.origin == Origin::Here);
         for unit in forwarded {
-            let refusal = Refusal::NotLeader { group: self.group, leader: None };
+            let refusal = Unavailable::NotLeader { group: self.group, leader: None };
             let _gone = unit.done.send(Err(refusal));
         }
         here
@@ -296,11 +296,13 @@ impl Queue {
 
 /// What a caller may say when its time is up: certainly nothing happened if it
 /// is the one that takes the unit out of the queue.
-fn give_up(stage: &AtomicU8, group: GroupId, waited: Duration) -> Refusal {
+fn give_up(stage: &AtomicU8, group: GroupId, waited: Duration) -> Unavailable {
     match stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire) {
-        Ok(_) => Refusal::Expired { group, waited },
-        Err(_) if InjectedBug::TimeoutAsFailure.is_active() => Refusal::Expired { group, waited },
-        Err(_) => Refusal::Unknown { group, waited },
+        Ok(_) => Unavailable::Expired { group, waited },
+        Err(_) if InjectedBug::TimeoutAsFailure.is_active() => {
+            Unavailable::Expired { group, waited }
+        }
+        Err(_) => Unavailable::Unknown { group, waited },
     }
 }
 

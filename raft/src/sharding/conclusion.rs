@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 use api::moves::Step;
 use api::reshard::Reshard;
-use api::service::Failure;
-use api::{Content, MoveId, Refusal};
+use api::service::RequestError;
+use api::{Content, MoveId, Unavailable};
 use state::MetaState;
 use state::data::moves::{Side, Stage};
 use state::meta::sharding::Move;
@@ -44,7 +44,7 @@ impl Mover<'_> {
         &self,
         caught_up: &AtomicU64,
         pause: &Pause,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RequestError> {
         let (meta, group) = (self.cluster.meta()?, self.group);
         // The moves of a group that has ended are forgotten, not aborted.
         if !meta.groups.contains(&group.gid) {
@@ -77,7 +77,7 @@ impl Mover<'_> {
     }
 
     /// Gives up a move from this group whose target has fallen silent.
-    async fn watch_target(&self, meta: &MetaState) -> Result<bool, Failure> {
+    async fn watch_target(&self, meta: &MetaState) -> Result<bool, RequestError> {
         let group = self.group;
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.from == group.gid) else {
             return Ok(false);
@@ -96,7 +96,7 @@ impl Mover<'_> {
     }
 
     /// Reports a committed move that this group is done with, or deletes some of what one left.
-    pub(super) async fn clear(&self) -> Result<bool, Failure> {
+    pub(super) async fn clear(&self) -> Result<bool, RequestError> {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let mut applied = group.applied.clone();
         applied.mark_unchanged();
@@ -122,14 +122,14 @@ impl Mover<'_> {
     }
 
     /// Whether the move is committed, and this group's state shows that.
-    fn has_heard(&self, it: &Move) -> Result<bool, Refusal> {
+    fn has_heard(&self, it: &Move) -> Result<bool, Unavailable> {
         let Some((epoch, shard)) = it.committed.zip(it.shards.iter().next()) else {
             return Ok(false);
         };
         Ok(self.group.look(|state| state.epoch(shard))? >= epoch)
     }
 
-    async fn take(&self, id: MoveId, step: Step, point: CrashPoint) -> Result<bool, Failure> {
+    async fn take(&self, id: MoveId, step: Step, point: CrashPoint) -> Result<bool, RequestError> {
         let answers = self.group.take_step(Content::Move(id, step)).await?;
         self.group.outbound.concluded(id);
         Ok(is_taken(&answers, point))

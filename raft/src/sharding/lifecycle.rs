@@ -8,37 +8,37 @@ use failpoints::CrashPoint;
 use api::limits::ROWS_PER_STEP;
 use api::payload::Prepare;
 use api::reshard::Reshard;
-use api::service::Failure;
-use api::topology::Life;
-use api::{CollectionId, Content, Refusal};
+use api::service::RequestError;
+use api::topology::GroupState;
+use api::{CollectionId, Content, Unavailable};
 use state::MetaState;
 
 use super::Mover;
 use crate::node::group::Group;
 
 impl Mover<'_> {
-    pub(super) async fn open_or_close(&self) -> Result<bool, Failure> {
+    pub(super) async fn open_or_close(&self) -> Result<bool, RequestError> {
         let group = self.group.gid;
-        match self.cluster.meta()?.topology.life(group) {
-            Some(Life::Forming) => {
+        match self.cluster.meta()?.topology.group_state(group) {
+            Some(GroupState::Forming) => {
                 // Its first membership must be committed: from now on nobody writes that again.
                 self.group.catch_up(super::OWN_CALL.timeout).await?;
                 self.tell_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
             }
-            Some(Life::Closing) => {
+            Some(GroupState::Closing) => {
                 self.group.take_step(Content::Close).await?;
                 tracing::warn!(%group, "closed one of the last groups: its rows are deleted");
                 CrashPoint::GroupClosed.reached();
                 let watermark = Some(self.group.look(state::View::watermark)?);
                 self.tell_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded).await
             }
-            Some(Life::Active | Life::Leaving) | None => Ok(false),
+            Some(GroupState::Active | GroupState::Leaving) | None => Ok(false),
         }
     }
 }
 
 /// Must come before a group takes shards that `meta` has for it (O6).
-pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Refusal> {
+pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unavailable> {
     let is_added = meta.founding.is_some_and(|founding| group.gid.0 > founding.groups);
     if !is_added || !group.look(state::View::known_shards)?.is_empty() {
         return Ok(());

@@ -29,8 +29,8 @@ use std::sync::atomic::AtomicU64;
 use failpoints::CrashPoint;
 
 use api::reshard::Reshard;
-use api::service::Failure;
-use api::{Answer, Answers, GroupId, MetaOperation, MoveId, Verdict};
+use api::service::RequestError;
+use api::{CommandResult, CommandResults, GroupId, MetaOperation, MoveId, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::node::duty;
@@ -73,7 +73,7 @@ impl Mover<'_> {
 
     /// Proposes a change to the meta group, and waits until the view shows what came of it.
     /// Returns whether it was made, in which case `point` is reached.
-    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> Result<bool, Failure> {
+    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> Result<bool, RequestError> {
         let Self { router, cluster, .. } = *self;
         let (outcome, _) =
             router.meta_write(cluster, OWN_CALL, MetaOperation::Reshard(change)).await?;
@@ -85,15 +85,15 @@ impl Mover<'_> {
         Ok(is_made)
     }
 
-    async fn abort(&self, id: MoveId, why: String) -> Result<bool, Failure> {
+    async fn abort(&self, id: MoveId, why: String) -> Result<bool, RequestError> {
         tracing::warn!(group = %self.group.gid, %id, why, "aborting a move");
         self.tell_meta(Reshard::Abort { id, why }, CrashPoint::MoveAborted).await
     }
 }
 
 /// Whether a step of a move was taken, in which case `point` is reached.
-fn is_taken(answers: &Answers, point: CrashPoint) -> bool {
-    let [Answer::Executed { outcome, .. }] = &answers.0[..] else { return false };
+fn is_taken(answers: &CommandResults, point: CrashPoint) -> bool {
+    let [CommandResult::Executed { outcome, .. }] = &answers.0[..] else { return false };
     let is_taken = outcome.verdict == Verdict::Done;
     if is_taken {
         point.reached();

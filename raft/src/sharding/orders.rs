@@ -7,12 +7,12 @@ use std::sync::Arc;
 use failpoints::CrashPoint;
 use tokio::time::Instant;
 
-use api::cluster::{Order, Plan};
+use api::cluster::{AdminOp, Plan};
 use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::outcome::Value;
 use api::reshard::{LEVEL, Reshard};
-use api::service::{Call, Failure};
-use api::topology::{Change, Life, Topology};
+use api::service::{Call, RequestError};
+use api::topology::{Change, GroupState, Topology};
 use api::{GroupId, MetaOperation, Outcome, Verdict};
 use state::MetaState;
 
@@ -29,12 +29,12 @@ impl Router {
         &self,
         cluster: &Cluster,
         call: Call,
-        order: &Order,
+        order: &AdminOp,
         dry_run: bool,
-    ) -> Result<Plan, Failure> {
+    ) -> Result<Plan, RequestError> {
         let (nodes, begun) = (cluster.outdated(LEVEL), Instant::now());
         if !nodes.is_empty() {
-            return Err(Failure::UpgradePending { nodes });
+            return Err(RequestError::UpgradePending { nodes });
         }
         let left = || call.timeout.saturating_sub(begun.elapsed());
         let mut meta = MetaState::clone(&*cluster.meta()?);
@@ -46,7 +46,7 @@ impl Router {
             can_close(&meta.topology, &health)?;
         }
         // A group that this view does not have is not worth an entry.
-        let is_void = matches!(order, Order::Pin { .. }) && outcome.verdict == Verdict::NotFound;
+        let is_void = matches!(order, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
         if !dry_run && !is_void {
             if raise == Verdict::Done {
                 let call = Call::within(left());
@@ -62,7 +62,7 @@ impl Router {
         if named.is_none() && outcome.verdict == Verdict::Mismatch && !self.can_map(&meta.topology)
         {
             let why = "a node has no addresses for another map; lower storage.map_size";
-            return Err(Failure::ChangeRefused(why.to_owned()));
+            return Err(RequestError::ChangeRefused(why.to_owned()));
         }
         let group = judge(&meta.topology, order, named, &outcome)?;
         if !dry_run {
@@ -86,14 +86,14 @@ impl Router {
         cluster: &Cluster,
         topology: &Topology,
         health: &Health,
-        order: &Order,
-    ) -> Result<(Reshard, Option<u32>), Failure> {
-        let refuse = |why| Err(Failure::ChangeRefused(why));
+        order: &AdminOp,
+    ) -> Result<(Reshard, Option<u32>), RequestError> {
+        let refuse = |why| Err(RequestError::ChangeRefused(why));
         match *order {
-            Order::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
+            AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
                 refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
             }
-            Order::AddGroup { replicas: size } => {
+            AdminOp::AddGroup { replicas: size } => {
                 // Without voters the meta group refuses it, or replays an attempt that had some.
                 let voters =
                     policy::founders(topology, health, size).filter(|_| self.can_map(topology));
@@ -102,31 +102,31 @@ impl Router {
                     None,
                 ))
             }
-            Order::RemoveGroup { last: Some(ref id), .. }
+            AdminOp::RemoveGroup { last: Some(ref id), .. }
                 if id.trim().parse() != Ok(cluster.id) =>
             {
                 refuse(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
             }
-            Order::RemoveGroup { gid, ref last } => {
+            AdminOp::RemoveGroup { gid, ref last } => {
                 Ok((Reshard::RemoveGroup { group: GroupId(gid), last: last.is_some() }, Some(gid)))
             }
-            Order::KeepGroup(gid) => Ok((Reshard::KeepGroup(GroupId(gid)), Some(gid))),
-            Order::Pin { shards, to } => {
+            AdminOp::KeepGroup(gid) => Ok((Reshard::KeepGroup(GroupId(gid)), Some(gid))),
+            AdminOp::Pin { shards, to } => {
                 Ok((Reshard::Pin { shards, to: Some(GroupId(to)) }, Some(to)))
             }
-            Order::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
+            AdminOp::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
             _ => unreachable!("`take_order` keeps orders about nodes"),
         }
     }
 }
 
 /// No new group gets a shard before all closing ones have said how far they got.
-fn can_close(topology: &Topology, health: &Health) -> Result<(), Failure> {
-    let mut closing = topology.data_groups().filter(|(_, it)| it.life == Life::Closing);
+fn can_close(topology: &Topology, health: &Health) -> Result<(), RequestError> {
+    let mut closing = topology.data_groups().filter(|(_, it)| it.state == GroupState::Closing);
     let Some((gid, _)) = closing.find(|(gid, _)| !health.serves(topology, *gid)) else {
         return Ok(());
     };
-    Err(Failure::ChangeRefused(format!(
+    Err(RequestError::ChangeRefused(format!(
         "group {gid} has no majority, so it could not be closed; bring its nodes back first"
     )))
 }
@@ -134,19 +134,19 @@ fn can_close(topology: &Topology, health: &Health) -> Result<(), Failure> {
 /// The group that the order has made or names, or why it is refused.
 fn judge(
     topology: &Topology,
-    order: &Order,
+    order: &AdminOp,
     named: Option<u32>,
     outcome: &Outcome,
-) -> Result<Option<u32>, Failure> {
+) -> Result<Option<u32>, RequestError> {
     if let Value::Bytes(made) = &outcome.value {
         return Ok(made.first_chunk().copied().map(u32::from_be_bytes));
     }
     let gid = named.unwrap_or_default();
-    Err(Failure::ChangeRefused(match (outcome.verdict, order) {
+    Err(RequestError::ChangeRefused(match (outcome.verdict, order) {
         (Verdict::Done | Verdict::Already, _) => return Ok(named),
         (Verdict::NotFound, _) => {
             let groups = topology.data_groups().map(|(gid, _)| gid.0).collect();
-            return Err(Failure::NoSuchGroup { gid, groups });
+            return Err(RequestError::NoSuchGroup { gid, groups });
         }
         (Verdict::TooLarge, _) => {
             format!("a cluster has at most {GROUPS_MAX} data groups; remove one first")
@@ -155,10 +155,10 @@ fn judge(
             "group {gid} is the last that is not leaving: add another first, or delete every row \
              with `rdbctl group remove {gid} --last --confirm CLUSTER_ID`"
         ),
-        (Verdict::Mismatch, Order::Pin { .. }) => format!(
+        (Verdict::Mismatch, AdminOp::Pin { .. }) => format!(
             "group {gid} is leaving; choose another, or keep it with `rdbctl group keep {gid}`"
         ),
-        (Verdict::Mismatch, Order::KeepGroup(_)) => {
+        (Verdict::Mismatch, AdminOp::KeepGroup(_)) => {
             format!("group {gid} was among the last, and its rows are being deleted; add a group")
         }
         (Verdict::Mismatch, _) => {

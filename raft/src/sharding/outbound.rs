@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::codec::Reader;
-use api::{Answer, Epoch, Header, MoveId, Rejection, ShardSet};
+use api::{ApplyError, CommandResult, Epoch, Header, MoveId, ShardSet};
 
 use super::target::PART_TRIPS;
 
@@ -104,11 +104,14 @@ impl Outbound {
 
 impl Refused {
     /// The answers to the whole batch, from those to what was proposed.
-    pub(crate) fn among(self, mut answers: Vec<Answer>) -> Vec<Answer> {
+    pub(crate) fn among(self, mut answers: Vec<CommandResult>) -> Vec<CommandResult> {
         for place in self.0 {
             // With too few answers, the writer calls the rest unknown.
             if place <= answers.len() {
-                answers.insert(place, Answer::Rejected(Rejection::NotOwner { epoch: Epoch(0) }));
+                answers.insert(
+                    place,
+                    CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(0) }),
+                );
             }
         }
         answers

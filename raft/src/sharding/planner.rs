@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::reshard::{LEVEL, Reshard};
-use api::service::Failure;
-use api::topology::Life;
+use api::service::RequestError;
+use api::topology::GroupState;
 use api::{GroupId, MoveId};
 use state::meta::sharding::Sharding;
 
@@ -41,19 +41,19 @@ impl Backoff {
 }
 
 impl Mover<'_> {
-    pub(super) async fn plan(&self, backoff: &Backoff) -> Result<bool, Failure> {
+    pub(super) async fn plan(&self, backoff: &Backoff) -> Result<bool, RequestError> {
         let meta = self.cluster.meta()?;
         let topology = &*meta.topology;
-        if topology.level < LEVEL {
+        if topology.cluster_version < LEVEL {
             return Ok(false);
         }
         let health = self.router.node.health(self.cluster, topology);
         for (group, it) in topology.data_groups() {
-            let change = match it.life {
-                Life::Leaving if meta.owned_by(group).is_empty() => {
+            let change = match it.state {
+                GroupState::Leaving if meta.owned_by(group).is_empty() => {
                     Reshard::EndGroup { group, watermark: None }
                 }
-                Life::Forming if health.has_lost(topology, &it.voters) => {
+                GroupState::Forming if health.has_lost(topology, &it.voters) => {
                     let Some(voters) = placement::founders(topology, &health, it.size) else {
                         continue;
                     };
@@ -61,7 +61,7 @@ impl Mover<'_> {
                 }
                 _ => continue,
             };
-            tracing::info!(%group, life = ?it.life, "ending a group");
+            tracing::info!(%group, state = ?it.state, "ending a group");
             return self.tell_meta(change, CrashPoint::GroupEnded).await;
         }
         let paused = backoff.paused(&meta.sharding);

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api::reshard::Reshard;
-use api::topology::Life;
+use api::topology::GroupState;
 use api::{GroupId, ShardSet};
 use state::MetaState;
 
@@ -26,7 +26,7 @@ pub(super) type Wanted = BTreeMap<(GroupId, GroupId), ShardSet>;
 /// What is left to move once the undecided moves are committed.
 pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let mut held = meta.owners();
-    held.retain(|gid, _| meta.topology.life(*gid) != Some(Life::Closing));
+    held.retain(|gid, _| meta.topology.group_state(*gid) != Some(GroupState::Closing));
     for (_, it) in meta.sharding.undecided() {
         held.entry(it.from).and_modify(|shards| *shards = *shards - it.shards);
         let shards = held.entry(it.to).or_default();
@@ -42,7 +42,7 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
         }
     }
     let count = |gid: &GroupId| held.get(gid).map_or(0, ShardSet::len);
-    let staying = meta.topology.data_groups().filter(|(_, it)| it.life <= Life::Active);
+    let staying = meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);
     let mut staying = Vec::from_iter(staying.map(|(gid, _)| gid));
     // Those that have most keep the remainder.
     staying.sort_by_key(|gid| Reverse(count(gid)));
@@ -75,11 +75,12 @@ pub(super) fn next(
     // What an operator named comes first; then sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
     // A group that leaves does not wait for a target that cannot take its share.
-    let is = |gid, life| meta.topology.life(gid) == Some(life);
+    let is = |gid, state| meta.topology.group_state(gid) == Some(state);
     let held_up =
-        wanted.iter().filter(|((from, to), _)| is(*from, Life::Leaving) && !can(*from, *to));
+        wanted.iter().filter(|((from, to), _)| is(*from, GroupState::Leaving) && !can(*from, *to));
     let detours = Vec::from_iter(held_up.filter_map(|&((from, _), shards)| {
-        let others = meta.groups.iter().filter(|to| is(**to, Life::Active) && can(from, **to));
+        let others =
+            meta.groups.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
         Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
     }));
     wanted.into_iter().chain(detours).find_map(|((from, to), shards)| {

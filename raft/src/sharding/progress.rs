@@ -9,10 +9,10 @@ use tokio::time::timeout;
 
 use api::cluster::{Map, Moves, Progress, Stage, Transfer};
 use api::reshard::Size;
-use api::service::{Call, Failure};
-use api::topology::Life;
+use api::service::{Call, RequestError};
+use api::topology::GroupState;
 use api::wire::peer::sharding_client::ShardingClient;
-use api::{GroupId, Refusal, ShardSet};
+use api::{GroupId, ShardSet, Unavailable};
 use state::MetaState;
 
 use super::policy;
@@ -54,7 +54,11 @@ pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Opt
 
 impl Router {
     /// See [`Service::map`](api::service::Service::map).
-    pub(crate) async fn read_map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+    pub(crate) async fn read_map(
+        &self,
+        call: Call,
+        number: Option<u64>,
+    ) -> Result<Map, RequestError> {
         let cluster = self.node.cluster()?;
         let known = cluster.meta()?.config.0;
         if number.is_none_or(|number| number > known) {
@@ -64,7 +68,7 @@ impl Router {
     }
 
     /// See [`Service::moves`](api::service::Service::moves).
-    pub(crate) async fn read_moves(&self, call: Call) -> Result<Moves, Failure> {
+    pub(crate) async fn read_moves(&self, call: Call) -> Result<Moves, RequestError> {
         let cluster = &*self.node.cluster()?;
         let meta = cluster.meta()?;
         let transfers = transfers(&meta, &self.node.health(cluster, &meta.topology));
@@ -72,7 +76,7 @@ impl Router {
             return Ok(Moves::default());
         }
         let permit = self.node.scans.try_acquire();
-        let _permit = permit.map_err(|_| Refusal::Busy { group: GroupId::META })?;
+        let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
         let patience = (SIZES_PATIENCE + 3 * cluster.round_trip()).min(call.timeout / 2);
         let ask = |gid| async move {
             Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
@@ -98,7 +102,7 @@ fn progress(
         Stage::Waiting | Stage::Unknown => (at(from), Some(Size::default()), "its turn".to_owned()),
     };
     let leaderless = [0, from, to].into_iter().map(GroupId).find(|gid| {
-        meta.topology.life(*gid) == Some(Life::Forming)
+        meta.topology.group_state(*gid) == Some(GroupState::Forming)
             || cluster.access(*gid).is_ok_and(|it| it.leader().is_none())
     });
     let leader = leaderless.map(|gid| format!("a leader of group {gid}"));
@@ -139,9 +143,9 @@ async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
 }
 
 /// What this replica does.
-pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Refusal> {
+pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Unavailable> {
     group.fresh().await;
     let each = ShardSet::ALL.iter().map(|shard| ShardSet::from_iter([shard]));
     let read = move || group.look(|state| each.map(|shard| state.size(shard)).collect());
-    disk::blocking::run(read).await.map_err(|_| Refusal::Stopping)?
+    disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?
 }

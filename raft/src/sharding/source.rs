@@ -13,7 +13,7 @@ use api::wire::peer;
 use api::wire::peer::pull_request::Mode;
 use api::wire::peer::sharding_client::ShardingClient;
 use api::wire::peer::sharding_server::Sharding;
-use api::{Content, GroupId, MoveId, NodeId, Refusal};
+use api::{Content, GroupId, MoveId, NodeId, Unavailable};
 use state::data::export::Export;
 use state::data::moves::Stage;
 
@@ -39,7 +39,7 @@ pub(super) struct Pull {
 impl Pull {
     /// Asks the source's leader once, and no longer than it leads.
     pub(super) async fn ask(&self, node: &Node, source: GroupId) -> Option<Export> {
-        let cluster = node.switchboard.cluster()?;
+        let cluster = node.groups.cluster()?;
         let mut leadership = cluster.access(source).ok()?.leadership().clone();
         let leader = leadership.wait_for(|now| now.leader.is_some()).await.ok()?.leader?;
         let answer = async {
@@ -71,8 +71,8 @@ impl Pull {
     }
 
     /// `None`: the move is decided, or the group does not serve its shards yet.
-    async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Refusal> {
-        let (id, cluster) = (self.id, node.switchboard.cluster().ok_or(Refusal::Stopping)?);
+    async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Unavailable> {
+        let (id, cluster) = (self.id, node.groups.cluster().ok_or(Unavailable::Stopping)?);
         let meta = cluster.meta_from(id.0, NEWS_PATIENCE + cluster.round_trip()).await?;
         let found = meta.sharding.undecided().find(|(its, it)| *its == id && it.from == group.gid);
         let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
@@ -98,7 +98,7 @@ impl Pull {
         }
         let cursor = self.cursor.clone();
         let read = move || group.state()?.map_or(Ok(None), |it| it.export(id, &cursor, PART_BYTES));
-        let read = disk::blocking::run(read).await.map_err(|_| Refusal::Stopping)?;
+        let read = disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?;
         read.map_err(|fault| node.fault(&fault))
     }
 }
@@ -112,7 +112,7 @@ impl Sharding for Exporting {
         &self,
         request: Request<peer::PullRequest>,
     ) -> Result<Response<peer::PullResponse>, Status> {
-        let group = self.0.switchboard.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         let message = request.into_inner();
         let cursor = Cursor::decode(&mut Reader::new(message.cursor.clone()));
         let cursor = cursor.map_err(|why| Status::invalid_argument(why.to_string()))?;
@@ -129,13 +129,13 @@ impl Sharding for Exporting {
         &self,
         request: Request<peer::Route>,
     ) -> Result<Response<peer::ShardSizes>, Status> {
-        let group = self.0.switchboard.group(&request, |route| Some(route))?;
+        let group = self.0.groups.group(&request, |route| Some(route))?;
         let sizes = progress::measure(group).await.map_err(unavailable)?;
         let (rows, bytes) = sizes.iter().map(|size| (size.rows, size.bytes)).unzip();
         Ok(Response::new(peer::ShardSizes { rows, bytes }))
     }
 }
 
-fn unavailable(why: Refusal) -> Status {
+fn unavailable(why: Unavailable) -> Status {
     Status::unavailable(why.to_string())
 }

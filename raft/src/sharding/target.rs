@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use api::moves::{Part, Step};
 use api::reshard::{Reshard, Size};
-use api::service::Failure;
+use api::service::RequestError;
 use api::wire::peer::pull_request::Mode;
 use api::{Content, GroupId, MoveId};
 use state::MetaState;
@@ -55,7 +55,7 @@ enum Copied {
 
 impl Mover<'_> {
     /// Brings the oldest undecided move to this group to a decision.
-    pub(super) async fn receive(&self, pause: &Pause) -> Result<bool, Failure> {
+    pub(super) async fn receive(&self, pause: &Pause) -> Result<bool, RequestError> {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
             return Ok(false);
@@ -94,7 +94,7 @@ impl Mover<'_> {
         source: GroupId,
         mut pull: Pull,
         pause: &Pause,
-    ) -> Result<Copied, Failure> {
+    ) -> Result<Copied, RequestError> {
         let (mut closest, mut closest_at, mut meta_at) =
             (u64::MAX, Instant::now(), None::<Instant>);
         loop {
@@ -154,7 +154,7 @@ impl Mover<'_> {
     }
 
     /// `None`: more parts follow.
-    async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, Failure> {
+    async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, RequestError> {
         let Self { router, cluster, group } = *self;
         let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
         let room =

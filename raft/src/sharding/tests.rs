@@ -12,10 +12,10 @@ use tokio::time::advance;
 
 use api::limits::SHARDS;
 use api::reshard::{LEVEL, Reshard, Size};
-use api::topology::{Life, Topology};
+use api::topology::{GroupState, Topology};
 use api::{
-    Answer, ClusterId, CollectionId, Epoch, Fingerprint, GroupId, Header, Member, MoveId, NodeId,
-    Rejection, RequestClass, RequestId, ShardId, ShardSet, Verdict,
+    ApplyError, ClusterId, CollectionId, CommandResult, Epoch, Fingerprint, GroupId, Header,
+    Member, MoveId, NodeId, RequestClass, RequestId, ShardId, ShardSet, Verdict,
 };
 use state::MetaState;
 use state::meta::{Founding, ShardOwner};
@@ -46,7 +46,7 @@ impl Model {
             gids.clone().cycle().map(|gid| ShardOwner { group: Some(gid), epoch: Epoch(0) });
         let meta = MetaState {
             founding: Some(Founding { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
-            topology: Arc::new(Topology { level: LEVEL, ..topology }),
+            topology: Arc::new(Topology { cluster_version: LEVEL, ..topology }),
             groups: Arc::new(gids.collect()),
             shards: Arc::new(owners.take(SHARDS.into()).collect()),
             ..MetaState::default()
@@ -83,8 +83,8 @@ impl Model {
     fn step(&mut self) -> bool {
         let (mut steps, owners) = (Vec::from_iter(self.next()), self.meta.owners());
         for (group, it) in self.meta.topology.data_groups() {
-            steps.extend((it.life == Life::Forming).then_some(Reshard::OpenGroup(group)));
-            let ends = it.life == Life::Leaving && !owners.contains_key(&group);
+            steps.extend((it.state == GroupState::Forming).then_some(Reshard::OpenGroup(group)));
+            let ends = it.state == GroupState::Leaving && !owners.contains_key(&group);
             steps.extend(ends.then_some(Reshard::EndGroup { group, watermark: None }));
         }
         for (&id, it) in &self.meta.sharding.moves {
@@ -136,7 +136,7 @@ impl Model {
         assert!(meta.shards.iter().all(|it| meta.groups.contains(&it.group.unwrap())));
         let counts = BTreeSet::from_iter(meta.topology.data_groups().map(|(gid, it)| {
             let (owned, pinned) = (meta.owned_by(gid), meta.sharding.pinned_to(gid));
-            assert_eq!((it.life, owned & pinned), (Life::Active, pinned));
+            assert_eq!((it.state, owned & pinned), (GroupState::Active, pinned));
             (owned - pinned).len()
         }));
         assert!(counts.last().unwrap() - counts.first().unwrap() <= 1, "{counts:?}");
@@ -145,14 +145,15 @@ impl Model {
 
     /// The same with as few moves as any balanced map needs, and as many as were announced.
     fn rest_minimally(&mut self) {
-        let staying = self.meta.topology.data_groups().filter(|(_, it)| it.life <= Life::Active);
+        let staying =
+            self.meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);
         let counts = Vec::from_iter(staying.map(|(gid, _)| self.meta.owned_by(gid).len()));
         let all = usize::from(SHARDS);
         let (share, rest) = (all / counts.len(), all % counts.len());
-        let stay = counts.iter().map(|count| share.min(*count)).sum::<usize>()
+        let id = counts.iter().map(|count| share.min(*count)).sum::<usize>()
             + counts.iter().filter(|count| **count > share).count().min(rest);
         let announced: usize = policy::wanted(&self.meta).values().map(ShardSet::len).sum();
-        assert_eq!([announced, self.rest()], [all - stay; 2], "from {counts:?}");
+        assert_eq!([announced, self.rest()], [all - id; 2], "from {counts:?}");
     }
 
     fn groups(&self) -> Vec<u32> {
@@ -324,7 +325,7 @@ fn command(shard: u16) -> Bytes {
 async fn commands_for_frozen_shards_are_not_proposed_and_answers_keep_their_places() {
     let outbound = Outbound::default();
     outbound.set_frozen(shards("0"));
-    let answer = |tag: u64| Answer::Rejected(Rejection::NotOwner { epoch: Epoch(tag) });
+    let answer = |tag: u64| CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(tag) });
     for (answered, known) in [(3, 7), (1, 4), (0, 1)] {
         let mut batch = Vec::from([0, 1, 0, 0, 2, 0].map(command));
         batch.insert(5, "malformed".into());

@@ -112,7 +112,7 @@ impl Housekeeper {
             let Ok(group) = &self.cluster.group(gid) else { continue };
             self.take_asked().await;
             // Measuring touches the disk, which may stand still.
-            let (looked_at, free_bytes) = (Arc::clone(group), self.space.figures().free_bytes);
+            let (looked_at, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
             let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
             let look = move || is_due(&looked_at, free_bytes, trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;

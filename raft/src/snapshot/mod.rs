@@ -45,7 +45,7 @@ use crate::node::binding::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::node::group::Group;
 use crate::transport::message;
 use crate::transport::network::Link;
-use crate::transport::switchboard::{Switchboard, peer_name, refuse};
+use crate::transport::registry::{GroupRegistry, peer_name, refuse};
 
 /// Bytes of file in one message.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -140,7 +140,7 @@ fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File,
 }
 
 /// Takes snapshots from leaders, and gives the newest to a member that lost its state.
-pub struct Transferring(pub Arc<Switchboard>);
+pub struct Transferring(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
 impl snapshot_server::Snapshot for Transferring {

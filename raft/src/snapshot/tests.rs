@@ -13,7 +13,7 @@ use crate::membership::view::Cluster;
 use crate::node::Timers;
 use crate::node::clock::{SystemClock, SystemEntropy};
 use crate::node::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::transport::switchboard::PeerName;
+use crate::transport::registry::PeerName;
 use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 use crate::{Claim, Node, Options, World};
 
@@ -119,7 +119,7 @@ impl Stand {
         let node = Node::open(Claim::take(options, &SystemEntropy).unwrap(), world).unwrap();
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&node.peers)));
         node.open_all(&cluster, &adopted).await.unwrap();
-        let transferring = Transferring(Arc::clone(&node.switchboard));
+        let transferring = Transferring(Arc::clone(&node.groups));
         Self { group: cluster.group(GROUP).unwrap(), transferring, node, _data: data }
     }
 

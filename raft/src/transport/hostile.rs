@@ -22,7 +22,7 @@ use api::moves::{self, Cursor, End, Part};
 use api::service::{Bounds, Range, Row};
 use api::wire::{BadMessage, peer};
 use api::{
-    ClusterId, CollectionId, Content, GroupId, Incarnation, Member, NodeId, Payload, Refusal,
+    ClusterId, CollectionId, Content, GroupId, Incarnation, Member, NodeId, Payload, Unavailable,
 };
 use state::membership::log_id;
 use state::scan::{Position, ScanPart};
@@ -236,7 +236,7 @@ fn fuzz_other_messages() {
         timeout_ms: 5_000,
     };
     let refused =
-        peer::Refused::from(&Refusal::NotLeader { group: GroupId(1), leader: Some(NodeId(3)) });
+        peer::Refused::from(&Unavailable::NotLeader { group: GroupId(1), leader: Some(NodeId(3)) });
     let result = Some(peer::propose_response::Result::Refused(refused));
     let hello = peer::HelloResponse {
         name: "n1".to_owned(),
@@ -265,7 +265,7 @@ fn fuzz_other_messages() {
                 input,
                 |message: peer::ProposeResponse| match message.result {
                     Some(peer::propose_response::Result::Refused(refused)) => {
-                        Ok(Refusal::from(refused))
+                        Ok(Unavailable::from(refused))
                     }
                     _ => Err("no refusal"),
                 },

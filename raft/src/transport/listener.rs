@@ -34,7 +34,7 @@ use crate::request::router::Router;
 use crate::sharding::source::Exporting;
 use crate::snapshot::{CHUNK_BYTES, Transferring};
 use crate::transport::peers::{MESSAGE_BYTES_MAX, Peers, READ_BYTES_MAX};
-use crate::transport::switchboard::PeerName;
+use crate::transport::registry::PeerName;
 use crate::transport::{BoxStream, Incoming, Transport};
 
 /// Handshakes at once. Beyond, a caller waits in the listener's backlog.
@@ -57,10 +57,10 @@ const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
 pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: CancellationToken) {
-    let (node, switchboard) = (Arc::clone(&router.node), Arc::clone(&router.node.switchboard));
+    let (node, groups) = (Arc::clone(&router.node), Arc::clone(&router.node.groups));
     let (sender, connections) = mpsc::channel::<io::Result<PeerStream>>(HANDSHAKES_MAX);
     tokio::spawn(accept(transport, (sender, Arc::clone(&node.peers)), stop.clone()));
-    let replicating = ReplicationServer::new(Replicating(Arc::clone(&switchboard)))
+    let replicating = ReplicationServer::new(Replicating(Arc::clone(&groups)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let exporting = ShardingServer::new(Exporting(Arc::clone(&node)));
@@ -69,7 +69,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
     let requesting = RequestServer::new(Requesting(node))
         .max_decoding_message_size(READ_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let transferring = SnapshotServer::new(Transferring(Arc::clone(&switchboard)))
+    let transferring = SnapshotServer::new(Transferring(Arc::clone(&groups)))
         .max_decoding_message_size(4 * CHUNK_BYTES)
         .max_encoding_message_size(4 * CHUNK_BYTES);
     let served = Server::builder()
@@ -79,7 +79,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
-        .add_service(CampaignServer::new(Campaigning(switchboard)))
+        .add_service(CampaignServer::new(Campaigning(groups)))
         .add_service(replicating)
         .add_service(requesting)
         .add_service(exporting)

@@ -19,7 +19,7 @@ pub mod listener;
 pub mod message;
 pub mod network;
 pub mod peers;
-pub mod switchboard;
+pub mod registry;
 pub mod tls;
 
 use std::future::Future;

@@ -73,7 +73,11 @@ impl Link {
         let unknown = || Unreachable::from_string(format!("node {} is no member", self.to));
         let cluster = &self.network.cluster;
         let peer = cluster.peer(self.to).ok_or_else(unknown)?;
-        if peer.contact.answer().is_some_and(|hello| hello.level < cluster.topology().level) {
+        if peer
+            .contact
+            .answer()
+            .is_some_and(|hello| hello.level < cluster.topology().cluster_version)
+        {
             let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);
             return Err(Unreachable::from_string(why));
         }
@@ -148,7 +152,7 @@ impl NetVote<Types> for Link {
         let mut ttl = option.hard_ttl();
         // With a disk that is nearly full this node stands later than others would, and
         // still in time for an answer: it may be the only one that can be elected.
-        if self.network.space.figures().is_short() {
+        if self.network.space.metrics().is_short() {
             ttl /= 2;
             tokio::time::sleep(ttl).await;
         }

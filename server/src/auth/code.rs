@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use api::rights::TokenHash;
+use api::auth::TokenHash;
 use parking_lot::Mutex;
 
 /// The code of one node.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::rights::TokenHash;
+use api::auth::TokenHash;
 use api::wire::headers::{FORWARDED_FOR, FORWARDED_NAME, FORWARDED_ROLE};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};

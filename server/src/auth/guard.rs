@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use api::auth::audit::Actor;
+use api::auth::{AuthStore, Enforcement, Permission};
 use api::budget::MemoryBudget;
 use api::outcome::Value;
-use api::rights::audit::Actor;
-use api::rights::{Enforcement, Right, Rights};
 use api::service::{
-    Call, Consistency, Failure, Found, Get, Page, Ran, Range, Scan, Service, Write, Written,
+    Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Service, Write, Written,
 };
-use api::{Refusal, Verdict};
+use api::{Unavailable, Verdict};
 use axum::http::StatusCode;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -96,7 +96,7 @@ impl<S: Service> Guard<S> {
 
     fn identify(&self, by: Enforcement, read: Consistency) -> Result<Option<Principal>, Refused> {
         let shown = &self.credentials;
-        let not_ready = |reason| Err(of_read(Refusal::NotReady { reason }.into()));
+        let not_ready = |reason| Err(of_read(Unavailable::NotReady { reason }.into()));
         match by {
             Enforcement::Off => Ok(None),
             // Other calls need a majority of their group, and so cannot go on unnoticed for long.
@@ -106,9 +106,9 @@ impl<S: Service> Guard<S> {
                 let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
                 Err(Refused { retryable: true, ..refused })
             }
-            Enforcement::On { rights, .. } => Principal::of(shown, &rights, now_ms()).map(Some),
+            Enforcement::On { auth, .. } => Principal::of(shown, &auth, now_ms()).map(Some),
             Enforcement::Pending if shown.operator().is_some() => {
-                Principal::of(shown, &Rights::default(), now_ms()).map(Some)
+                Principal::of(shown, &AuthStore::default(), now_ms()).map(Some)
             }
             Enforcement::Pending => not_ready("it is catching up with the rights".to_owned()),
             Enforcement::Unknown => {
@@ -223,7 +223,7 @@ impl<S: Service> Guard<S> {
         is_sent: impl FnOnce(u64) -> bool,
     ) -> Result<Found, Refused> {
         if let Some(principal) = self.principal(get.consistency)? {
-            principal.may(Right::Read, &get.collection, by_key.then_some(&get.key))?;
+            principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
         }
         let found = self.door.service.get(call, get).await.map_err(of_read)?;
         if found.row.as_ref().is_some_and(|row| is_sent(row.version)) {
@@ -236,39 +236,41 @@ impl<S: Service> Guard<S> {
     pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Refused> {
         let (service, collection) = (&*self.door.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
-        let partial = principal.filter(|it| !it.role.allows(Right::Read, collection, b""));
+        let partial = principal.filter(|it| !it.role.allows(Permission::Read, collection, b""));
         let _place = self.take(|quota| &quota.scans, 1)?;
         let page = match (partial, &scan.range) {
             (None, _) => service.scan(call, scan).await,
             (Some(it), Range::Keys(bounds))
-                if it.role.prefixes(Right::Read, collection).count() > 0 =>
+                if it.role.prefixes(Permission::Read, collection).count() > 0 =>
             {
                 let prefixes =
-                    range::cut(it.role.prefixes(Right::Read, collection), &bounds.prefix);
+                    range::cut(it.role.prefixes(Permission::Read, collection), &bounds.prefix);
                 Box::pin(range::page(service, call, (&scan, bounds), &prefixes)).await
             }
             (Some(it), _) => {
-                return Err(it.lacks(Right::Read, &format!("all of collection {collection:?}")));
+                return Err(
+                    it.lacks(Permission::Read, &format!("all of collection {collection:?}"))
+                );
             }
         };
         page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
     /// [`Service::create_collection`].
-    pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Refused> {
+    pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.create_collection(call, name).await.map_err(of_write)
     }
 
     /// [`Service::drop_collection`].
-    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Refused> {
+    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.drop_collection(call, name).await.map_err(of_write)
     }
 
     fn administer(&self, call: Call, collection: &str) -> Result<Call, Refused> {
         let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
-        principal.may(Right::Admin, collection, None)?;
+        principal.may(Permission::Admin, collection, None)?;
         Ok(self.sign(call, &principal))
     }
 
@@ -282,10 +284,10 @@ impl<S: Service> Guard<S> {
     }
 }
 
-fn of_read(failure: Failure) -> Refused {
+fn of_read(failure: RequestError) -> Refused {
     Refused::by_service(&failure, false)
 }
 
-fn of_write(failure: Failure) -> Refused {
+fn of_write(failure: RequestError) -> Refused {
     Refused::by_service(&failure, true)
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api::auth::{ANONYMOUS, AuthStore, EVERYTHING, Permission, Role, TokenId};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_EVERY};
-use api::rights::{ANONYMOUS, EVERYTHING, Right, Rights, Role, TokenId};
 use api::service::{OutsideId, Write};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -80,25 +80,25 @@ impl Credentials {
 
 impl Principal {
     /// The operator's certificate counts first, then a token, then a client's certificate.
-    pub(super) fn of(shown: &Credentials, rights: &Rights, now_ms: u64) -> Result<Self, Refused> {
+    pub(super) fn of(shown: &Credentials, auth: &AuthStore, now_ms: u64) -> Result<Self, Refused> {
         let certificate = |since_ms: u64| {
             let age_ms = u128::from(now_ms.saturating_sub(since_ms));
             Kind::Certificate { is_new: age_ms <= (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis() }
         };
         let with = |kind, name, role_name: &str| {
-            let role = rights.roles.get(role_name).cloned().unwrap_or_default();
+            let role = auth.roles.get(role_name).cloned().unwrap_or_default();
             Self { kind, name, role_name: role_name.to_owned(), role, use_to_note: None }
         };
         if let Some(name) = shown.operator() {
-            let kind = certificate(rights.switch.map_or(now_ms, |switch| switch.since_ms));
+            let kind = certificate(auth.switch.map_or(now_ms, |switch| switch.since_ms));
             return Ok(Self {
                 role: Arc::new(Role::admin()),
-                ..with(kind, name, api::rights::ADMIN)
+                ..with(kind, name, api::auth::ADMIN)
             });
         }
         if let Some(hash) = &shown.token {
             let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
-            let token = rights.token(hash).ok_or_else(unknown)?;
+            let token = auth.token(hash).ok_or_else(unknown)?;
             if token.has_expired(now_ms) {
                 return Err(unauthorized(TOKEN_EXPIRED, "this token has expired"));
             }
@@ -108,7 +108,7 @@ impl Principal {
             return Ok(Self { use_to_note: is_due.then(|| hash.id()), ..it });
         }
         let client = shown.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
-        Ok(match client.and_then(|subject| rights.certificates.get_key_value(&subject.name)) {
+        Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
             Some((name, it)) => with(certificate(it.since_ms), format!("cert:{name}"), &it.role),
             None => with(Kind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
         })
@@ -123,11 +123,16 @@ impl Principal {
     pub(super) fn meets(&self, need: Need) -> Result<(), Refused> {
         match need {
             Need::Nothing => Ok(()),
-            Need::Any if self.role.rules.is_empty() => Err(self.lacks(Right::Read, "anything")),
+            Need::Any if self.role.rules.is_empty() => {
+                Err(self.lacks(Permission::Read, "anything"))
+            }
             Need::Any => Ok(()),
-            Need::KnownAdmin if !self.is_known() => Err(self.lacks(Right::Admin, "the rights")),
+            Need::KnownAdmin if !self.is_known() => {
+                Err(self.lacks(Permission::Admin, "the rights"))
+            }
             Need::Monitor | Need::Admin | Need::KnownAdmin => {
-                let right = if need == Need::Monitor { Right::Monitor } else { Right::Admin };
+                let right =
+                    if need == Need::Monitor { Permission::Monitor } else { Permission::Admin };
                 let has = self.role.allows(right, EVERYTHING, b"");
                 if has { Ok(()) } else { Err(self.lacks(right, "everything (*)")) }
             }
@@ -137,7 +142,7 @@ impl Principal {
     /// Refuses unless it has the right on the row, or with `None` on the whole collection.
     pub(super) fn may(
         &self,
-        right: Right,
+        right: Permission,
         collection: &str,
         key: Option<&[u8]>,
     ) -> Result<(), Refused> {
@@ -154,18 +159,18 @@ impl Principal {
         Write { collection, operation }: &Write,
     ) -> Result<bool, Refused> {
         let key = &operation.key()[..];
-        self.may(Right::Write, collection, Some(key))?;
+        self.may(Permission::Write, collection, Some(key))?;
         if matches!(operation, Operation::PutValue { .. } | Operation::DeleteValue { .. }) {
-            self.may(Right::Read, collection, None)?;
+            self.may(Permission::Read, collection, None)?;
         }
         if let Some(Condition::Value(_)) = operation.condition() {
-            self.may(Right::Read, collection, Some(key))?;
+            self.may(Permission::Read, collection, Some(key))?;
         }
-        Ok(self.role.allows(Right::Read, collection, key))
+        Ok(self.role.allows(Permission::Read, collection, key))
     }
 
     /// 403, or 401 for whoever has not said who they are.
-    pub(super) fn lacks(&self, right: Right, on: &str) -> Refused {
+    pub(super) fn lacks(&self, right: Permission, on: &str) -> Refused {
         let (right, Self { name, role_name, .. }) = (right.name(), self);
         let refused = match self.kind {
             Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{right}` on {on}")),

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::auth::Limit;
 use api::budget::MemoryBudget;
 use api::limits::{
     CERTIFICATES_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX, TOKENS_MAX,
 };
-use api::rights::Limit;
 use api::service::Service;
 use axum::http::StatusCode;
 use parking_lot::Mutex;

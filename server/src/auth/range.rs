@@ -4,7 +4,7 @@
 //! is the prefix in hex, a dot, and that scan's cursor.
 
 use api::limits::RANGE_BYTES_MAX;
-use api::service::{Bounds, Call, Failure, Page, Range, Row, Scan, Service};
+use api::service::{Bounds, Call, Page, Range, RequestError, Row, Scan, Service};
 use bytes::Bytes;
 use tokio::time::Instant;
 
@@ -26,10 +26,10 @@ pub(super) async fn page(
     call: Call,
     (scan, bounds): (&Scan, &Bounds),
     prefixes: &[Bytes],
-) -> Result<Page, Failure> {
+) -> Result<Page, RequestError> {
     let (first, mut cursor) = match &scan.cursor {
         None => (0, None),
-        Some(text) => resume(text, prefixes).ok_or(Failure::BadCursor)?,
+        Some(text) => resume(text, prefixes).ok_or(RequestError::BadCursor)?,
     };
     let (mut rows, deadline) = (Vec::new(), Instant::now() + call.timeout);
     for prefix in prefixes.iter().skip(first) {

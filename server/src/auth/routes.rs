@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api::auth::{AuthStore, Change, Changed, Named, Token, TokenHash, TokenId};
 use api::budget::Reservation;
-use api::rights::{Change, Changed, Named, Rights, Token, TokenHash, TokenId};
-use api::service::{Call, Consistency, Failure, Service};
+use api::service::{Call, Consistency, RequestError, Service};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
@@ -100,8 +100,8 @@ pub(crate) async fn answer<S: Service>(
     change.check().map_err(Refused::bad_request)?;
     let (timeout, has_new_secret) = (call.timeout, secret.is_some());
     let changed = async move {
-        service.change_rights(call, change).await.map_err(|failure| match failure {
-            Failure::IdReused if has_new_secret => secret_lost(),
+        service.change_auth(call, change).await.map_err(|failure| match failure {
+            RequestError::IdReused if has_new_secret => secret_lost(),
             failure => Refused::by_service(&failure, true),
         })
     };
@@ -121,7 +121,7 @@ fn secret_lost() -> Refused {
 /// While rights are off at this node, nobody is one.
 fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, Refused> {
     let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
-    signed.ok_or_else(|| Refused::by_service(&Failure::RightsOff, false))
+    signed.ok_or_else(|| Refused::by_service(&RequestError::AuthDisabled, false))
 }
 
 /// What a writing request asks for. If it brings no hash for a token, `secret` is made.
@@ -206,12 +206,13 @@ async fn show(
     if matches!(resource, Resource::Audit) {
         return Ok(Reply::lines(service.audit(call, after).await.map_err(failed)?).private());
     }
-    let Rights { roles, tokens, certificates, .. } =
-        &*service.rights(call).await.map_err(failed)?;
+    let AuthStore { roles, tokens, certificates, .. } =
+        &*service.auth_store(call).await.map_err(failed)?;
     let shown = match resource {
         Resource::Role(name) => {
             let name = decoded(&name)?;
-            let absent = || failed(Failure::NoSuch { what: "role", name: format!("{name:.128}") });
+            let absent =
+                || failed(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
             named(&name, &**roles.get(&name).ok_or_else(absent)?)
         }
         Resource::Roles => {

@@ -1,7 +1,7 @@
 //! Forms: the JSON bodies of orders. Pure.
 
 use api::ShardSet;
-use api::cluster::{Order, Setting};
+use api::cluster::{AdminOp, Setting};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
@@ -63,7 +63,7 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
     if shards.is_empty() { Err(Error::custom("the body names no shard")) } else { Ok(shards) }
 }
 
-pub(super) fn settings(body: &[u8]) -> Result<Order, Refused> {
+pub(super) fn settings(body: &[u8]) -> Result<AdminOp, Refused> {
     let example = r#"{"replicas":3,"replace_after_ms":null}"#;
     let patch: Patch = object(body, example)?;
     let mut settings = Vec::from_iter(patch.replicas.map(Setting::Replicas));
@@ -71,21 +71,21 @@ pub(super) fn settings(body: &[u8]) -> Result<Order, Refused> {
     if settings.is_empty() {
         return Err(wrong("the body names no setting", example));
     }
-    Ok(Order::Set(settings))
+    Ok(AdminOp::Set(settings))
 }
 
-pub(super) fn new_group(body: &[u8]) -> Result<Order, Refused> {
+pub(super) fn new_group(body: &[u8]) -> Result<AdminOp, Refused> {
     object_or_none(body, r#"{"replicas":3}"#)
-        .map(|NewGroup { replicas }| Order::AddGroup { replicas })
+        .map(|NewGroup { replicas }| AdminOp::AddGroup { replicas })
 }
 
-pub(super) fn pin(body: &[u8]) -> Result<Order, Refused> {
+pub(super) fn pin(body: &[u8]) -> Result<AdminOp, Refused> {
     let Pin { shards, to } = object(body, r#"{"shards":"17,40-63","to":3}"#)?;
-    Ok(Order::Pin { shards, to })
+    Ok(AdminOp::Pin { shards, to })
 }
 
-pub(super) fn unpin(body: &[u8]) -> Result<Order, Refused> {
-    object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| Order::Unpin(shards))
+pub(super) fn unpin(body: &[u8]) -> Result<AdminOp, Refused> {
+    object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| AdminOp::Unpin(shards))
 }
 
 /// Checks the body of an order that path and query say in full.

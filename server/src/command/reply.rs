@@ -6,7 +6,7 @@
 //! refused; a write has happened, so its answer leaves them out and says so.
 
 use api::outcome::Value;
-use api::service::{Found, Page, Ran, Row, Written};
+use api::service::{Ack, Found, Page, Row, Written};
 use api::{Operation, Verdict};
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -103,7 +103,7 @@ pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, Refused> {
 }
 
 /// The answer to a change of the catalogue.
-pub(crate) fn catalogue(collection: &str, done: &str, ran: Ran) -> Reply {
+pub(crate) fn catalogue(collection: &str, done: &str, ran: Ack) -> Reply {
     Reply::json(&Triple { collection, key: "", value: done }).replay(ran.replay)
 }
 

@@ -81,21 +81,21 @@ pub(crate) fn code(refused: &Refused) -> Code {
 
 #[cfg(test)]
 mod tests {
-    use api::service::Failure;
-    use api::{GroupId, Refusal, ShardId};
+    use api::service::RequestError;
+    use api::{GroupId, ShardId, Unavailable};
 
     use super::*;
 
     #[test]
     fn a_moving_shard_is_unavailable_and_a_cluster_without_groups_is_not() {
         let code = |failure| code(&Refused::by_service(&failure, true));
-        assert_eq!(code(Failure::ShardMoving { shard: ShardId(7) }), Code::Unavailable);
-        assert_eq!(code(Failure::NoGroups), Code::FailedPrecondition);
+        assert_eq!(code(RequestError::ShardMoving { shard: ShardId(7) }), Code::Unavailable);
+        assert_eq!(code(RequestError::NoGroups), Code::FailedPrecondition);
     }
 
     #[test]
     fn what_may_have_run_is_never_unavailable() {
-        let refusal = Refusal::NoLeader { group: GroupId(1) };
+        let refusal = Unavailable::NoLeader { group: GroupId(1) };
         let refused = Refused::by_service(&refusal.into(), true);
         let applied = |status: &Status| status.metadata().get("rdb-applied").cloned().unwrap();
         let status = of(&refused);

@@ -1,8 +1,8 @@
 //! Page: which figure is shown under which name?
 
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
-use api::figures::{Figures, GroupFigures};
 use api::meter::Distribution;
+use api::metrics::{GroupMetrics, Metrics};
 use api::service::Service;
 use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
@@ -17,17 +17,17 @@ use crate::health;
 
 /// Reads every figure and writes the whole page. Blocks on the disk, briefly.
 pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
-    let figures = door.service.figures();
+    let metrics = door.service.metrics();
     let mut page = Exposition::new(dialect);
     of_node(&mut page, door);
-    of_requests(&mut page, door, &figures);
+    of_requests(&mut page, door, &metrics);
     of_rights(&mut page, door);
     of_connections(&mut page, &door.counters);
     of_certificates(&mut page, door);
     of_cluster(&mut page, &door.service.status());
-    of_peers(&mut page, &figures, &door.service.diagnostics());
-    of_consensus(&mut page, &figures);
-    of_storage(&mut page, &figures);
+    of_peers(&mut page, &metrics, &door.service.diagnostics());
+    of_consensus(&mut page, &metrics);
+    of_storage(&mut page, &metrics);
     of_process(&mut page, Process::read());
     page.finish()
 }
@@ -41,7 +41,7 @@ fn of_node<S: Service>(page: &mut Exposition, door: &Door<S>) {
     }
 }
 
-fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figures) {
+fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, metrics: &Metrics) {
     let apis =
         [("command", &door.requests), ("grpc", &door.grpc_requests), ("rest", &door.rest_requests)];
     let mut ended = page.family(&metric::REQUESTS);
@@ -61,7 +61,7 @@ fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, figures: &Figu
     let in_flight = door.options.requests_max.saturating_sub(door.permits.available_permits());
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
     page.family(&metric::REQUEST_PANICS).sample(&[], door.counters.panics.get());
-    each_group(page, &metric::REQUESTS_FORWARDED, figures, |group| group.raft.forwarded);
+    each_group(page, &metric::REQUESTS_FORWARDED, metrics, |group| group.raft.forwarded);
 }
 
 fn of_rights<S: Service>(page: &mut Exposition, door: &Door<S>) {
@@ -129,9 +129,9 @@ fn shards_pending(overview: &Overview) -> usize {
     overview.transfers.iter().fold(ShardSet::default(), |all, it| all | it.shards).len()
 }
 
-fn of_peers(page: &mut Exposition, figures: &Figures, diagnostics: &Diagnostics) {
+fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics) {
     let mut reachable = page.family(&metric::PEER_REACHABLE);
-    for (peer, answers) in &figures.peers {
+    for (peer, answers) in &metrics.peers {
         reachable.sample(&[peer], u8::from(*answers));
     }
     let mut round_trips = page.family(&metric::PEER_ROUND_TRIP);
@@ -144,68 +144,68 @@ fn of_peers(page: &mut Exposition, figures: &Figures, diagnostics: &Diagnostics)
     }
 }
 
-fn of_consensus(page: &mut Exposition, figures: &Figures) {
-    each_group(page, &metric::HAS_LEADER, figures, |group| group.raft.has_leader.into());
-    each_group(page, &metric::IS_LEADER, figures, |group| group.raft.is_leader.into());
-    each_group(page, &metric::TERM, figures, |group| group.raft.term);
-    each_group(page, &metric::LEADER_CHANGES, figures, |group| group.raft.leader_changes);
-    each_group(page, &metric::COMMITTED, figures, |group| group.raft.committed);
-    each_group(page, &metric::APPLIED, figures, |group| group.raft.applied);
+fn of_consensus(page: &mut Exposition, metrics: &Metrics) {
+    each_group(page, &metric::HAS_LEADER, metrics, |group| group.raft.has_leader.into());
+    each_group(page, &metric::IS_LEADER, metrics, |group| group.raft.is_leader.into());
+    each_group(page, &metric::TERM, metrics, |group| group.raft.term);
+    each_group(page, &metric::LEADER_CHANGES, metrics, |group| group.raft.leader_changes);
+    each_group(page, &metric::COMMITTED, metrics, |group| group.raft.committed);
+    each_group(page, &metric::APPLIED, metrics, |group| group.raft.applied);
     let mut lags = page.family(&metric::COMMIT_LAG);
-    for group in &figures.groups {
+    for group in &metrics.groups {
         for (peer, lag) in &group.raft.lags {
             lags.sample(&[&group.group.to_string(), peer], lag);
         }
     }
-    each_group(page, &metric::PROPOSALS_PENDING, figures, |group| group.raft.pending as u64);
-    each_group(page, &metric::PROPOSALS_FAILED, figures, |group| group.raft.failed);
-    each_distribution(page, &metric::WRITE_WAIT, figures, |group| &group.raft.write_waits);
-    each_distribution(page, &metric::WRITE_BATCH, figures, |group| &group.raft.write_batches);
-    each_distribution(page, &metric::COMMIT, figures, |group| &group.raft.commits);
-    each_distribution(page, &metric::READ_WAIT, figures, |group| &group.raft.read_waits);
-    let behind = |group: &GroupFigures| group.raft.log_bytes_behind_snapshot;
-    each_group(page, &metric::LOG_BEHIND_SNAPSHOT, figures, behind);
+    each_group(page, &metric::PROPOSALS_PENDING, metrics, |group| group.raft.pending as u64);
+    each_group(page, &metric::PROPOSALS_FAILED, metrics, |group| group.raft.failed);
+    each_distribution(page, &metric::WRITE_WAIT, metrics, |group| &group.raft.write_waits);
+    each_distribution(page, &metric::WRITE_BATCH, metrics, |group| &group.raft.write_batches);
+    each_distribution(page, &metric::COMMIT, metrics, |group| &group.raft.commits);
+    each_distribution(page, &metric::READ_WAIT, metrics, |group| &group.raft.read_waits);
+    let behind = |group: &GroupMetrics| group.raft.log_bytes_behind_snapshot;
+    each_group(page, &metric::LOG_BEHIND_SNAPSHOT, metrics, behind);
 }
 
-fn of_storage(page: &mut Exposition, figures: &Figures) {
+fn of_storage(page: &mut Exposition, metrics: &Metrics) {
     let mut syncs = page.family(&metric::WAL_FSYNC);
-    if let Some(log) = &figures.log {
+    if let Some(log) = &metrics.log {
         syncs.distribution(&[], &log.sync);
     }
     let mut batches = page.family(&metric::WAL_BATCH);
-    if let Some(log) = &figures.log {
+    if let Some(log) = &metrics.log {
         batches.distribution(&[], &log.entries);
     }
-    each_distribution(page, &metric::APPLY, figures, |group| &group.state.apply);
-    each_distribution(page, &metric::SNAPSHOT_BUILD, figures, |group| &group.state.build);
-    each_distribution(page, &metric::SNAPSHOT_INSTALL, figures, |group| &group.state.install);
+    each_distribution(page, &metric::APPLY, metrics, |group| &group.state.apply);
+    each_distribution(page, &metric::SNAPSHOT_BUILD, metrics, |group| &group.state.build);
+    each_distribution(page, &metric::SNAPSHOT_INSTALL, metrics, |group| &group.state.install);
     let mut sizes = page.family(&metric::SNAPSHOT_SIZE);
-    for group in &figures.groups {
+    for group in &metrics.groups {
         if let Some(bytes) = group.state.snapshot_bytes {
             sizes.sample(&[&group.group.to_string()], bytes);
         }
     }
-    let deferred = |group: &GroupFigures| group.state.builds_deferred;
-    each_group(page, &metric::SNAPSHOTS_DEFERRED, figures, deferred);
-    let failed = |group: &GroupFigures| group.raft.arrivals_failed;
-    each_group(page, &metric::SNAPSHOT_ARRIVALS_FAILED, figures, failed);
-    of_disk(page, figures);
+    let deferred = |group: &GroupMetrics| group.state.builds_deferred;
+    each_group(page, &metric::SNAPSHOTS_DEFERRED, metrics, deferred);
+    let failed = |group: &GroupMetrics| group.raft.arrivals_failed;
+    each_group(page, &metric::SNAPSHOT_ARRIVALS_FAILED, metrics, failed);
+    of_disk(page, metrics);
 }
 
-fn of_disk(page: &mut Exposition, figures: &Figures) {
-    let states = || figures.groups.iter().map(|group| &group.state);
+fn of_disk(page: &mut Exposition, metrics: &Metrics) {
+    let states = || metrics.groups.iter().map(|group| &group.state);
     // A sum that lacks one of its parts would be a wrong number.
     let state_bytes = states().map(|state| state.used_bytes).sum::<Option<u64>>();
-    let has_groups = !figures.groups.is_empty();
+    let has_groups = !metrics.groups.is_empty();
     let mut used = page.family(&metric::STORAGE_USED);
-    if let Some(bytes) = figures.log.as_ref().and_then(|log| log.used_bytes) {
+    if let Some(bytes) = metrics.log.as_ref().and_then(|log| log.used_bytes) {
         used.sample(&["log"], bytes);
     }
     if let Some(bytes) = state_bytes.filter(|_| has_groups) {
         used.sample(&["state"], bytes);
         used.sample(&["snapshots"], states().filter_map(|s| s.snapshot_bytes).sum::<u64>());
     }
-    let Figures { space, scrub, .. } = figures;
+    let Metrics { space, scrub, .. } = metrics;
     page.optional(&metric::STORAGE_FREE, space.map(|it| it.free_bytes));
     page.optional(&metric::STORAGE_RESERVE, space.map(|it| it.reserve_bytes));
     page.optional(&metric::SCRUB_ROWS, scrub.map(|it| it.rows));
@@ -226,11 +226,11 @@ fn of_process(page: &mut Exposition, process: Option<Process>) {
 fn each_group(
     page: &mut Exposition,
     metric: &'static Metric,
-    figures: &Figures,
-    read: fn(&GroupFigures) -> u64,
+    metrics: &Metrics,
+    read: fn(&GroupMetrics) -> u64,
 ) {
     let mut family = page.family(metric);
-    for group in &figures.groups {
+    for group in &metrics.groups {
         family.sample(&[&group.group.to_string()], read(group));
     }
 }
@@ -239,11 +239,11 @@ fn each_group(
 fn each_distribution(
     page: &mut Exposition,
     metric: &'static Metric,
-    figures: &Figures,
-    read: fn(&GroupFigures) -> &Distribution,
+    metrics: &Metrics,
+    read: fn(&GroupMetrics) -> &Distribution,
 ) {
     let mut family = page.family(metric);
-    for group in &figures.groups {
+    for group in &metrics.groups {
         family.distribution(&[&group.group.to_string()], read(group));
     }
 }

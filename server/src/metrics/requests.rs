@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::meter::{Distribution, Durations};
+use api::meter::{Distribution, DurationHistogram};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ pub(crate) struct Requests {
 /// The requests of one action.
 #[derive(Debug, Default)]
 struct OfOp {
-    took: Durations,
+    took: DurationHistogram,
     /// By result. Held for an increment only.
     by_code: Mutex<BTreeMap<&'static str, u64>>,
 }

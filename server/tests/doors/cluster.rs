@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api::cluster::{Group, GroupState, NodeState, Order, Setting, Transfer};
-use api::service::{Failure, OutsideId};
-use api::{GroupId, Refusal, RequestId};
+use api::cluster::{AdminOp, Group, GroupState, NodeState, Setting, Transfer};
+use api::service::{OutsideId, RequestError};
+use api::{GroupId, RequestId, Unavailable};
 use fake::Mishap;
 use serde_json::json;
 
@@ -39,11 +39,11 @@ async fn each_route_gives_its_order() {
     let node = start().await;
     node.fake.becomes(NodeState::Draining);
     for (line, body, order) in [
-        (DRAIN, "", Order::Drain("n1".into())),
-        ("POST /v1/nodes/n1/undrain", "{}", Order::Undrain("n1".into())),
-        ("DELETE /v1/nodes/n1", "", Order::Remove("n1".into())),
-        (SET, r#"{"replicas":3}"#, Order::Set(vec![Setting::Replicas(3)])),
-        (SET, r#"{"replace_after_ms":null}"#, Order::Set(vec![Setting::ReplaceAfterMs(None)])),
+        (DRAIN, "", AdminOp::Drain("n1".into())),
+        ("POST /v1/nodes/n1/undrain", "{}", AdminOp::Undrain("n1".into())),
+        ("DELETE /v1/nodes/n1", "", AdminOp::Remove("n1".into())),
+        (SET, r#"{"replicas":3}"#, AdminOp::Set(vec![Setting::Replicas(3)])),
+        (SET, r#"{"replace_after_ms":null}"#, AdminOp::Set(vec![Setting::ReplaceAfterMs(None)])),
     ] {
         for (query, dry_run, status) in [("", false, 202), ("?dry_run=true", true, 200)] {
             let answer = ask(&node, &format!("{line}{query}"), body, &[]).await;
@@ -103,11 +103,11 @@ async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
 async fn a_refusal_has_its_status_and_code() {
     let node = start().await;
     for (failure, status) in [
-        (Failure::NoSuchNode { name: "x".into(), nodes: vec![] }, 404),
-        (Failure::NoSuchGroup { gid: 9, groups: vec![1] }, 404),
-        (Failure::ChangeRefused("add a node".into()), 409),
-        (Failure::UpgradePending { nodes: vec!["n2".into()] }, 409),
-        (Refusal::NoLeader { group: GroupId(0) }.into(), 503),
+        (RequestError::NoSuchNode { name: "x".into(), nodes: vec![] }, 404),
+        (RequestError::NoSuchGroup { gid: 9, groups: vec![1] }, 404),
+        (RequestError::ChangeRefused("add a node".into()), 409),
+        (RequestError::UpgradePending { nodes: vec!["n2".into()] }, 409),
+        (Unavailable::NoLeader { group: GroupId(0) }.into(), 503),
     ] {
         node.fake.plan([Mishap::Fail(failure.clone())]);
         let answer = ask(&node, DRAIN, "", &[]).await;
@@ -139,7 +139,7 @@ async fn shards_are_a_list_a_number_or_an_array() {
         [(json!("17, 40-63"), "17,40-63"), (json!(0), "0"), (json!([3, 2]), "2-3")]
     {
         ask(&node, MOVE, &json!({"shards": shards, "to": 3}).to_string(), &[]).await;
-        let order = Order::Pin { shards: list.parse().unwrap(), to: 3 };
+        let order = AdminOp::Pin { shards: list.parse().unwrap(), to: 3 };
         assert_eq!(node.fake.orders.lock().pop(), Some((order, false)));
     }
 }

@@ -1,6 +1,6 @@
 //! Requests from web pages of other origins.
 
-use api::rights::{Change, TokenHash};
+use api::auth::{Change, TokenHash};
 
 use crate::harness::{Node, start_with};
 

@@ -1,6 +1,6 @@
 //! The dialect: rdbv2's acceptance cases R1 to R19, and our extensions.
 
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 use fake::Mishap;
 use serde_json::{Value, json};
 
@@ -162,7 +162,7 @@ async fn r18_other_methods_are_405() {
 #[tokio::test]
 async fn r19_without_a_leader_it_says_so() {
     let node = start().await;
-    node.fake.plan([Mishap::Fail(Refusal::NoLeader { group: GroupId(3) }.into())]);
+    node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(3) }.into())]);
     let answer = ask(&node, "put", json!({ "collection": "c", "value": "v" })).await;
     assert_eq!(answer.status, 503);
     assert!(answer.text.starts_with("no leader available"), "{}", answer.text);

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use api::service::Failure;
-use api::{GroupId, Refusal, ShardId};
+use api::service::RequestError;
+use api::{GroupId, ShardId, Unavailable};
 use fake::Mishap;
 use serde_json::json;
 
@@ -18,38 +18,38 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
     let node = start().await;
     let group = GroupId(2);
     let waited = Duration::from_secs(1);
-    let cases: [(Failure, u16, &str, &str); 16] = [
-        (Refusal::NoLeader { group }.into(), 503, "no", "no leader available"),
-        (Refusal::NotLeader { group, leader: None }.into(), 503, "no", "no leader available"),
-        (Refusal::Expired { group, waited }.into(), 503, "no", "group 2 did not take"),
+    let cases: [(RequestError, u16, &str, &str); 16] = [
+        (Unavailable::NoLeader { group }.into(), 503, "no", "no leader available"),
+        (Unavailable::NotLeader { group, leader: None }.into(), 503, "no", "no leader available"),
+        (Unavailable::Expired { group, waited }.into(), 503, "no", "group 2 did not take"),
         (
-            Refusal::NotReady { reason: "alone".to_owned() }.into(),
+            Unavailable::NotReady { reason: "alone".to_owned() }.into(),
             503,
             "no",
             "node not ready: alone",
         ),
-        (Refusal::Stopping.into(), 503, "no", "node is stopping"),
-        (Refusal::Busy { group }.into(), 429, "no", "busy: group 2"),
-        (Refusal::Unknown { group, waited }.into(), 504, "unknown", "outcome unknown"),
+        (Unavailable::Stopping.into(), 503, "no", "node is stopping"),
+        (Unavailable::Busy { group }.into(), 429, "no", "busy: group 2"),
+        (Unavailable::Unknown { group, waited }.into(), 504, "unknown", "outcome unknown"),
         (
-            Refusal::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into(),
+            Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into(),
             507,
             "no",
             "disk nearly full",
         ),
         (
-            Refusal::MapFull { used_bytes: 7, map_bytes: 8 }.into(),
+            Unavailable::MapFull { used_bytes: 7, map_bytes: 8 }.into(),
             507,
             "no",
             "map nearly full: 7 of 8 bytes; raise storage.map_size",
         ),
-        (Failure::IdReused, 422, "no", "this idempotency key"),
-        (Failure::IdExpired, 409, "unknown", "this request is older"),
-        (Failure::TooManyCollections { limit: 7 }, 409, "no", "too many collections"),
-        (Failure::NoGroups, 503, "no", "the cluster has no data group"),
-        (Failure::ShardMoving { shard: ShardId(7) }, 503, "no", "shard 7 is between"),
-        (Failure::BadCursor, 400, "no", "the cursor"),
-        (Failure::Indexing, 503, "no", "the collection's value index"),
+        (RequestError::IdReused, 422, "no", "this idempotency key"),
+        (RequestError::IdExpired, 409, "unknown", "this request is older"),
+        (RequestError::TooManyCollections { limit: 7 }, 409, "no", "too many collections"),
+        (RequestError::NoGroups, 503, "no", "the cluster has no data group"),
+        (RequestError::ShardMoving { shard: ShardId(7) }, 503, "no", "shard 7 is between"),
+        (RequestError::BadCursor, 400, "no", "the cursor"),
+        (RequestError::Indexing, 503, "no", "the collection's value index"),
     ];
     for (failure, status, applied, text) in cases {
         node.fake.plan([Mishap::Fail(failure.clone()), Mishap::Fail(failure.clone())]);
@@ -89,7 +89,7 @@ async fn problems_name_the_limit_and_its_setting() {
 async fn a_failed_read_changed_nothing() {
     let node = start().await;
     let waited = Duration::from_secs(1);
-    node.fake.plan([Mishap::Fail(Refusal::Unknown { group: GroupId(1), waited }.into())]);
+    node.fake.plan([Mishap::Fail(Unavailable::Unknown { group: GroupId(1), waited }.into())]);
     let answer = node.post(GET).await;
     assert_eq!((answer.status, answer.header("rdb-applied")), (504, Some("no")));
 }

@@ -7,7 +7,7 @@ use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::stream_answer::Result as Answered;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 use fake::Mishap;
 use futures::{StreamExt, stream};
 use http_body_util::StreamBody;
@@ -100,7 +100,7 @@ async fn a_failed_call_says_whether_it_took_effect() {
     let refused = client.put(put("k", &"v".repeat(3 << 20))).await.unwrap_err();
     assert_eq!(told(&refused), (Code::OutOfRange, "too_large", "no"));
     assert_eq!(node.fake.calls(), 0);
-    let unknown = Refusal::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
+    let unknown = Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
     node.fake.plan([Mishap::RunThenFail(unknown.into())]);
     let refused = client.put(put("k", "v")).await.unwrap_err();
     assert_eq!(told(&refused), (Code::DeadlineExceeded, "outcome_unknown", "unknown"));

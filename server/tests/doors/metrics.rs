@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use api::cluster::{Group, GroupState, NodeState, Overview, Transfer, Warning, WarningCode};
-use api::figures::{
-    Figures, GroupFigures, LogFigures, RaftFigures, ScrubFigures, SpaceFigures, StateFigures,
+use api::meter::{DurationHistogram, SizeHistogram};
+use api::metrics::{
+    DiskSpace, GroupMetrics, LogMetrics, Metrics, RaftMetrics, ScrubMetrics, StateMetrics,
 };
-use api::meter::{Durations, Sizes};
-use api::service::Failure;
-use api::{GroupId, Refusal};
+use api::service::RequestError;
+use api::{GroupId, Unavailable};
 use fake::Mishap;
 
 use crate::harness::{Answer, Node, start};
@@ -37,8 +37,8 @@ async fn requests_are_counted_by_action_and_result() {
     for (body, status) in [(put, 200), (put, 200), (cas, 409), ("{", 400)] {
         assert_eq!(node.post(body).await.status, status, "{body}");
     }
-    let busy = Refusal::Busy { group: GroupId(1) };
-    node.fake.plan([Mishap::Fail(Failure::Refused(busy))]);
+    let busy = Unavailable::Busy { group: GroupId(1) };
+    node.fake.plan([Mishap::Fail(RequestError::Unavailable(busy))]);
     assert_eq!(node.post(put).await.status, 429);
 
     let samples = scrape(&node).await;
@@ -70,7 +70,7 @@ async fn figures_have_their_names_and_what_is_unknown_is_absent() {
     for name in ["rdb_raft_term", "rdb_wal_fsync", "rdb_storage", "rdb_tls_cert"] {
         assert!(!absent.keys().any(|series| series.starts_with(name)), "{name} in {absent:?}");
     }
-    *node.fake.figures.lock() = figures();
+    *node.fake.metrics.lock() = figures();
     let samples = scrape(&node).await;
     for (series, value) in [
         (r#"rdb_raft_has_leader{group="1"}"#, 1.0),
@@ -119,24 +119,24 @@ async fn a_node_counts_states_steps_and_warnings_until_it_is_removed() {
     assert!(!scrape(&node).await.keys().any(|series| series.starts_with("rdb_cluster")));
 }
 
-fn figures() -> Figures {
-    let (sync, entries) = (Durations::default(), Sizes::default());
+fn figures() -> Metrics {
+    let (sync, entries) = (DurationHistogram::default(), SizeHistogram::default());
     sync.record(std::time::Duration::from_millis(2));
     entries.record(12);
-    let raft = RaftFigures {
+    let raft = RaftMetrics {
         has_leader: true,
         term: 7,
         lags: vec![("n2".to_owned(), 5)],
         pending: 3,
         forwarded: 4,
-        ..RaftFigures::default()
+        ..RaftMetrics::default()
     };
-    let state = StateFigures { used_bytes: Some(200), ..StateFigures::default() };
-    Figures {
-        groups: vec![GroupFigures { group: GroupId(1), raft, state }],
-        log: Some(LogFigures { sync: sync.read(), entries: entries.read(), used_bytes: Some(100) }),
-        space: Some(SpaceFigures { free_bytes: 300, reserve_bytes: 30 }),
-        scrub: Some(ScrubFigures { rows: 70, passes: 1, last_pass_ms: Some(1_700_000_000_900) }),
+    let state = StateMetrics { used_bytes: Some(200), ..StateMetrics::default() };
+    Metrics {
+        groups: vec![GroupMetrics { group: GroupId(1), raft, state }],
+        log: Some(LogMetrics { sync: sync.read(), entries: entries.read(), used_bytes: Some(100) }),
+        space: Some(DiskSpace { free_bytes: 300, reserve_bytes: 30 }),
+        scrub: Some(ScrubMetrics { rows: 70, passes: 1, last_pass_ms: Some(1_700_000_000_900) }),
         peers: vec![("n2".to_owned(), true)],
     }
 }

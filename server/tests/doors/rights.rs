@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api::rights::{Change, Enforcement, TokenHash};
-use api::service::{Failure, Range};
+use api::auth::{Change, Enforcement, TokenHash};
+use api::service::{Range, RequestError};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as Answered;
 use fake::Mishap;
@@ -239,7 +239,7 @@ async fn the_challenge_says_whether_a_token_was_invalid() {
 #[tokio::test]
 async fn a_retry_for_a_generated_secret_says_that_the_token_may_exist() {
     let node = closed(json!({})).await;
-    node.fake.plan(vec![Mishap::Fail(Failure::IdReused); 2]);
+    node.fake.plan(vec![Mishap::Fail(RequestError::IdReused); 2]);
     let retry = by("admin", &node, "POST /v1/auth/tokens", r#"{"role":"app"}"#).await;
     assert_eq!(
         (retry.told(), retry.header("rdb-applied")),
@@ -290,5 +290,5 @@ async fn the_one_time_code_is_good_for_one_token() {
         assert_eq!(enable(code, token).await.status, status, "{token}");
     }
     assert_eq!(enable(&read(), "b").await.status, 200);
-    assert_eq!(node.fake.rights.lock().tokens.len(), 2);
+    assert_eq!(node.fake.auth.lock().tokens.len(), 2);
 }

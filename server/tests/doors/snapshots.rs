@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::Refusal;
+use api::Unavailable;
 use api::status::{GroupStatus, Status};
 
 use crate::harness::{Answer, Node, start, start_with};
@@ -36,7 +36,7 @@ async fn a_request_is_noted_and_says_what_the_snapshots_will_hold() {
 async fn what_the_node_refuses_is_a_problem() {
     let node = start().await;
     let reason = "waiting for n2".to_owned();
-    *node.fake.snapshots_refused.lock() = Some(Refusal::NotReady { reason }.into());
+    *node.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
     let answer = ask(&node).await;
     assert_eq!((answer.status, answer.header("rdb-applied")), (503, Some("no")));
     assert_eq!(answer.header("retry-after"), Some("1"));

@@ -6,7 +6,7 @@
 
 use api::limits::ANSWER_VALUES_BYTES_MAX;
 use api::outcome::Value;
-use api::{Answer, Command, MoveId, Outcome, Rejection, Verdict};
+use api::{ApplyError, Command, CommandResult, MoveId, Outcome, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::InjectedBug;
@@ -39,11 +39,11 @@ impl Batch {
         txn: &mut RwTxn<'_>,
         dedup: &mut Dedup,
         Command { header, operation }: &Command,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<CommandResult, Fault> {
         self.place.1 += 1;
         let shard = rows.shards.get(txn, header.shard)?.unwrap_or_default();
         if !shard.is_served() && !InjectedBug::OwnerUnchecked.is_active() {
-            return Ok(Answer::Rejected(Rejection::NotOwner { epoch: shard.epoch }));
+            return Ok(CommandResult::Rejected(ApplyError::NotOwner { epoch: shard.epoch }));
         }
         let dropping = rows.fences.get(txn, header.collection)?.is_some();
         if let Some(answer) = dedup.judge(&rows.tables, txn, header, dropping)? {

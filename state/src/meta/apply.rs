@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
-    ShardId, ShardSet, Verdict, reshard, rights, topology,
+    ShardId, ShardSet, Verdict, auth, reshard, topology,
 };
 
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
@@ -42,7 +42,7 @@ pub(super) enum Change {
     /// What differs from the map before.
     Map(history::Groups),
     /// This part of the rights.
-    Rights(rights::Part),
+    Auth(auth::Part),
 }
 
 /// Whether the operation must wait: until a drop is decided, or until there is
@@ -59,7 +59,7 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::IndexValues { .. }
         | MetaOperation::Change(_)
         | MetaOperation::Reshard(_)
-        | MetaOperation::Rights(_)
+        | MetaOperation::Auth(_)
         | MetaOperation::Restore(_) => false,
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
-        MetaOperation::Rights(change) => change_rights(state, change, now_ms),
+        MetaOperation::Auth(change) => change_auth(state, change, now_ms),
         MetaOperation::Restore(step) => restore::run(state, step),
         MetaOperation::Reshard(change) => {
             let before = state.clone();
@@ -95,7 +95,9 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
 fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
     let before = state.clone();
     let verdict = Arc::make_mut(&mut state.topology).apply(change);
-    if state.topology.level >= reshard::LEVEL && !history::difference(&before, state).is_empty() {
+    if state.topology.cluster_version >= reshard::LEVEL
+        && !history::difference(&before, state).is_empty()
+    {
         advance(state);
     }
     Step {
@@ -104,22 +106,22 @@ fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
     }
 }
 
-fn change_rights(state: &mut MetaState, change: &rights::Change, now_ms: u64) -> Step {
-    if state.founding.is_none() || state.topology.level < rights::LEVEL {
+fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
+    if state.founding.is_none() || state.topology.cluster_version < auth::LEVEL {
         return unchanged(Verdict::Mismatch, 0);
     }
-    let (verdict, parts) = match Arc::make_mut(&mut state.rights).apply(change, now_ms) {
+    let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {
         Ok(parts) if parts.is_empty() => (Verdict::Already, parts),
         Ok(parts) => (Verdict::Done, parts),
         Err(verdict) => (verdict, Vec::new()),
     };
-    let mut changes = Vec::from_iter(parts.into_iter().map(Change::Rights));
-    if state.rights.switch.is_some() && !state.topology.has_rights {
+    let mut changes = Vec::from_iter(parts.into_iter().map(Change::Auth));
+    if state.auth.switch.is_some() && !state.topology.auth_enabled {
         let topology = Arc::make_mut(&mut state.topology);
-        (topology.has_rights, topology.version) = (true, topology.version + 1);
+        (topology.auth_enabled, topology.version) = (true, topology.version + 1);
         changes.push(Change::Topology);
     }
-    Step { outcome: Outcome::bare(verdict, state.rights.version()), changes }
+    Step { outcome: Outcome::bare(verdict, state.auth.version()), changes }
 }
 
 /// What differs after a change of nodes, groups or shards. That makes no collection and no drop.
@@ -151,7 +153,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     }
     let Founding { shards, groups, .. } = founding;
     // Without groups, only a cluster that can add one is of use.
-    let groups_min = u32::from(state.topology.level < reshard::LEVEL);
+    let groups_min = u32::from(state.topology.cluster_version < reshard::LEVEL);
     if shards != SHARDS
         || !(groups_min..=GROUPS_MAX).contains(&groups)
         || founding.cluster == NO_CLUSTER

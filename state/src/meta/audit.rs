@@ -5,8 +5,8 @@
 
 use std::ops::Bound;
 
+use api::auth::audit::Record;
 use api::limits::RANGE_BYTES_MAX;
-use api::rights::audit::Record;
 use api::topology::Topology;
 use api::{GroupId, MetaCommand};
 use bytes::Bytes;

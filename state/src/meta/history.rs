@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::cluster::{Map, MapGroup};
 use api::limits::SHARDS;
-use api::service::Failure;
+use api::service::RequestError;
 use api::topology::{self, Phase, Placement};
 use api::{GroupId, NodeId, ShardSet};
 use disk::Fault;
@@ -89,12 +89,12 @@ pub(super) fn record(
 
 impl View {
     /// The configuration with this number, or else the latest. Reads every later change.
-    pub fn map(&self, number: Option<u64>) -> Result<Result<Map, Failure>, Fault> {
+    pub fn map(&self, number: Option<u64>) -> Result<Result<Map, RequestError>, Fault> {
         let (state, path) = (rows::load(&self.tables, &self.txn)?, self.path());
         let (oldest, latest) = (state.sharding.forgotten.max(1), state.config.0);
         let number = number.unwrap_or(latest).min(latest);
         if number < oldest {
-            return Ok(Err(Failure::NoSuchMap { number, oldest, latest }));
+            return Ok(Err(RequestError::NoSuchMap { number, oldest, latest }));
         }
         let (mut groups, after) = (groups(&state), key(number));
         let later = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_HISTORY + 1][..]));

@@ -31,7 +31,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 use api::limits::{AUDIT_RECORDS_KEPT, MAP_CHANGES_KEPT};
-use api::{Answer, MetaCommand};
+use api::{CommandResult, MetaCommand};
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
 use tokio::sync::watch;
@@ -75,7 +75,7 @@ impl MetaMachine {
         txn: &mut RwTxn<'_>,
         dedup: &mut Dedup,
         command: &MetaCommand,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<CommandResult, Fault> {
         let MetaCommand { header, operation, actor } = command;
         let blocked = apply::is_blocked(&self.state, operation);
         if let Some(answer) = dedup.judge(tables, txn, header, blocked)? {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::limits::GROUPS_MAX;
 use api::outcome::Value;
 use api::reshard::{LEVEL, Reshard, Size, Watermark};
-use api::topology::{Life, Placement, State};
+use api::topology::{GroupState, Placement, State};
 use api::{Epoch, GroupId, MoveId, NodeId, Outcome, ShardSet, Verdict};
 
 use super::sharding::{Abort, Move, Sharding};
@@ -31,7 +31,7 @@ impl MetaState {
     /// (`Conflict`) or make too many (`TooLarge`).
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> Outcome {
         let mut next = self.clone();
-        let is_open = self.topology.level >= LEVEL && self.founding.is_some();
+        let is_open = self.topology.cluster_version >= LEVEL && self.founding.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
             return Outcome::bare(verdict, self.config.0);
@@ -75,7 +75,7 @@ impl MetaState {
     ) -> Checked {
         let pinned = replaces.and_then(|old| self.sharding.pins.get(&old).copied());
         if let Some(old) = replaces {
-            require(self.life(old)? == Life::Forming)?;
+            require(self.group_state(old)? == GroupState::Forming)?;
             self.forget_group(old);
         }
         let topology = Arc::make_mut(&mut self.topology);
@@ -85,14 +85,14 @@ impl MetaState {
         require(voters.iter().all(|id| topology.state(*id) == Some(State::Active)))?;
         require(!voters.is_empty() && size != Some(0))?;
         let placement = Placement::founded(voters.clone(), topology.version + 1);
-        topology.groups.insert(gid, Placement { size, life: Life::Forming, ..placement });
+        topology.groups.insert(gid, Placement { size, state: GroupState::Forming, ..placement });
         self.sharding_mut().pins.extend(pinned.map(|shards| (gid, shards)));
         Ok(())
     }
 
     fn open_group(&mut self, group: GroupId) -> Checked {
-        if self.life(group)? == Life::Forming {
-            self.set_life(group, Life::Active);
+        if self.group_state(group)? == GroupState::Forming {
+            self.set_group_state(group, GroupState::Active);
             Arc::make_mut(&mut self.groups).insert(group);
             // Earlier drops do not wait for it: it fences them before it has a shard (O6).
             for drop in Arc::make_mut(&mut self.drops).values_mut() {
@@ -107,33 +107,35 @@ impl MetaState {
         if self.topology.has_ended(group) {
             return Ok(());
         }
-        match self.life(group)? {
-            Life::Forming => self.forget_group(group),
-            Life::Active => self.set_life(group, Life::Leaving),
-            Life::Leaving | Life::Closing => return Ok(()),
+        match self.group_state(group)? {
+            GroupState::Forming => self.forget_group(group),
+            GroupState::Active => self.set_group_state(group, GroupState::Leaving),
+            GroupState::Leaving | GroupState::Closing => return Ok(()),
         }
         let sharding = self.sharding_mut();
         sharding.pins.remove(&group);
         sharding.moves.retain(|_, it| it.to != group || it.committed.is_some());
-        if self.topology.data_groups().all(|(_, it)| it.life >= Life::Leaving) {
+        if self.topology.data_groups().all(|(_, it)| it.state >= GroupState::Leaving) {
             last.then_some(()).ok_or(Verdict::Conflict)?;
-            Arc::clone(&self.groups).iter().for_each(|gid| self.set_life(*gid, Life::Closing));
+            Arc::clone(&self.groups)
+                .iter()
+                .for_each(|gid| self.set_group_state(*gid, GroupState::Closing));
         }
         Ok(())
     }
 
     fn keep_group(&mut self, group: GroupId) -> Checked {
-        if self.life(group)? == Life::Leaving {
-            self.set_life(group, Life::Active);
+        if self.group_state(group)? == GroupState::Leaving {
+            self.set_group_state(group, GroupState::Active);
         }
-        require(self.life(group)? != Life::Closing)
+        require(self.group_state(group)? != GroupState::Closing)
     }
 
     fn end_group(&mut self, group: GroupId, watermark: Option<Watermark>) -> Checked {
         let owned = self.owned_by(group);
-        match (self.life(group)?, watermark) {
-            (Life::Leaving, None) => require(owned.is_empty())?,
-            (Life::Closing, Some(Watermark { sequence, time_ms })) => {
+        match (self.group_state(group)?, watermark) {
+            (GroupState::Leaving, None) => require(owned.is_empty())?,
+            (GroupState::Closing, Some(Watermark { sequence, time_ms })) => {
                 let known = &mut self.sharding_mut().watermark;
                 known.sequence = known.sequence.max(sequence);
                 known.time_ms = known.time_ms.max(time_ms);
@@ -161,7 +163,7 @@ impl MetaState {
     }
 
     fn pin(&mut self, shards: ShardSet, to: Option<GroupId>) -> Checked {
-        require(to.map(|to| self.life(to)).transpose()? < Some(Life::Leaving))?;
+        require(to.map(|to| self.group_state(to)).transpose()? < Some(GroupState::Leaving))?;
         let sharding = self.sharding_mut();
         sharding.pins.values_mut().for_each(|pinned| *pinned = *pinned - shards);
         if let Some(to) = to {
@@ -174,7 +176,10 @@ impl MetaState {
     }
 
     fn begin(&mut self, from: GroupId, to: GroupId, shards: ShardSet, now_ms: u64) -> Checked {
-        require(self.life(from)? != Life::Closing && self.life(to)? == Life::Active)?;
+        require(
+            self.group_state(from)? != GroupState::Closing
+                && self.group_state(to)? == GroupState::Active,
+        )?;
         require(from != to && !shards.is_empty() && (shards - self.owned_by(from)).is_empty())?;
         let (id, sharding) = (MoveId(self.config.0 + 1), self.sharding_mut());
         require(!shards.overlaps(sharding.pinned() - sharding.pinned_to(to)))?;
@@ -221,8 +226,8 @@ impl MetaState {
     /// The first new group gets the shards of the closed ones, once all of those have reported.
     fn assign_unowned(&mut self) {
         let first =
-            |life| self.topology.data_groups().find(|(_, it)| it.life == life).map(|it| it.0);
-        if let (None, Some(group)) = (first(Life::Closing), first(Life::Active)) {
+            |state| self.topology.data_groups().find(|(_, it)| it.state == state).map(|it| it.0);
+        if let (None, Some(group)) = (first(GroupState::Closing), first(GroupState::Active)) {
             let unowned = ShardSet::ALL.iter().filter(|shard| self.owner(*shard).is_none());
             self.give(unowned.collect(), Some(group));
         }
@@ -236,12 +241,12 @@ impl MetaState {
         }
     }
 
-    fn life(&self, group: GroupId) -> Result<Life, Verdict> {
-        self.topology.life(group).ok_or(Verdict::NotFound)
+    fn group_state(&self, group: GroupId) -> Result<GroupState, Verdict> {
+        self.topology.group_state(group).ok_or(Verdict::NotFound)
     }
 
-    fn set_life(&mut self, group: GroupId, life: Life) {
-        Arc::make_mut(&mut self.topology).groups.entry(group).and_modify(|it| it.life = life);
+    fn set_group_state(&mut self, group: GroupId, state: GroupState) {
+        Arc::make_mut(&mut self.topology).groups.entry(group).and_modify(|it| it.state = state);
     }
 
     fn sharding_mut(&mut self) -> &mut Sharding {

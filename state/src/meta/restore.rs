@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api::auth::{self, Part, Role, Token};
 use api::backup::{self, BackupId, Manifest, Restore};
-use api::rights::{self, Part, Role, Token};
 use api::{CollectionId, Outcome, Verdict};
 
 use super::apply::{Change, Step};
@@ -19,7 +19,7 @@ impl MetaState {
             id: it.id.0,
             indexed: it.indexed,
         };
-        let rights = &self.rights;
+        let auth = &self.auth;
         Manifest {
             id,
             cluster: self.cluster().unwrap_or_default(),
@@ -27,10 +27,10 @@ impl MetaState {
             collections: live.map(listed).collect(),
             next_collection: self.next_collection.0,
             watermark: self.sharding.watermark,
-            switch: rights.switch,
-            roles: rights.roles.iter().map(|(name, it)| (name.clone(), Role::clone(it))).collect(),
-            tokens: rights.tokens.values().map(|it| Token::clone(it)).collect(),
-            certificates: rights.certificates.clone(),
+            switch: auth.switch,
+            roles: auth.roles.iter().map(|(name, it)| (name.clone(), Role::clone(it))).collect(),
+            tokens: auth.tokens.values().map(|it| Token::clone(it)).collect(),
+            certificates: auth.certificates.clone(),
         }
     }
 }
@@ -38,13 +38,15 @@ impl MetaState {
 /// Takes the step (`Done`), unless it is out of turn (`Mismatch`).
 pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     let is_turn = match step {
-        Restore::Begin(_) => state.founding.is_none() && state.topology.level >= rights::LEVEL,
+        Restore::Begin(_) => {
+            state.founding.is_none() && state.topology.cluster_version >= auth::LEVEL
+        }
         _ => state.founding.is_some() && state.topology.restoring.is_some(),
     };
     if !is_turn {
         return Step { outcome: Outcome::bare(Verdict::Mismatch, 0), changes: Vec::new() };
     }
-    let (rights, mut changes) = (Arc::make_mut(&mut state.rights), Vec::new());
+    let (auth, mut changes) = (Arc::make_mut(&mut state.auth), Vec::new());
     match step {
         Restore::Begin(id) => {
             let topology = Arc::make_mut(&mut state.topology);
@@ -62,22 +64,22 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             }
         }
         Restore::Roles(roles) => {
-            rights.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
-            changes.extend(roles.iter().map(|it| Change::Rights(Part::Role(it.0.clone()))));
+            auth.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
+            changes.extend(roles.iter().map(|it| Change::Auth(Part::Role(it.0.clone()))));
         }
         Restore::Tokens(tokens) => {
-            rights.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
-            changes.extend(tokens.iter().map(|it| Change::Rights(Part::Token(it.hash.id()))));
+            auth.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
+            changes.extend(tokens.iter().map(|it| Change::Auth(Part::Token(it.hash.id()))));
         }
         Restore::Certificates(all) => {
-            rights.certificates.extend(all.iter().cloned());
-            changes.extend(all.iter().map(|it| Change::Rights(Part::Certificate(it.0.clone()))));
+            auth.certificates.extend(all.iter().cloned());
+            changes.extend(all.iter().map(|it| Change::Auth(Part::Certificate(it.0.clone()))));
         }
         Restore::Finish(switch) => {
             let topology = Arc::make_mut(&mut state.topology);
-            (rights.switch, topology.has_rights) = (*switch, switch.is_some());
+            (auth.switch, topology.auth_enabled) = (*switch, switch.is_some());
             (topology.restoring, topology.version) = (None, topology.version + 1);
-            changes.extend([Change::Topology, Change::Rights(Part::Switch)]);
+            changes.extend([Change::Topology, Change::Auth(Part::Switch)]);
         }
     }
     Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }

@@ -25,8 +25,8 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
+use api::auth::{AuthStore, Part, TokenId};
 use api::codec::{Malformed, Reader, put_bytes};
-use api::rights::{Part, Rights, TokenId};
 use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
@@ -115,12 +115,12 @@ pub(super) fn write(
                     state.shard(*id).as_ref().map(owner_body),
                 )?;
             }
-            Change::Topology if state.topology.level == 0 => {}
+            Change::Topology if state.topology.cluster_version == 0 => {}
             Change::Topology => set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?,
             Change::Sharding => set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?,
             Change::Map(_) => {}
-            Change::Rights(part) => {
-                let (key, body) = rights_row(&state.rights, part);
+            Change::Auth(part) => {
+                let (key, body) = rights_row(&state.auth, part);
                 set(key, body)?;
             }
             Change::Counters => {
@@ -151,7 +151,7 @@ struct Loading {
     shards: BTreeMap<ShardId, ShardOwner>,
     collections: BTreeMap<Arc<str>, Collection>,
     drops: BTreeMap<CollectionId, Drop>,
-    rights: Rights,
+    auth: AuthStore,
 }
 
 impl Loading {
@@ -185,19 +185,19 @@ impl Loading {
             }
             KIND_SHARDING => self.sharding = topology::decode(&body.bytes("sharding")?)?,
             KIND_TOPOLOGY => self.topology = Some(topology::decode(&body.bytes("topology")?)?),
-            KIND_SWITCH => self.rights.switch = Some(topology::decode(&body.bytes("switch")?)?),
+            KIND_SWITCH => self.auth.switch = Some(topology::decode(&body.bytes("switch")?)?),
             KIND_TOKEN => {
                 let token = Arc::new(topology::decode(&body.bytes("token")?)?);
-                self.rights.tokens.insert(TokenId(key.array("token id")?), token);
+                self.auth.tokens.insert(TokenId(key.array("token id")?), token);
             }
             KIND_ROLE => {
                 let role = Arc::new(topology::decode(&body.bytes("role")?)?);
-                self.rights.roles.insert(name?.to_owned(), role);
+                self.auth.roles.insert(name?.to_owned(), role);
                 return body.end();
             }
             KIND_CERTIFICATE => {
                 let binding = topology::decode(&body.bytes("binding")?)?;
-                self.rights.certificates.insert(name?.to_owned(), binding);
+                self.auth.certificates.insert(name?.to_owned(), binding);
                 return body.end();
             }
             tag => return Err(Malformed::UnknownTag { field: "row kind", tag: tag.into() }),
@@ -228,7 +228,7 @@ impl Loading {
             collections: Arc::new(self.collections),
             drops: Arc::new(self.drops),
             next_collection,
-            rights: Arc::new(self.rights),
+            auth: Arc::new(self.auth),
         })
     }
 }
@@ -242,8 +242,8 @@ fn collection_key(name: &str) -> Vec<u8> {
 }
 
 /// The key of a part of the rights, and its body unless it is gone.
-fn rights_row(rights: &Rights, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
-    let Rights { switch, roles, tokens, certificates } = rights;
+fn rights_row(auth: &AuthStore, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
+    let AuthStore { switch, roles, tokens, certificates } = auth;
     match part {
         Part::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
         Part::Role(name) => {

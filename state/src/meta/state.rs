@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::rights::Rights;
+use api::auth::AuthStore;
 use api::topology::Topology;
 use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, ShardSet};
 
@@ -34,7 +34,7 @@ pub struct MetaState {
     /// The id that the next collection gets.
     pub next_collection: CollectionId,
     /// Who may do what.
-    pub rights: Arc<Rights>,
+    pub auth: Arc<AuthStore>,
 }
 
 /// How the cluster was founded.
@@ -93,7 +93,7 @@ impl Default for MetaState {
             drops: Arc::default(),
             // 0 stands for "no collection" in a header.
             next_collection: CollectionId(1),
-            rights: Arc::default(),
+            auth: Arc::default(),
         }
     }
 }

@@ -17,7 +17,7 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 use failpoints::{CrashPoint, InjectedBug};
 
-use super::shelf::Shelf;
+use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
 use crate::folder::Folder;
 use crate::machine::Machine;
@@ -62,7 +62,7 @@ pub(crate) struct Site<'a> {
     /// The group's folder.
     pub folder: &'a Folder,
     /// Its snapshots.
-    pub shelf: &'a Shelf,
+    pub shelf: &'a SnapshotStore,
     /// The environment's map.
     pub map_bytes: usize,
     /// Where a test looks in.

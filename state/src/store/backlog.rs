@@ -20,7 +20,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use api::{Answers, GroupId};
+use api::{CommandResults, GroupId};
 use disk::Fault;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
@@ -78,11 +78,12 @@ impl Store {
     pub async fn apply(
         &self,
         entries: Vec<Entry>,
-        hand_out: impl FnOnce(Vec<Answers>) + Send + 'static,
+        hand_out: impl FnOnce(Vec<CommandResults>) + Send + 'static,
     ) -> Result<(), Fault> {
         let asked = entries.len();
-        let hand_out =
-            move |mut answers: Vec<Answers>| hand_out(answers.split_off(answers.len() - asked));
+        let hand_out = move |mut answers: Vec<CommandResults>| {
+            hand_out(answers.split_off(answers.len() - asked))
+        };
         self.orders.wait_for_log(|| last_index(&entries), &self.shared).await?;
         let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
         self.submit(Some(Box::new(hand_out)), push).await

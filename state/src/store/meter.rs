@@ -1,16 +1,16 @@
 //! Meter: what a store measures of its own work.
 
-use api::meter::{Counter, Durations};
+use api::meter::{Counter, DurationHistogram};
 
 /// What was done to one group's state since it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// Transactions of applied entries.
-    pub(crate) apply: Durations,
+    pub(crate) apply: DurationHistogram,
     /// Snapshots built.
-    pub(crate) build: Durations,
+    pub(crate) build: DurationHistogram,
     /// Snapshots installed, from the first look at the file to the new state.
-    pub(crate) install: Durations,
+    pub(crate) install: DurationHistogram,
     /// Snapshots that were not built because the disk is nearly full.
     pub(crate) builds_deferred: Counter,
 }

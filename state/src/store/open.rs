@@ -13,7 +13,7 @@ use crate::recovery::{self, OpenError};
 use crate::row_table::RowTable;
 use crate::snapshot::BadSnapshot;
 use crate::snapshot::install::{self, Prepared, Site};
-use crate::snapshot::shelf::Shelf;
+use crate::snapshot::store::SnapshotStore;
 use crate::step::Steps;
 use crate::system::{self, FORMAT, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
@@ -27,7 +27,7 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An opened folder.
 pub(super) struct Opened {
-    pub shelf: Shelf,
+    pub shelf: SnapshotStore,
     pub environment: Environment,
     pub rows: RowTable,
     pub position: Position,
@@ -48,7 +48,7 @@ pub(super) fn open(
         let why = "the machine went down, or the disk failed";
         tracing::warn!(%path, "{why}; state is rebuilt from snapshot and log");
     }
-    let shelf = Shelf::scan(folder, options.cluster, options.group)?;
+    let shelf = SnapshotStore::scan(folder, options.cluster, options.group)?;
     let site = Site { folder, shelf: &shelf, map_bytes: options.map_bytes, steps };
     let (mut environment, mut tables, mut position) =
         open_environment(folder, options, Environment::open)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use api::{Answers, GroupId};
+use api::{CommandResults, GroupId};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::{CrashPoint, InjectedBug};
@@ -27,7 +27,7 @@ use crate::view::begin_read;
 const LOG_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Receives the answers, one list per entry.
-pub(crate) type HandOut = Box<dyn FnOnce(Vec<Answers>) + Send>;
+pub(crate) type HandOut = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
 
 /// What the thread is asked to do.
 pub(crate) enum Order {
@@ -256,15 +256,15 @@ impl StateWorker {
         txn: &mut RwTxn<'_>,
         entry: &Entry,
         position: &mut Position,
-    ) -> Result<Answers, Fault> {
+    ) -> Result<CommandResults, Fault> {
         let id = entry.log_id;
         assert!(Some(id) > position.last, "{id} comes after {:?}", position.last);
         position.last = Some(id);
         match &entry.payload {
-            EntryPayload::Blank => Ok(Answers::default()),
+            EntryPayload::Blank => Ok(CommandResults::default()),
             EntryPayload::Membership(membership) => {
                 position.membership = StoredMembership::new(Some(id), membership.clone());
-                Ok(Answers::default())
+                Ok(CommandResults::default())
             }
             EntryPayload::Normal(payload) => {
                 self.machine.apply(&mut self.rows, txn, id.index, payload)

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::cluster::{Map, Order, Overview, Plan, Setting};
+use api::cluster::{AdminOp, Map, Overview, Plan, Setting};
 use tokio::time::{sleep, timeout};
 
 use crate::member::{Member, REMOVED};
@@ -39,13 +39,13 @@ impl Stand {
 
     /// Drains a node, and waits until it has closed its replicas.
     pub(crate) async fn drain(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&Order::Drain(self.member(n).node.name.clone())).await?;
+        self.carry_out(&AdminOp::Drain(self.member(n).node.name.clone())).await?;
         self.until_at_rest().await
     }
 
     /// Undrains a node, and waits until it has the replicas that are missing.
     pub(crate) async fn undrain(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&Order::Undrain(self.member(n).node.name.clone())).await?;
+        self.carry_out(&AdminOp::Undrain(self.member(n).node.name.clone())).await?;
         self.until_at_rest().await
     }
 
@@ -62,12 +62,12 @@ impl Stand {
 
     /// Removes a node, and waits until its id has ended.
     pub(crate) async fn remove(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&Order::Remove(self.member(n).node.name.clone())).await
+        self.carry_out(&AdminOp::Remove(self.member(n).node.name.clone())).await
     }
 
     /// Sets `cluster.replace_after`.
     pub(crate) async fn replace_after(&self, ms: Option<u64>) -> Result<(), String> {
-        self.give(&Order::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
+        self.give(&AdminOp::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
     }
 
     /// Waits until a node has ended with the exit code of a removed one.
@@ -110,14 +110,14 @@ impl Stand {
     }
 
     /// Gives an order, and waits until it is done.
-    pub(crate) async fn carry_out(&self, order: &Order) -> Result<(), String> {
+    pub(crate) async fn carry_out(&self, order: &AdminOp) -> Result<(), String> {
         let plan = self.give(order).await?;
         self.until(&format!("{order:?}"), |overview| overview.has_done(order, &plan)).await
     }
 
     /// Asks one node after the other, the guest first. A refusal may pass: a node that has
     /// just come back is not heard by all at once.
-    pub(crate) async fn give(&self, order: &Order) -> Result<Plan, String> {
+    pub(crate) async fn give(&self, order: &AdminOp) -> Result<Plan, String> {
         let (start, mut last) = (Instant::now(), "no answer".to_owned());
         while start.elapsed() < CHANGE_MAX {
             for member in self.members().rev() {
@@ -135,7 +135,7 @@ impl Stand {
 
 impl Member {
     /// Gives it an order once. Returns its plan or whatever else it answers, if it does.
-    pub(crate) async fn order(&self, order: &Order) -> Option<Result<Plan, String>> {
+    pub(crate) async fn order(&self, order: &AdminOp) -> Option<Result<Plan, String>> {
         let answer = self.node.client.order(order).await.ok()?;
         let plan = serde_json::from_slice(&answer.body).ok();
         let plan = plan.filter(|_| matches!(answer.status, 200 | 202));

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use api::ShardSet;
-use api::cluster::{GroupState, Map, Order, Overview};
+use api::cluster::{AdminOp, GroupState, Map, Overview};
 use oracle::Tally;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -80,24 +80,24 @@ impl<'a> Resharder<'a> {
         member.order(&order).await.map(drop)
     }
 
-    fn choose(&mut self, overview: &Overview) -> Option<Order> {
+    fn choose(&mut self, overview: &Overview) -> Option<AdminOp> {
         let groups = overview.groups.get(1..)?;
         let group = groups.choose(&mut self.dice)?;
         let all_serve = groups.iter().all(|it| it.state == GroupState::Active && it.shards > 0);
         if all_serve && self.regrouped.elapsed() > REGROUP_AFTER {
             self.regrouped = Instant::now();
             return Some(match groups.len() > self.groups_min {
-                true => Order::RemoveGroup { gid: group.gid, last: None },
-                false => Order::AddGroup { replicas: None },
+                true => AdminOp::RemoveGroup { gid: group.gid, last: None },
+                false => AdminOp::AddGroup { replicas: None },
             });
         }
         Some(match self.dice.random_range(0..16) {
-            0 => Order::Unpin(ShardSet::ALL),
-            1 if group.state == GroupState::Leaving => Order::KeepGroup(group.gid),
+            0 => AdminOp::Unpin(ShardSet::ALL),
+            1 if group.state == GroupState::Leaving => AdminOp::KeepGroup(group.gid),
             _ => {
                 let busy = self.stand.stage.rota.shards();
                 let shards = (0..PINNED_AT_ONCE).filter_map(|_| busy.iter().choose(&mut self.dice));
-                Order::Pin { shards: shards.collect(), to: group.gid }
+                AdminOp::Pin { shards: shards.collect(), to: group.gid }
             }
         })
     }

@@ -10,7 +10,7 @@ use reqwest::header::AUTHORIZATION;
 use reqwest::{Certificate, Identity, Method};
 use serde_json::{Value, json};
 
-use api::cluster::{Order, Overview, Setting};
+use api::cluster::{AdminOp, Overview, Setting};
 use api::status::Status;
 
 use crate::answer::{Answer, NoAnswer, Reply};
@@ -183,41 +183,43 @@ impl Client {
     }
 
     /// Gives an order, once.
-    pub async fn order(&self, order: &Order) -> Reply {
+    pub async fn order(&self, order: &AdminOp) -> Reply {
         answered(self.ordering(order)).await
     }
 
     /// The same under an idempotency key.
-    pub(crate) async fn order_as(&self, order: &Order, key: &str) -> Reply {
+    pub(crate) async fn order_as(&self, order: &AdminOp, key: &str) -> Reply {
         answered(self.ordering(order).header("idempotency-key", key)).await
     }
 
-    fn ordering(&self, order: &Order) -> reqwest::RequestBuilder {
+    fn ordering(&self, order: &AdminOp) -> reqwest::RequestBuilder {
         let field = |setting: &Setting| match setting {
             Setting::Replicas(replicas) => ("replicas", json!(replicas)),
             Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
         };
         let post = |path: &str| self.http.post(self.url(path));
         match order {
-            Order::Shrink(name) => post(&format!("/v1/nodes/{name}/drain?shrink=true")),
-            Order::Drain(name) => post(&format!("/v1/nodes/{name}/drain")),
-            Order::Undrain(name) => post(&format!("/v1/nodes/{name}/undrain")),
-            Order::Remove(name) => self.http.delete(self.url(&format!("/v1/nodes/{name}"))),
-            Order::Set(settings) => {
+            AdminOp::Shrink(name) => post(&format!("/v1/nodes/{name}/drain?shrink=true")),
+            AdminOp::Drain(name) => post(&format!("/v1/nodes/{name}/drain")),
+            AdminOp::Undrain(name) => post(&format!("/v1/nodes/{name}/undrain")),
+            AdminOp::Remove(name) => self.http.delete(self.url(&format!("/v1/nodes/{name}"))),
+            AdminOp::Set(settings) => {
                 let body: Value = settings.iter().map(field).collect();
                 self.http.patch(self.url("/v1/cluster/settings")).json(&body)
             }
-            Order::AddGroup { replicas } => post("/v1/groups").json(&json!({"replicas": replicas})),
-            Order::RemoveGroup { gid, last } => {
+            AdminOp::AddGroup { replicas } => {
+                post("/v1/groups").json(&json!({"replicas": replicas}))
+            }
+            AdminOp::RemoveGroup { gid, last } => {
                 let last = last.as_ref().map(|id| format!("?last=true&confirm={id}"));
                 self.http.delete(self.url(&format!("/v1/groups/{gid}{}", last.unwrap_or_default())))
             }
-            Order::KeepGroup(gid) => post(&format!("/v1/groups/{gid}/keep")),
-            Order::Pin { shards, to } => {
+            AdminOp::KeepGroup(gid) => post(&format!("/v1/groups/{gid}/keep")),
+            AdminOp::Pin { shards, to } => {
                 post("/v1/shards/move").json(&json!({"shards": shards, "to": to}))
             }
-            Order::Unpin(shards) => post("/v1/shards/unpin").json(&json!({"shards": shards})),
-            Order::BalanceLeaders => post("/v1/leaders/balance"),
+            AdminOp::Unpin(shards) => post("/v1/shards/unpin").json(&json!({"shards": shards})),
+            AdminOp::BalanceLeaders => post("/v1/leaders/balance"),
         }
     }
 

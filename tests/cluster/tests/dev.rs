@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tests::deadline::until;
@@ -255,8 +255,8 @@ async fn stays_down_and_touches_nothing(node: &Node) {
 async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     let mut cluster = Cluster::start_with(Options::default().groups(1).replicas(5)).await;
     let drained = cluster.node(1);
-    cluster.order(Order::Drain(drained.name.clone())).await;
-    cluster.order(Order::Remove(drained.name.clone())).await;
+    cluster.order(AdminOp::Drain(drained.name.clone())).await;
+    cluster.order(AdminOp::Remove(drained.name.clone())).await;
     lists(&cluster, &[1, 3, 4, 5]).await;
     says(&cluster, &[&drained.name, "ended: exit status: 23"]).await;
     assert!(!cluster.dev_output().contains("died"), "{}", cluster.dev_output());
@@ -266,7 +266,7 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     // Neither this node nor `rdb dev` sees its removal.
     cluster.end_dev(Signal::SIGKILL);
     cluster.node(3).kill();
-    cluster.order(Order::Remove(cluster.node(3).name.clone())).await;
+    cluster.order(AdminOp::Remove(cluster.node(3).name.clone())).await;
     cluster.kill_all();
     cluster.resume(&[]).await;
     lists(&cluster, &[1, 3, 5]).await;
@@ -280,14 +280,14 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
 async fn dev_starts_again_with_the_groups_that_are_left_and_inspect_shows_their_past() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
     cluster.node(0).client.ok(&Command::put("dev", "moved")).await;
-    cluster.order(Order::AddGroup { replicas: None }).await;
+    cluster.order(AdminOp::AddGroup { replicas: None }).await;
     let log = inspected(cluster.node(0), "log").to_string();
     for entry in ["add a group", "from group 1 to 2", "\"freeze\"", "(the last)", "commit move"] {
         assert!(log.contains(entry), "{entry} in {log}");
     }
     let last = Some(cluster.cluster_id.clone());
     for (gid, last, owned) in [(1, None, json!(["0-1023"])), (2, last, json!([]))] {
-        cluster.order(Order::RemoveGroup { gid, last }).await;
+        cluster.order(AdminOp::RemoveGroup { gid, last }).await;
         assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
         assert_eq!(column(&inspected(cluster.node(0), "state")["shards"], "owned"), owned);
         assert_eq!(inspected(cluster.node(0), "verify")["problems"], json!([]));

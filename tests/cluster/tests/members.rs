@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use api::cluster::{NodeState, Order, Overview, Replica, Role, Setting};
+use api::cluster::{AdminOp, NodeState, Overview, Replica, Role, Setting};
 use nix::sys::signal::Signal;
 use tests::deadline::until;
 use tests::node::copy_directory;
@@ -30,7 +30,7 @@ async fn deletes_its_rows(node: &Node) {
     .await;
 }
 
-async fn is_refused(through: &Node, order: Order) {
+async fn is_refused(through: &Node, order: AdminOp) {
     let answer = through.client.order(&order).await.unwrap();
     assert_eq!(answer.status, 409, "{order:?}: {}", answer.text());
 }
@@ -45,7 +45,7 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
         cluster.node(added).wait_ready(READY_MAX).await;
         assert_eq!(state(&cluster.wait_at_rest().await, cluster.node(added)), expected);
     }
-    cluster.order(Order::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
+    cluster.order(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
     load.wait_acknowledged(50, READY_MAX).await;
 
     let (dead, first_voters) = (cluster.leader(1).await, cluster.voters(1).await);
@@ -62,7 +62,7 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
     cluster.wait_at_rest().await;
 
     // The group's first voters have no majority left, so the new one must count.
-    cluster.order(Order::Set(vec![Setting::ReplaceAfterMs(None)])).await;
+    cluster.order(AdminOp::Set(vec![Setting::ReplaceAfterMs(None)])).await;
     let second = first_voters.iter().find(|node| node.runs()).unwrap();
     second.kill();
     load.wait_acknowledged(100, READY_MAX).await;
@@ -93,12 +93,12 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     copy_directory(&node.data, &copy).unwrap();
     node.resume();
     cluster.wait_settled().await;
-    is_refused(node, Order::Remove(node.name.clone())).await;
+    is_refused(node, AdminOp::Remove(node.name.clone())).await;
 
-    cluster.order(Order::Drain(node.name.clone())).await;
+    cluster.order(AdminOp::Drain(node.name.clone())).await;
     deletes_its_rows(node).await;
     node.client.ok(&Command::put("rows", "through a drained node")).await;
-    cluster.order(Order::Remove(node.name.clone())).await;
+    cluster.order(AdminOp::Remove(node.name.clone())).await;
     let ended = until("its end", READY_MAX, async || node.ended().ok_or("it runs".into())).await;
     assert_eq!(ended.code(), REMOVED, "{}", node.log());
     stays_removed(node, &[0]).await;
@@ -110,12 +110,12 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     let dead = cluster.leader(1).await;
     dead.kill();
     let held = stored(dead);
-    cluster.order(Order::Remove(dead.name.clone())).await;
+    cluster.order(AdminOp::Remove(dead.name.clone())).await;
     stays_removed(dead, &held).await;
     let overview = cluster.wait_at_rest().await;
     assert_eq!((overview.nodes.len(), overview.removed.len()), (3, 2), "{overview:?}");
     let left: Vec<_> = cluster.running().collect();
-    is_refused(left[0], Order::Drain(left[1].name.clone())).await;
+    is_refused(left[0], AdminOp::Drain(left[1].name.clone())).await;
     load.wait_acknowledged(50, READY_MAX).await;
     let ledger = load.finish().await;
 
@@ -145,7 +145,7 @@ async fn a_node_without_replicas_answers_every_action() {
     let spare = cluster.add_node(0);
     let spare = cluster.node(spare);
     spare.wait_ready(READY_MAX).await;
-    cluster.order(Order::Drain(spare.name.clone())).await;
+    cluster.order(AdminOp::Drain(spare.name.clone())).await;
     cluster.wait_at_rest().await;
     deletes_its_rows(spare).await;
     let (ask, other) = (&spare.client, &cluster.node(0).client);
@@ -196,7 +196,7 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     let joined = cluster.add_node(seed);
     let (seed, joined) = (cluster.node(seed), cluster.node(joined));
     joined.wait_ready(READY_MAX).await;
-    cluster.order(Order::Drain(seed.name.clone())).await;
+    cluster.order(AdminOp::Drain(seed.name.clone())).await;
     assert_eq!(state(&cluster.wait_at_rest().await, joined), NodeState::Active);
 
     joined.kill();
@@ -210,8 +210,8 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     let ledger = load.finish().await;
     replicas::compare(&cluster).await;
 
-    cluster.order(Order::Undrain(seed.name.clone())).await;
-    cluster.order(Order::Drain(joined.name.clone())).await;
+    cluster.order(AdminOp::Undrain(seed.name.clone())).await;
+    cluster.order(AdminOp::Drain(joined.name.clone())).await;
     assert_eq!(state(&cluster.wait_at_rest().await, seed), NodeState::Active);
     ledger.judge(&cluster.clients()).await;
 }

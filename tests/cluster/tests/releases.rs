@@ -6,7 +6,7 @@ mod archived;
 
 use std::time::Duration;
 
-use api::cluster::{Order, Setting, WarningCode};
+use api::cluster::{AdminOp, Setting, WarningCode};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tests::deadline::until;
@@ -160,9 +160,9 @@ async fn upgrade_all_at_once(release: &'static str) {
     let (library, ask) = (cluster.library(), &cluster.node(0).client);
     let first = library.map(Some(1)).await.unwrap();
     assert!(first.groups.iter().map(|it| (it.shards.len(), it.nodes.len())).eq([(512, NODES); 2]));
-    cluster.order(Order::AddGroup { replicas: None }).await;
+    cluster.order(AdminOp::AddGroup { replicas: None }).await;
     for gid in [1, 2] {
-        cluster.order(Order::RemoveGroup { gid, last: None }).await;
+        cluster.order(AdminOp::RemoveGroup { gid, last: None }).await;
         assert_eq!(ask.ok(&all).await.json(), before);
     }
     let again = ask.ok(&once).await;
@@ -176,7 +176,7 @@ async fn upgrade_all_at_once(release: &'static str) {
 
 /// Shards move, and both builds take increments and backups, while `old` runs the release.
 async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
-    cluster.order(Order::Pin { shards: "0-99".parse().unwrap(), to: 2 }).await;
+    cluster.order(AdminOp::Pin { shards: "0-99".parse().unwrap(), to: 2 }).await;
     for (node, sum) in [(cluster.node(old), "1"), (cluster.node(0), "2")] {
         let rdbctl = format!("rdbctl --endpoints {}", node.client.base());
         let incremented = cluster.shell_beside(&format!("{rdbctl} increment n n")).await;
@@ -190,10 +190,10 @@ async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
 async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     let name = cluster.node(old).name.clone();
     for order in [
-        Order::Drain(cluster.node(1).name.clone()),
-        Order::AddGroup { replicas: None },
-        Order::RemoveGroup { gid: 1, last: None },
-        Order::Pin { shards: api::ShardSet::ALL, to: 2 },
+        AdminOp::Drain(cluster.node(1).name.clone()),
+        AdminOp::AddGroup { replicas: None },
+        AdminOp::RemoveGroup { gid: 1, last: None },
+        AdminOp::Pin { shards: api::ShardSet::ALL, to: 2 },
     ] {
         waits_for(cluster, order, &name).await;
     }
@@ -211,7 +211,7 @@ async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
 }
 
 /// The order is refused, with the name of a node that runs the release.
-async fn waits_for(cluster: &Cluster, order: Order, name: &str) {
+async fn waits_for(cluster: &Cluster, order: AdminOp, name: &str) {
     until(&format!("a refusal of {order:?} that names {name}"), READY_MAX, async || {
         let answer = cluster.node(0).client.order(&order).await.map_err(|none| none.why)?;
         assert!(answer.status >= 400, "{order:?} was taken: {}", answer.text());
@@ -243,7 +243,7 @@ async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left
     restart(&cluster.nodes[..3]).await;
     let dead = cluster.node(4);
     dead.kill();
-    let remove = Order::Remove(dead.name.clone());
+    let remove = AdminOp::Remove(dead.name.clone());
     waits_for(&cluster, remove.clone(), &cluster.node(3).name).await;
     restart(&cluster.nodes[3..4]).await;
     cluster.wait_warning(WarningCode::UpgradePending, &dead.name).await;
@@ -278,7 +278,7 @@ async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
     restart(&cluster.nodes).await;
     has_voters(&cluster, 4).await;
     assert_eq!(cluster.overview().await.settings.replicas, None);
-    cluster.order(Order::Set(vec![Setting::Replicas(5)])).await;
+    cluster.order(AdminOp::Set(vec![Setting::Replicas(5)])).await;
     has_voters(&cluster, 3).await;
 
     // There is no way back.

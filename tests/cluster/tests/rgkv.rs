@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use api::cluster::{Map, Order};
+use api::cluster::{AdminOp, Map};
 use futures::future::join_all;
 use tests::compose::root;
 use tests::{Cluster, Command, Options};
@@ -118,7 +118,7 @@ async fn g07_a_move_to_nowhere_is_refused_and_not_logged() {
 async fn g08_all_groups_leave_and_one_joins_again() {
     let cluster = alone().await;
     for gid in [1, 2] {
-        cluster.order(Order::RemoveGroup { gid, last: Some(cluster.cluster_id.clone()) }).await;
+        cluster.order(AdminOp::RemoveGroup { gid, last: Some(cluster.cluster_id.clone()) }).await;
     }
     assert!(query(&cluster, "-1").shards.iter().all(Option::is_none));
     cluster.shell("rdbctl group add").ok();

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use api::snapshot::{Goal, Noted};
+use api::snapshot::{Goal, SnapshotRequested};
 use api::status::SnapshotStatus;
 use flate2::read::GzDecoder;
 use sha2::{Digest, Sha256};
@@ -94,17 +94,17 @@ async fn snapshots_are_gzip_named_by_their_hash_and_old_ones_go() {
 }
 
 /// Asks a node for snapshots, which it notes.
-async fn ask(node: &Node) -> Noted {
+async fn ask(node: &Node) -> SnapshotRequested {
     let answer = node.client.request("POST", "/v1/snapshots", "").await;
     let answer = answer.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
     assert_eq!(answer.status, 202, "{}: {}", node.name, answer.text());
-    let noted: Noted = serde_json::from_slice(&answer.body).unwrap();
+    let noted: SnapshotRequested = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(noted.node, node.name);
     noted
 }
 
 /// The snapshots of a node, by group, once they hold what was noted.
-async fn taken(node: &Node, noted: &Noted) -> BTreeMap<u32, SnapshotStatus> {
+async fn taken(node: &Node, noted: &SnapshotRequested) -> BTreeMap<u32, SnapshotStatus> {
     until(&format!("snapshots of {}", node.name), READY_MAX, async || {
         let status = node.status().await?;
         let enough = |goal: &Goal| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::{Client, Cluster, Command, Options};
@@ -180,7 +180,7 @@ async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
     until("a full map", REFUSED_MAX, is_full).await;
     assert!(!written(&node.client, &put).await);
 
-    cluster.order(Order::AddGroup { replicas: None }).await;
+    cluster.order(AdminOp::AddGroup { replicas: None }).await;
     let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("no room".into());
     until("a write after the moves", REFUSED_MAX, is_taken).await;
     BULK.verify(&cluster.clients(), BULK.rows).await;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::cluster::{self, Map, Moves, Order, Overview, Plan, Step};
-use api::figures::Figures;
+use api::auth::audit::Record;
+use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
+use api::cluster::{self, AdminOp, Map, Moves, Overview, Plan, Step};
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
+use api::metrics::Metrics;
 use api::outcome::Value;
-use api::rights::audit::Record;
-use api::rights::{self, Changed, Enforcement, Rights, TokenId};
 use api::service::{
-    Bounds, Call, Check, Consistency, Failure, Found, Get, OutsideId, Page, Ran, Range, Route, Row,
-    Scan, Service, Write, Written,
+    Ack, Bounds, Call, Check, Consistency, Found, Get, OutsideId, Page, Range, RequestError, Route,
+    Row, Scan, Service, Write, Written,
 };
-use api::snapshot::{Goal, Noted};
+use api::snapshot::{Goal, SnapshotRequested};
 use api::status::{Diagnostics, GroupStatus, Status};
 use api::{Fingerprint, GroupId, MetaOperation, Operation, Outcome, RequestId, Verdict};
 use bytes::Bytes;
@@ -36,13 +36,13 @@ pub struct Fake {
     /// The rest of its status.
     pub diagnostics: Mutex<Diagnostics>,
     /// The metrics that it reports.
-    pub figures: Mutex<Figures>,
+    pub metrics: Mutex<Metrics>,
     /// The number of snapshot requests.
     pub snapshots_asked: AtomicUsize,
     /// The error that snapshot requests get.
-    pub snapshots_refused: Mutex<Option<Failure>>,
+    pub snapshots_refused: Mutex<Option<RequestError>>,
     /// The orders that it took, and whether each was a dry run.
-    pub orders: Mutex<Vec<(Order, bool)>>,
+    pub orders: Mutex<Vec<(AdminOp, bool)>>,
     /// Its only shard map.
     pub map: Mutex<Map>,
     /// The shard moves that it reports.
@@ -54,7 +54,7 @@ pub struct Fake {
     /// The scans that it was asked for.
     pub scans: Mutex<Vec<Scan>>,
     /// Its roles and tokens.
-    pub rights: Mutex<Arc<Rights>>,
+    pub auth: Mutex<Arc<AuthStore>>,
     /// What it judges by instead of those.
     pub enforcement: Mutex<Option<Enforcement>>,
     /// The nodes that never confirm a change of them.
@@ -75,9 +75,9 @@ pub enum Mishap {
     /// Nothing.
     Smooth,
     /// It fails and does nothing.
-    Fail(Failure),
+    Fail(RequestError),
     /// It does what it should, and then fails.
-    RunThenFail(Failure),
+    RunThenFail(RequestError),
     /// It takes this long first.
     Slow(Duration),
     /// It panics.
@@ -136,13 +136,13 @@ impl Fake {
     }
 
     /// Changes the rights past all doors, now.
-    pub fn grant(&self, change: &rights::Change) -> Result<(), Verdict> {
+    pub fn grant(&self, change: &auth::Change) -> Result<(), Verdict> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         let now_ms = now.as_millis().try_into().unwrap();
-        Arc::make_mut(&mut self.rights.lock()).apply(change, now_ms).map(drop)
+        Arc::make_mut(&mut self.auth.lock()).apply(change, now_ms).map(drop)
     }
 
-    async fn mishap(&self, call: Call) -> Result<Option<Failure>, Failure> {
+    async fn mishap(&self, call: Call) -> Result<Option<RequestError>, RequestError> {
         self.calls.fetch_add(1, Ordering::SeqCst);
         *self.last_call.lock() = Some(call);
         let mishap = self.plan.lock().pop_front().unwrap_or(Mishap::Smooth);
@@ -169,7 +169,7 @@ fn named(call: &Call) -> Option<RequestId> {
 }
 
 impl Service for Fake {
-    async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
+    async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let after = self.mishap(call.clone()).await?;
         let Write { collection, operation } = write;
         let route = route(&collection, operation.key());
@@ -177,7 +177,7 @@ impl Service for Fake {
         let mut world = self.world.lock();
         if let Some((first, outcome)) = named(&call).and_then(|id| world.seen.get(&id)) {
             if *first != fingerprint {
-                return Err(Failure::IdReused);
+                return Err(RequestError::IdReused);
             }
             let mut outcome = outcome.clone();
             if matches!(&outcome.value, Value::Bytes(b) if b.len() > REPLAY_RESULT_BYTES_MAX) {
@@ -195,7 +195,7 @@ impl Service for Fake {
         }
     }
 
-    async fn get(&self, call: Call, get: Get) -> Result<Found, Failure> {
+    async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
         self.mishap(call).await?;
         *self.last_consistency.lock() = Some(get.consistency);
         let world = self.world.lock();
@@ -210,13 +210,13 @@ impl Service for Fake {
         Ok(Found { row, route: Some(route(&get.collection, &get.key)) })
     }
 
-    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Failure> {
+    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
         self.mishap(call).await?;
         *self.last_consistency.lock() = Some(scan.consistency);
         self.scans.lock().push(scan.clone());
         let skip = match &scan.cursor {
             None => 0,
-            Some(cursor) => cursor.parse().map_err(|_| Failure::BadCursor)?,
+            Some(cursor) => cursor.parse().map_err(|_| RequestError::BadCursor)?,
         };
         let world = self.world.lock();
         let mut rows: Vec<Row> = world
@@ -249,42 +249,42 @@ impl Service for Fake {
         Ok(Page { cursor: (next < all).then(|| next.to_string()), rows: page })
     }
 
-    async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
+    async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let after = self.mishap(call).await?;
         self.world.lock().collections.entry(name).or_default();
-        after.map_or(Ok(Ran { replay: false }), Err)
+        after.map_or(Ok(Ack { replay: false }), Err)
     }
 
-    async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
+    async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let after = self.mishap(call).await?;
         self.world.lock().collections.remove(&name);
-        after.map_or(Ok(Ran { replay: false }), Err)
+        after.map_or(Ok(Ack { replay: false }), Err)
     }
 
-    async fn list_collections(&self, call: Call) -> Result<Vec<String>, Failure> {
+    async fn list_collections(&self, call: Call) -> Result<Vec<String>, RequestError> {
         self.mishap(call).await?;
         Ok(self.world.lock().collections.keys().cloned().collect())
     }
 
     /// Answers with what [`Self::known`] says, and changes nothing of it. A new group is its last.
-    async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
+    async fn order(&self, call: Call, order: AdminOp, dry_run: bool) -> Result<Plan, RequestError> {
         let after = self.mishap(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &order {
-            Order::Drain(name)
-            | Order::Shrink(name)
-            | Order::Undrain(name)
-            | Order::Remove(name) => {
-                let absent = Failure::NoSuchNode { name: name.clone(), nodes: vec![] };
+            AdminOp::Drain(name)
+            | AdminOp::Shrink(name)
+            | AdminOp::Undrain(name)
+            | AdminOp::Remove(name) => {
+                let absent = RequestError::NoSuchNode { name: name.clone(), nodes: vec![] };
                 Some(overview.node(name).ok_or(absent)?.node_id)
             }
             _ => None,
         };
         let group = match order {
-            Order::AddGroup { .. } => overview.groups.last().map(|group| group.gid),
-            Order::RemoveGroup { gid, .. } | Order::KeepGroup(gid) | Order::Pin { to: gid, .. } => {
-                Some(gid)
-            }
+            AdminOp::AddGroup { .. } => overview.groups.last().map(|group| group.gid),
+            AdminOp::RemoveGroup { gid, .. }
+            | AdminOp::KeepGroup(gid)
+            | AdminOp::Pin { to: gid, .. } => Some(gid),
             _ => None,
         };
         self.orders.lock().push((order, dry_run));
@@ -293,45 +293,45 @@ impl Service for Fake {
         after.map_or(Ok(plan), Err)
     }
 
-    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
         self.mishap(call).await?;
         let map = self.map.lock().clone();
         match number.filter(|number| *number != map.number) {
             Some(number) => {
-                Err(Failure::NoSuchMap { number, oldest: map.number, latest: map.number })
+                Err(RequestError::NoSuchMap { number, oldest: map.number, latest: map.number })
             }
             None => Ok(map),
         }
     }
 
-    async fn moves(&self, call: Call) -> Result<Moves, Failure> {
+    async fn moves(&self, call: Call) -> Result<Moves, RequestError> {
         self.mishap(call).await?;
         Ok(self.moves.lock().clone())
     }
 
-    async fn change_rights(&self, call: Call, change: rights::Change) -> Result<Changed, Failure> {
+    async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
         self.mishap(call.clone()).await?;
         self.grant(&change).map_err(|verdict| change.refusal(verdict))?;
         let (mut audit, actor) = (self.audit.lock(), Arc::unwrap_or_clone(call.actor.unwrap()));
-        let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Rights(change));
+        let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Auth(change));
         audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
         let unconfirmed = self.unconfirmed.lock().clone();
-        Ok(Changed { version: self.rights.lock().version(), unconfirmed })
+        Ok(Changed { version: self.auth.lock().version(), unconfirmed })
     }
 
-    async fn rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
+    async fn auth_store(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
         self.mishap(call).await?;
-        Ok(self.rights.lock().clone())
+        Ok(self.auth.lock().clone())
     }
 
     /// Two at a time.
-    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
+    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
         self.mishap(call).await?;
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
     }
 
-    async fn cut(&self, _: Call) -> Result<api::backup::Cut, Failure> {
-        Err(Failure::NoGroups)
+    async fn cut(&self, _: Call) -> Result<api::backup::Cut, RequestError> {
+        Err(RequestError::NoGroups)
     }
 
     async fn release(&self, _: api::backup::BackupId) {}
@@ -341,8 +341,8 @@ impl Service for Fake {
         _: api::backup::BackupId,
         _: api::backup::Spool,
         _: u64,
-    ) -> Result<Bytes, Failure> {
-        Err(Failure::NoGroups)
+    ) -> Result<Bytes, RequestError> {
+        Err(RequestError::NoGroups)
     }
 
     fn has_groups(&self) -> bool {
@@ -350,23 +350,23 @@ impl Service for Fake {
     }
 
     fn enforcement(&self) -> Enforcement {
-        let rights = self.rights.lock().clone();
-        let own = rights.switch.map(|_| Enforcement::On { rights, may_be_old: false });
+        let auth = self.auth.lock().clone();
+        let own = auth.switch.map(|_| Enforcement::On { auth, may_be_old: false });
         self.enforcement.lock().clone().or(own).unwrap_or(Enforcement::Off)
     }
 
     fn note_use(&self, token: TokenId) {
-        self.grant(&rights::Change::Used([token].into())).unwrap();
+        self.grant(&auth::Change::Used([token].into())).unwrap();
     }
 
-    fn ask_snapshots(&self) -> Result<Noted, Failure> {
+    fn ask_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
         self.snapshots_asked.fetch_add(1, Ordering::SeqCst);
         if let Some(failure) = self.snapshots_refused.lock().clone() {
             return Err(failure);
         }
         let Status { node, groups, .. } = self.status();
         let goal = |group: &GroupStatus| Goal { gid: group.gid, index: group.applied };
-        Ok(Noted { node, groups: groups.iter().map(goal).collect() })
+        Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
     }
 
     fn status(&self) -> Status {
@@ -383,8 +383,8 @@ impl Service for Fake {
         vec![Check { name: "storage", failure: self.unready.lock().clone() }]
     }
 
-    fn figures(&self) -> Figures {
-        self.figures.lock().clone()
+    fn metrics(&self) -> Metrics {
+        self.metrics.lock().clone()
     }
 }
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use api::ShardId;
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use api::limits::SHARDS;
 use oracle::{Fault, Line};
 use rand::RngExt;
@@ -126,20 +126,20 @@ impl Operator {
 }
 
 /// Does it, or returns the order that does.
-fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<Order> {
+fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<AdminOp> {
     let name = stand.node(n).name.clone();
     let shards = (0..SHARDS).step_by(8).map(ShardId).collect();
     match act {
         Act::Add => stand.add(n, &stand.present()),
         Act::Discard => stand.discard(n),
         Act::Wipe => stand.wipe(n),
-        Act::Drain => return Some(Order::Drain(name)),
-        Act::Undrain => return Some(Order::Undrain(name)),
-        Act::Remove => return Some(Order::Remove(name)),
-        Act::AddGroup => return Some(Order::AddGroup { replicas: None }),
-        Act::RemoveGroup => return Some(Order::RemoveGroup { gid: 2, last: None }),
-        Act::Pin => return Some(Order::Pin { shards, to: 1 }),
-        Act::Unpin => return Some(Order::Unpin(shards)),
+        Act::Drain => return Some(AdminOp::Drain(name)),
+        Act::Undrain => return Some(AdminOp::Undrain(name)),
+        Act::Remove => return Some(AdminOp::Remove(name)),
+        Act::AddGroup => return Some(AdminOp::AddGroup { replicas: None }),
+        Act::RemoveGroup => return Some(AdminOp::RemoveGroup { gid: 2, last: None }),
+        Act::Pin => return Some(AdminOp::Pin { shards, to: 1 }),
+        Act::Unpin => return Some(AdminOp::Unpin(shards)),
     }
     None
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::limits::VALUE_BYTES_DEFAULT;
 use api::outcome::Value;
-use api::service::{Call, Consistency, Failure, Get, OutsideId, Service, Write};
+use api::service::{Call, Consistency, Get, OutsideId, RequestError, Service, Write};
 use api::{Applied, Condition, Operation, RequestId, Verdict};
 use oracle::workload::{Action, Reply, Shown};
 use raft::Router;
@@ -142,7 +142,7 @@ fn done(operation: &Operation, outcome: &api::Outcome) -> Reply {
     Reply::Done { row, mismatch }
 }
 
-fn failed(failure: &Failure) -> Reply {
+fn failed(failure: &RequestError) -> Reply {
     let text = failure.to_string();
     match failure.applied() {
         Applied::No => Reply::NotApplied(text),

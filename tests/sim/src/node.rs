@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::{self, Order, Overview};
-use api::service::{Call, Failure, Service};
+use api::cluster::{self, AdminOp, Overview};
+use api::service::{Call, RequestError, Service};
 use parking_lot::Mutex;
 use raft::node::clock::{Clock, Entropy};
 use raft::node::group::Group;
@@ -43,7 +43,7 @@ const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 const ORDER_MAX: Duration = Duration::from_secs(3);
 
 /// What a node answers to an order.
-pub type Ordered = Result<cluster::Plan, Failure>;
+pub type Ordered = Result<cluster::Plan, RequestError>;
 
 /// Something that is asked of a router.
 pub trait Ask<T>: AsyncFnOnce(Arc<Router>) -> T + Send + 'static {}
@@ -167,7 +167,7 @@ impl SimNode {
     }
 
     /// Gives the node an order.
-    pub fn order(&self, order: Order) -> oneshot::Receiver<Ordered> {
+    pub fn order(&self, order: AdminOp) -> oneshot::Receiver<Ordered> {
         let call = Call::within(ORDER_MAX);
         self.call(async move |router| Service::order(&*router, call, order, false).await)
     }

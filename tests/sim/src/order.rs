@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use api::cluster::{Order, Plan};
-use api::service::Failure;
+use api::cluster::{AdminOp, Plan};
+use api::service::RequestError;
 use rand::seq::IndexedRandom;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -17,17 +17,17 @@ const AGAIN: Duration = Duration::from_millis(300);
 
 /// An order on its way.
 pub struct Asking {
-    order: Order,
+    order: AdminOp,
     again: Duration,
     answer: Option<Receiver<Ordered>>,
     plan: Option<Plan>,
-    failure: Option<Failure>,
+    failure: Option<RequestError>,
 }
 
 impl Asking {
     /// Nobody was asked yet.
     #[must_use]
-    pub fn new(order: Order) -> Self {
+    pub fn new(order: AdminOp) -> Self {
         Self { order, again: Duration::ZERO, answer: None, plan: None, failure: None }
     }
 

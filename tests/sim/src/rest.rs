@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 use api::cluster::{NodeState, Overview, Role};
 use api::limits::SHARDS;
-use api::topology::{LEVEL, Life, Placement};
+use api::topology::{GroupState, LEVEL, Placement};
 use api::{GroupId, NodeId, ShardSet};
 use state::MetaState;
 
@@ -79,7 +79,7 @@ fn check_group(
     gid: GroupId,
     placement: &Placement,
 ) -> Result<(), String> {
-    same("life", placement.life, Life::Active)?;
+    same("life", placement.state, GroupState::Active)?;
     let [voters, learners] = [Role::Voter, Role::Learner].map(|role| {
         let replica = api::cluster::Replica { gid: gid.0, role };
         let nodes = overview.nodes.iter().filter(|node| node.replicas.contains(&replica));

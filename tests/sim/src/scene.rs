@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use api::service::Failure;
+use api::service::RequestError;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -41,8 +41,8 @@ impl fmt::Display for Broken {
     }
 }
 
-impl From<Failure> for Broken {
-    fn from(failure: Failure) -> Self {
+impl From<RequestError> for Broken {
+    fn from(failure: RequestError) -> Self {
         Self(format!("a call failed: {failure}"))
     }
 }

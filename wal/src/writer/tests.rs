@@ -29,8 +29,8 @@ impl Bench {
             store: Arc::new(store),
             queue: Queue::new(&options),
             marks: Mutex::default(),
-            sync: Durations::default(),
-            entries: Sizes::default(),
+            sync: DurationHistogram::default(),
+            entries: SizeHistogram::default(),
             on_fault: Box::new(move |_fault| {
                 let _earlier = counted.fetch_add(1, Ordering::SeqCst);
             }),

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Life, NODES_LEVEL, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
+use super::{
+    GroupState, NODES_LEVEL, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN,
+};
 use crate::cluster::{Setting, Settings};
 use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
 use crate::{GroupId, Member, NodeId, Verdict};
@@ -62,8 +64,9 @@ pub enum Change {
         group: GroupId,
         /// Its node.
         node: NodeId,
-        /// Which stay is meant.
-        stay: u64,
+        /// The replica's [id](Replica::id).
+        #[serde(rename = "stay")]
+        id: u64,
         /// Its new phase; `None`: deleted.
         to: Option<Phase>,
     },
@@ -96,16 +99,19 @@ impl Topology {
     /// (`Mismatch`, `NotFound`), it would leave too few voters (`Conflict`) or too many nodes
     /// (`TooLarge`).
     pub fn apply(&mut self, change: &Change) -> Verdict {
-        let mut next =
-            Self { level: self.level.max(NODES_LEVEL), version: self.version + 1, ..self.clone() };
+        let mut next = Self {
+            cluster_version: self.cluster_version.max(NODES_LEVEL),
+            version: self.version + 1,
+            ..self.clone()
+        };
         let checked = match change {
             Change::Raise => Ok(()),
             Change::RaiseToReshard => {
-                next.level = next.level.max(crate::reshard::LEVEL);
+                next.cluster_version = next.cluster_version.max(crate::reshard::LEVEL);
                 Ok(())
             }
             Change::RaiseToRights => {
-                next.level = next.level.max(crate::rights::LEVEL);
+                next.cluster_version = next.cluster_version.max(crate::auth::LEVEL);
                 Ok(())
             }
             Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),
@@ -115,7 +121,7 @@ impl Topology {
             Change::Control { node, controller } => next.control(*node, *controller),
             Change::Place(step) => next.place(step),
             Change::Settled { group, version } => next.settle(*group, *version),
-            Change::Advance { group, node, stay, to } => next.advance(*group, *node, *stay, *to),
+            Change::Advance { group, node, id, to } => next.advance(*group, *node, *id, *to),
         };
         if let Err(verdict) = checked {
             return verdict;
@@ -160,7 +166,7 @@ impl Topology {
         let state = inherited.unwrap_or(State::Active);
         self.nodes.insert(id, Node { member: member.clone(), state, controller });
         self.has_room()?;
-        let (stay, replaces) =
+        let (version, replaces) =
             (self.version, replaces.filter(|_| inherited == Some(State::Active)));
         for (gid, placement) in &mut self.groups {
             let held = replaces.and_then(|old| placement.phase(old));
@@ -169,8 +175,8 @@ impl Topology {
                 _ if held.is_some_and(|phase| phase <= Phase::Ready) => Phase::Waiting,
                 _ => continue,
             };
-            placement.replicas.insert(id, Replica { stay, phase });
-            placement.unsettle(stay);
+            placement.replicas.insert(id, Replica { id: version, phase });
+            placement.unsettle(version);
         }
         Ok(())
     }
@@ -219,14 +225,14 @@ impl Topology {
         let leaves = |id: &NodeId| self.state(*id) == Some(State::Leaving);
         require(*group != GroupId::META || drop.iter().all(leaves))?;
         let placement = self.groups.get_mut(group).ok_or(Verdict::NotFound)?;
-        require(placement.version == *version && placement.life != Life::Forming)?;
+        require(placement.version == *version && placement.state != GroupState::Forming)?;
         for id in drop {
             require(placement.settled && !placement.voters.contains(id))?;
             let replica = placement.replicas.get_mut(id).ok_or(Verdict::NotFound)?;
             replica.phase = replica.phase.max(Phase::Leaving);
         }
         for id in add {
-            let replica = Replica { stay: self.version, phase: Phase::Waiting };
+            let replica = Replica { id: self.version, phase: Phase::Waiting };
             require(placement.replicas.insert(*id, replica).is_none())?;
         }
         let is_ready = |id: &NodeId| placement.phase(*id) == Some(Phase::Ready);
@@ -247,17 +253,17 @@ impl Topology {
         Ok(())
     }
 
-    fn advance(&mut self, group: GroupId, node: NodeId, stay: u64, to: Option<Phase>) -> Checked {
+    fn advance(&mut self, group: GroupId, node: NodeId, id: u64, to: Option<Phase>) -> Checked {
         let is_busy = self.is_copying(node);
         let placement = self.groups.get_mut(&group).ok_or(Verdict::NotFound)?;
-        let replica = placement.replicas.remove(&node).filter(|replica| replica.stay == stay);
+        let replica = placement.replicas.remove(&node).filter(|replica| replica.id == id);
         match (replica.ok_or(Verdict::NotFound)?.phase, to) {
             (Phase::Waiting, Some(Phase::Copying)) if !is_busy => placement.unsettle(self.version),
             (Phase::Copying, Some(Phase::Waiting)) => placement.unsettle(self.version),
             (Phase::Copying, Some(Phase::Ready)) | (Phase::Left, None) => {}
             _ => return Err(Verdict::Mismatch),
         }
-        placement.replicas.extend(to.map(|phase| (node, Replica { stay, phase })));
+        placement.replicas.extend(to.map(|phase| (node, Replica { id, phase })));
         Ok(())
     }
 

@@ -104,7 +104,7 @@ fn command(group: GroupId, format: &Bytes) -> Result<String, Malformed> {
         return Ok(match command.operation {
             MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
-            MetaOperation::Rights(change) => {
+            MetaOperation::Auth(change) => {
                 let (action, detail) = api::rights::audit::of_rights(&change);
                 format!("rights: {action} {detail}")
             }

@@ -16,7 +16,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
     let mut cluster = Table::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
     cluster.add([
         topology.version.into(),
-        topology.level.into(),
+        topology.cluster_version.into(),
         topology.settings.replicas.into(),
         topology.settings.replace_after_ms.into(),
     ]);
@@ -34,13 +34,13 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
     let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
     let mut replicas = Table::new("replicas", columns);
     for (gid, placement) in topology.groups.iter().filter(|(gid, _)| directory.selects(**gid)) {
-        groups.add([gid.0.into(), json!(placement.life), placement.size.into()]);
+        groups.add([gid.0.into(), json!(placement.state), placement.size.into()]);
         for (id, replica) in &placement.replicas {
             replicas.add([
                 gid.0.into(),
                 id.0.into(),
                 json!(replica.phase),
-                replica.stay.into(),
+                replica.id.into(),
                 placement.settled_voters.contains(id).into(),
                 placement.voters.contains(id).into(),
             ]);
@@ -73,9 +73,9 @@ pub fn describe(change: &Change) -> String {
             format!("place group {group} after version {version}{parts}")
         }
         Change::Settled { group, version } => format!("group {group} settled at version {version}"),
-        Change::Advance { group, node, stay, to } => {
+        Change::Advance { group, node, id, to } => {
             let phase = to.map_or_else(|| "deleted".to_owned(), word);
-            format!("replica of group {group} on node {node} (stay {stay}): {phase}")
+            format!("replica of group {group} on node {node} (stay {id}): {phase}")
         }
     }
 }

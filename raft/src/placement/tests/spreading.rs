@@ -1,6 +1,6 @@
 //! Spreading: replicas and leaders of many groups, over nodes and machines.
 
-use api::topology::{Life, Placement};
+use api::topology::{GroupState, Placement};
 
 use super::*;
 use crate::placement::leaders;
@@ -23,10 +23,12 @@ impl Model {
         self.topology.active().map(|id| self.load(id)).collect()
     }
 
-    fn add_group(&mut self, size: Option<usize>, life: Life) -> GroupId {
+    fn add_group(&mut self, size: Option<usize>, state: GroupState) -> GroupId {
         let voters = policy::founders(&self.topology, &self.health, size).unwrap();
         let gid = GroupId(self.topology.last_group().0 + 1);
-        self.topology.groups.insert(gid, Placement { size, life, ..Placement::founded(voters, 0) });
+        self.topology
+            .groups
+            .insert(gid, Placement { size, state, ..Placement::founded(voters, 0) });
         gid
     }
 
@@ -118,7 +120,10 @@ fn groups_of_any_size_come_to_rest_spread_over_machines_and_then_over_nodes() {
         let machines = [1, 2, 3, 4, 32].into_iter().choose(dice).unwrap();
         model.put_on_machines(machines);
         for _ in 1..if seed == 0 { 64 } else { dice.random_range(1..12) } {
-            model.add_group(dice.random_bool(0.5).then(|| dice.random_range(1..=9)), Life::Active);
+            model.add_group(
+                dice.random_bool(0.5).then(|| dice.random_range(1..=9)),
+                GroupState::Active,
+            );
         }
         for _ in 0..4 {
             model.walk(dice);
@@ -149,7 +154,9 @@ fn nothing_is_spread_to_a_full_node_or_while_a_holder_is_silent_or_the_group_lea
     let obstacles: [fn(&mut Model); 3] = [
         |model| model.health.room.extend([(NodeId(4), 0)]),
         |model| model.health.room.retain(|id, _| id.0 != 2),
-        |model| model.topology.groups.values_mut().skip(1).for_each(|it| it.life = Life::Leaving),
+        |model| {
+            model.topology.groups.values_mut().skip(1).for_each(|it| it.state = GroupState::Leaving)
+        },
     ];
     for obstacle in obstacles {
         let mut model = Model::with_groups(3, 3, 4);
@@ -177,10 +184,10 @@ fn founders_are_apart_and_least_loaded_and_most_of_them_answer_and_have_room() {
 #[test]
 fn a_forming_group_keeps_its_founders_and_a_drain_waits_for_it() {
     let mut model = Model::new(6, 3);
-    let gid = model.add_group(None, Life::Forming);
+    let gid = model.add_group(None, GroupState::Forming);
     model.mark(4, State::Draining).unwrap();
     assert_eq!(policy::next(&model.topology, &model.health), None);
-    model.topology.groups.get_mut(&gid).unwrap().life = Life::Active;
+    model.topology.groups.get_mut(&gid).unwrap().state = GroupState::Active;
     assert_eq!(model.walk(&mut dice(0)), 1);
     assert!(!policy::is_needed(&model.topology, NodeId(4)));
 }

@@ -20,7 +20,7 @@ impl Leader {
 }
 
 impl Confirm for Leader {
-    fn confirm(&self, _: bool) -> BoxFuture<'static, Result<ReadIndex, Refusal>> {
+    fn confirm(&self, _: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>> {
         let round = self.rounds.fetch_add(1, Ordering::SeqCst) + 1;
         let gate = Arc::clone(&self.gate);
         Box::pin(async move {
@@ -46,7 +46,7 @@ async fn until(what: impl Fn() -> bool) {
     }
 }
 
-fn read(reader: &Arc<Reader>) -> tokio::task::JoinHandle<Result<ReadIndex, Refusal>> {
+fn read(reader: &Arc<Reader>) -> tokio::task::JoinHandle<Result<ReadIndex, Unavailable>> {
     let reader = Arc::clone(reader);
     tokio::spawn(async move { reader.read_index(false, SECOND).await })
 }
@@ -84,7 +84,7 @@ async fn readers_that_go_away_leave_the_gate_open() {
 async fn a_round_without_an_answer_ends_and_the_next_one_runs() {
     let leader = Leader::new(0);
     let reader = Reader::new(GroupId(1), leader.clone());
-    assert!(matches!(reader.read_index(false, SECOND).await, Err(Refusal::Expired { .. })));
+    assert!(matches!(reader.read_index(false, SECOND).await, Err(Unavailable::Expired { .. })));
     leader.gate.add_permits(100);
     assert!(reader.read_index(false, 10 * SECOND).await.is_ok());
 }
@@ -104,7 +104,7 @@ async fn a_reader_in_a_hurry_ends_nobody_elses_wait() {
         leader.gate.add_permits(2);
     };
     let (hasty, patient, ()) = tokio::join!(hasty, patient, answers);
-    assert!(matches!(hasty, Err(Refusal::Expired { .. })));
+    assert!(matches!(hasty, Err(Unavailable::Expired { .. })));
     assert_eq!(patient, Ok(in_round(2)));
 }
 

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use api::auth::audit::Record;
+use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{BackupId, Cut, Spool};
-use api::cluster::{Map, Moves, Order, Plan};
-use api::figures::Figures;
-use api::rights::audit::Record;
-use api::rights::{self, Changed, Enforcement, Rights, TokenId};
+use api::cluster::{AdminOp, Map, Moves, Plan};
+use api::metrics::Metrics;
 use api::service::{
-    Call, Consistency, Failure, Found, Get, Page, Ran, Scan, Service, Write, Written,
+    Ack, Call, Consistency, Found, Get, Page, RequestError, Scan, Service, Write, Written,
 };
-use api::snapshot::Noted;
+use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
-use api::{GroupId, MetaOperation, Refusal, Verdict};
+use api::{GroupId, MetaOperation, Unavailable, Verdict};
 
 use super::{Router, collection_of, too_many_collections};
 
 impl Service for Router {
-    async fn write(&self, call: Call, write: Write) -> Result<Written, Failure> {
+    async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let cluster = self.node.cluster()?;
         let mut attempts = self.attempts(call);
         if write.operation.level() > 0 {
@@ -29,12 +29,12 @@ impl Service for Router {
         self.run(&cluster, &write, &mut attempts).await
     }
 
-    async fn get(&self, call: Call, get: Get) -> Result<Found, Failure> {
+    async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
         let cluster = self.node.cluster()?;
         self.read_row(&cluster, &get, &mut self.attempts(call)).await
     }
 
-    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Failure> {
+    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
         let cluster = self.node.cluster()?;
         let mut attempts = self.attempts(call);
         loop {
@@ -55,27 +55,27 @@ impl Service for Router {
         }
     }
 
-    async fn create_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
+    async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
         let operation = MetaOperation::CreateCollection { name };
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         match outcome.verdict {
             Verdict::TooLarge => Err(too_many_collections()),
-            _ => Ok(Ran { replay }),
+            _ => Ok(Ack { replay }),
         }
     }
 
-    async fn drop_collection(&self, call: Call, name: String) -> Result<Ran, Failure> {
+    async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
         let (started, timeout) = (Instant::now(), call.timeout);
         let operation = MetaOperation::BeginDrop { name };
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         if outcome.verdict == Verdict::NotFound {
-            return Ok(Ran { replay });
+            return Ok(Ack { replay });
         }
         // From here on the drop goes on whatever happens to this request.
         let dropping = collection_of(&outcome);
-        let unknown = || Refusal::Unknown { group: GroupId::META, waited: started.elapsed() };
+        let unknown = || Unavailable::Unknown { group: GroupId::META, waited: started.elapsed() };
         let left = timeout.saturating_sub(started.elapsed());
         let mut attempts = self.attempts(Call::within(left));
         // This node may not have seen the drop begin yet.
@@ -88,48 +88,48 @@ impl Service for Router {
         tokio::select! {
             biased;
             gone = gone => match gone {
-                Ok(Ok(_)) => Ok(Ran { replay }),
+                Ok(Ok(_)) => Ok(Ack { replay }),
                 Ok(Err(_)) | Err(_) => Err(unknown().into()),
             },
             () = meta.stopped() => Err(unknown().into()),
         }
     }
 
-    async fn list_collections(&self, call: Call) -> Result<Vec<String>, Failure> {
+    async fn list_collections(&self, call: Call) -> Result<Vec<String>, RequestError> {
         let cluster = self.node.cluster()?;
         let view = self.fresh_meta_view(&cluster, &mut self.attempts(call)).await?;
         Ok(view.collection_names())
     }
 
-    async fn order(&self, call: Call, order: Order, dry_run: bool) -> Result<Plan, Failure> {
+    async fn order(&self, call: Call, order: AdminOp, dry_run: bool) -> Result<Plan, RequestError> {
         self.take_order(call, &order, dry_run).await
     }
 
-    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, Failure> {
+    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
         self.read_map(call, number).await
     }
 
-    async fn moves(&self, call: Call) -> Result<Moves, Failure> {
+    async fn moves(&self, call: Call) -> Result<Moves, RequestError> {
         self.read_moves(call).await
     }
 
-    async fn change_rights(&self, call: Call, change: rights::Change) -> Result<Changed, Failure> {
+    async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
         self.order_rights(call, change).await
     }
 
-    async fn rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
+    async fn auth_store(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
         self.read_rights(call).await
     }
 
-    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
+    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
         self.read_audit(call, after).await
     }
 
-    async fn cut(&self, call: Call) -> Result<Cut, Failure> {
+    async fn cut(&self, call: Call) -> Result<Cut, RequestError> {
         self.take_cut(call).await
     }
 
-    async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, Failure> {
+    async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, RequestError> {
         self.fetch_frames(id, spool, offset).await
     }
 
@@ -146,10 +146,10 @@ impl Service for Router {
     }
 
     fn note_use(&self, token: TokenId) {
-        self.node.rights.note_use(token);
+        self.node.auth.note_use(token);
     }
 
-    fn ask_snapshots(&self) -> Result<Noted, Failure> {
+    fn ask_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
         Ok(self.node.ask_snapshots()?)
     }
 
@@ -165,7 +165,7 @@ impl Service for Router {
         self.node.readiness()
     }
 
-    fn figures(&self) -> Figures {
-        self.node.figures()
+    fn metrics(&self) -> Metrics {
+        self.node.metrics()
     }
 }

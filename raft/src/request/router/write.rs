@@ -9,12 +9,12 @@
 //! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
 //!   and never runs the probe. The collection is created only for a new id (U7).
 
-use api::service::{Call, Failure, Write, Written};
+use api::service::{Call, RequestError, Write, Written};
 use api::{Applied, CollectionId, Command, GroupId, MetaOperation, Verdict};
 
 use super::{Router, collection_of, too_many_collections};
 use crate::membership::view::Cluster;
-use crate::request::attempts::{Attempts, Tried, attempt, header};
+use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
 use crate::request::group_time::UNKNOWN_MS;
 
 /// How far a write has come with creating its collection.
@@ -35,7 +35,7 @@ impl Router {
         cluster: &Cluster,
         write: &Write,
         attempts: &mut Attempts,
-    ) -> Result<Written, Failure> {
+    ) -> Result<Written, RequestError> {
         let mut creation = Creation::Unprobed;
         let result = self.send_write(cluster, write, attempts, &mut creation).await;
         result.map_err(|failure| match (creation, failure.applied()) {
@@ -51,7 +51,7 @@ impl Router {
         write: &Write,
         attempts: &mut Attempts,
         creation: &mut Creation,
-    ) -> Result<Written, Failure> {
+    ) -> Result<Written, RequestError> {
         let fingerprint = write.operation.fingerprint(&write.collection);
         let mut issued_at_ms = None;
         let mut sent_to = None;
@@ -66,7 +66,8 @@ impl Router {
             sent_to = (!is_probe).then_some(collection);
             let key = write.operation.key();
             let place = self.place(cluster, &write.collection, key, false, attempts).await?;
-            let place = place.ok_or_else(|| attempts.give_up(GroupId::META, Failure::NoGroups))?;
+            let place =
+                place.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
             let issued = if is_probe {
                 UNKNOWN_MS
             } else {
@@ -80,30 +81,30 @@ impl Router {
                 operation: write.operation.clone(),
             };
             match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
-                Tried::Executed { outcome, replay } => {
+                AttemptResult::Executed { outcome, replay } => {
                     let route = place.route(cluster);
                     return Ok(Written { outcome, replay, route: Some(route) });
                 }
-                Tried::Again => {}
-                Tried::Elsewhere => {
+                AttemptResult::Again => {}
+                AttemptResult::Elsewhere => {
                     place.wait(cluster, attempts).await?;
                     continue;
                 }
-                Tried::New => continue,
-                Tried::Restamp(_) if is_probe => {
+                AttemptResult::New => continue,
+                AttemptResult::Restamp(_) if is_probe => {
                     *creation = Creation::Allowed;
                     continue;
                 }
-                Tried::Restamp(now_ms) => {
+                AttemptResult::Restamp(now_ms) => {
                     issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
                     if issued == UNKNOWN_MS {
                         continue;
                     }
                 }
-                Tried::Dropping if attempts.ambiguous => {
+                AttemptResult::Dropping if attempts.ambiguous => {
                     return Err(attempts.unknown(place.group.gid()));
                 }
-                Tried::Dropping => {}
+                AttemptResult::Dropping => {}
             }
             attempts.pause(&place.group).await?;
         }
@@ -116,7 +117,7 @@ impl Router {
         Write { collection: name, operation }: &Write,
         attempts: &mut Attempts,
         creation: &mut Creation,
-    ) -> Result<CollectionId, Failure> {
+    ) -> Result<CollectionId, RequestError> {
         if !operation.creates_row() {
             return Ok(self
                 .collection(cluster, name, attempts)

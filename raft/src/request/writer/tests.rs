@@ -38,9 +38,9 @@ impl Propose for Log {
         commands: Vec<Bytes>,
         may_forward: bool,
         _: Instant,
-    ) -> BoxFuture<'static, Result<Vec<Answer>, Refusal>> {
-        if self.disk_full.load(Ordering::SeqCst) && self.takes_room(&commands) {
-            let refusal = Refusal::DiskFull { free_bytes: 1, reserve_bytes: 2 };
+    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
+        if self.disk_full.load(Ordering::SeqCst) && self.grows_state(&commands) {
+            let refusal = Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 };
             return Box::pin(async { Err(refusal) });
         }
         self.batches.lock().push((commands.len(), may_forward));
@@ -48,7 +48,7 @@ impl Propose for Log {
         let gate = Arc::clone(&self.gate);
         Box::pin(async move {
             gate.acquire().await.unwrap().forget();
-            let answer = |command: &Bytes| Answer::Executed {
+            let answer = |command: &Bytes| CommandResult::Executed {
                 outcome: Outcome::bare(Verdict::Done, command.len() as u64),
                 replay: false,
             };
@@ -60,7 +60,7 @@ impl Propose for Log {
         self.leads.load(Ordering::SeqCst)
     }
 
-    fn takes_room(&self, commands: &[Bytes]) -> bool {
+    fn grows_state(&self, commands: &[Bytes]) -> bool {
         commands.iter().any(|command| command.len() >= GREEDY_BYTES)
     }
 }
@@ -75,9 +75,9 @@ fn command(bytes: usize) -> Vec<Bytes> {
     vec![Bytes::from(vec![0; bytes])]
 }
 
-fn version(answers: &[Answer]) -> u64 {
+fn version(answers: &[CommandResult]) -> u64 {
     match answers {
-        [Answer::Executed { outcome, .. }] => outcome.version,
+        [CommandResult::Executed { outcome, .. }] => outcome.version,
         other => panic!("{other:?}"),
     }
 }
@@ -148,8 +148,8 @@ async fn a_waiting_command_that_expires_was_not_proposed_and_a_taken_one_is_unkn
     };
     until(|| log.submitted.load(Ordering::SeqCst) == 1).await;
     let second = writer.write(command(1), Origin::Here, SECOND / 2).await;
-    assert!(matches!(second, Err(Refusal::Expired { .. })), "{second:?}");
-    assert!(matches!(first.await.unwrap(), Err(Refusal::Unknown { .. })));
+    assert!(matches!(second, Err(Unavailable::Expired { .. })), "{second:?}");
+    assert!(matches!(first.await.unwrap(), Err(Unavailable::Unknown { .. })));
     log.gate.add_permits(10);
     writer.write(command(7), Origin::Here, 10 * SECOND).await.unwrap();
     assert_eq!(log.submitted.load(Ordering::SeqCst), 2, "the expired command was never sent");
@@ -207,7 +207,7 @@ async fn a_full_queue_is_busy_and_proposes_nothing_of_it() {
     }
     until(|| writer.queue.lock().waiting.len() == 2).await;
     let refused = writer.write(command(big), Origin::Here, SECOND).await;
-    assert!(matches!(refused, Err(Refusal::Busy { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Unavailable::Busy { .. })), "{refused:?}");
     log.gate.add_permits(1000);
     for call in calls {
         call.await.unwrap().unwrap();
@@ -221,7 +221,7 @@ async fn forwarded_commands_are_refused_by_a_node_that_does_not_lead() {
     log.leads.store(false, Ordering::SeqCst);
     let writer = writer(&log);
     let refused = writer.write(command(1), Origin::Peer, SECOND).await;
-    assert!(matches!(refused, Err(Refusal::NotLeader { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Unavailable::NotLeader { .. })), "{refused:?}");
     assert_eq!(log.submitted.load(Ordering::SeqCst), 0);
     writer.write(command(1), Origin::Here, SECOND).await.unwrap();
     assert_eq!(*log.batches.lock(), [(1, true)]);
@@ -243,7 +243,7 @@ async fn what_takes_no_room_is_not_refused_with_what_does() {
     log.gate.add_permits(1000);
     first.await.unwrap().unwrap();
     let refused = greedy.await.unwrap();
-    assert!(matches!(refused, Err(Refusal::DiskFull { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Unavailable::DiskFull { .. })), "{refused:?}");
     assert_eq!(version(&frugal.await.unwrap().unwrap()), 2);
     assert_eq!(*log.batches.lock(), [(1, true), (1, true)]);
 }

@@ -6,10 +6,10 @@ use api::moves::Step;
 use api::payload::Prepare;
 use api::reshard::Reshard;
 use api::service::Row;
-use api::topology::Life;
+use api::topology::GroupState;
 use api::{
-    Answer, CollectionId, Command, Content, GroupId, Header, MetaOperation, MoveId, Operation,
-    Outcome, RequestClass, RequestId, ShardId,
+    CollectionId, Command, CommandResult, Content, GroupId, Header, MetaOperation, MoveId,
+    Operation, Outcome, RequestClass, RequestId, ShardId,
 };
 use bytes::Bytes;
 
@@ -136,12 +136,12 @@ impl Cluster {
         Command { header, operation }
     }
 
-    pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> Answer {
+    pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> CommandResult {
         self.group(gid).command(command.header, command.operation.clone())
     }
 
     /// To the owner of its shard.
-    pub(super) fn send(&mut self, command: &Command) -> Answer {
+    pub(super) fn send(&mut self, command: &Command) -> CommandResult {
         self.send_to(self.owner(command.header.shard.0), command)
     }
 
@@ -175,7 +175,10 @@ impl Cluster {
 
     #[track_caller]
     pub(super) fn assert_replayed(&mut self, (command, outcome): &(Command, Outcome)) {
-        assert_eq!(self.send(command), Answer::Executed { outcome: outcome.clone(), replay: true });
+        assert_eq!(
+            self.send(command),
+            CommandResult::Executed { outcome: outcome.clone(), replay: true }
+        );
     }
 
     pub(super) fn get(&self, shard: u16, collection: u32, key: &str) -> Option<Row> {
@@ -291,12 +294,12 @@ impl Cluster {
         let (meta, view, rows_max) = (self.meta.state(), self.view(group.0), self.step_rows);
         let entry = |content| Some(Proposal::Data(group.0, vec![content]));
         let end = |watermark| Some(reshard(Reshard::EndGroup { group, watermark }));
-        match meta.topology.life(group)? {
-            Life::Closing if lifecycle::is_closed(&view.tables, &view.txn).unwrap() => {
+        match meta.topology.group_state(group)? {
+            GroupState::Closing if lifecycle::is_closed(&view.tables, &view.txn).unwrap() => {
                 return end(Some(view.watermark().unwrap()));
             }
-            Life::Closing => return entry(Content::Close),
-            Life::Leaving if meta.owned_by(group).is_empty() => return end(None),
+            GroupState::Closing => return entry(Content::Close),
+            GroupState::Leaving if meta.owned_by(group).is_empty() => return end(None),
             _ => {}
         }
         let (known, mut shards) = (view.known_shards().unwrap(), SHARDS.map(ShardId).to_vec());
@@ -363,12 +366,12 @@ pub(super) fn delete(key: impl Into<Bytes>) -> Operation {
 
 /// The outcome of a request that must have run just now.
 #[track_caller]
-pub(super) fn first(answer: Answer) -> Outcome {
-    let Answer::Executed { outcome, replay: false } = answer else { panic!("{answer:?}") };
+pub(super) fn first(answer: CommandResult) -> Outcome {
+    let CommandResult::Executed { outcome, replay: false } = answer else { panic!("{answer:?}") };
     outcome
 }
 
 #[track_caller]
-pub(super) fn assert_stale(answer: &Answer) {
-    assert!(matches!(answer, Answer::Rejected(api::Rejection::Stale { .. })), "{answer:?}");
+pub(super) fn assert_stale(answer: &CommandResult) {
+    assert!(matches!(answer, CommandResult::Rejected(api::ApplyError::Stale { .. })), "{answer:?}");
 }

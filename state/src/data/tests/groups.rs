@@ -1,6 +1,6 @@
 //! Groups: what an added group knows, and what the last ones leave behind.
 
-use api::{Answer, CollectionId, Rejection, Verdict};
+use api::{ApplyError, CollectionId, CommandResult, Verdict};
 
 use super::cluster::{Cluster, append, assert_stale, first, in_every_stage};
 
@@ -22,7 +22,7 @@ fn a_group_added_in_any_stage_of_a_drop_has_its_fence_before_a_shard() {
             let new = cluster.add();
             shift_first(cluster, "64", new);
             let late = cluster.request(64, 1, append("a"));
-            assert_eq!(cluster.send(&late), Answer::Rejected(Rejection::Dropping), "O6");
+            assert_eq!(cluster.send(&late), CommandResult::Rejected(ApplyError::Dropping), "O6");
             cluster.settle();
             assert_eq!((cluster.create("books"), cluster.stored()), (2, vec![0; 3]));
         },

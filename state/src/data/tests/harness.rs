@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::service::{self, Range};
 use api::{
-    Answer, CollectionId, Command, Content, Epoch, Fingerprint, GroupId, Header, Operation,
-    Outcome, Payload, Rejection, RequestClass, RequestId, ShardId,
+    ApplyError, CollectionId, Command, CommandResult, Content, Epoch, Fingerprint, GroupId, Header,
+    Operation, Outcome, Payload, RequestClass, RequestId, ShardId,
 };
 use disk::{Environment, Fault};
 use tempfile::TempDir;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::data::verify::Report;
 use crate::dedup::Bounds;
 use crate::machine::Machine;
-use crate::read::ReadRejection;
+use crate::read::ReadError;
 use crate::row_table::RowTable;
 use crate::scan::{Position, ScanPart, ScanRequest};
 use crate::tests::{self, Dump};
@@ -90,12 +90,12 @@ impl Harness {
     }
 
     /// Applies one entry in a transaction of its own.
-    pub(super) fn apply(&mut self, content: &Content) -> Vec<Answer> {
+    pub(super) fn apply(&mut self, content: &Content) -> Vec<CommandResult> {
         self.try_apply(&Payload::encode(self.time_ms, content)).unwrap()
     }
 
     /// Applies any payload; a fault leaves the tables as they were.
-    pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<Answer>, Fault> {
+    pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<CommandResult>, Fault> {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
         let answers = machine.apply(rows, &mut txn, self.index + 1, payload)?;
@@ -158,22 +158,22 @@ impl Harness {
     pub(super) fn run(&mut self, shard: u16, collection: u32, operation: Operation) -> Outcome {
         let header = self.header(shard, collection, &operation);
         match self.command(header, operation) {
-            Answer::Executed { outcome, replay: false } => outcome,
+            CommandResult::Executed { outcome, replay: false } => outcome,
             answer => panic!("{answer:?}"),
         }
     }
 
     /// Runs one command in an entry of its own.
-    pub(super) fn command(&mut self, header: Header, operation: Operation) -> Answer {
+    pub(super) fn command(&mut self, header: Header, operation: Operation) -> CommandResult {
         let mut answers = self.apply(&commands(&[Command { header, operation }]));
         assert_eq!(answers.len(), 1);
         answers.remove(0)
     }
 
     /// Runs one command and expects it to be rejected.
-    pub(super) fn rejected(&mut self, header: Header, operation: Operation) -> Rejection {
+    pub(super) fn rejected(&mut self, header: Header, operation: Operation) -> ApplyError {
         match self.command(header, operation) {
-            Answer::Rejected(rejection) => rejection,
+            CommandResult::Rejected(rejection) => rejection,
             answer => panic!("{answer:?}"),
         }
     }
@@ -197,7 +197,7 @@ impl Harness {
         shard: u16,
         collection: u32,
         key: &[u8],
-    ) -> Result<Option<service::Row>, ReadRejection> {
+    ) -> Result<Option<service::Row>, ReadError> {
         self.view().get(ShardId(shard), CollectionId(collection), key).unwrap()
     }
 
@@ -208,7 +208,7 @@ impl Harness {
         range: &Range,
         after: Option<&Position>,
         limit: usize,
-    ) -> Result<ScanPart, ReadRejection> {
+    ) -> Result<ScanPart, ReadError> {
         let collection = CollectionId(collection);
         let request = ScanRequest { collection, range, after, limit, shards: None };
         self.view().scan(&request).unwrap()

@@ -4,8 +4,8 @@
 use api::limits::{KEY_BYTES_MAX, SHARDS, VALUE_BYTES_HARD_MAX};
 use api::outcome::Value;
 use api::{
-    Answer, CollectionId, Command, Condition, ConfigVersion, Content, Epoch, Operation, Payload,
-    Rejection, ShardId, Verdict,
+    ApplyError, CollectionId, Command, CommandResult, Condition, ConfigVersion, Content, Epoch,
+    Operation, Payload, ShardId, Verdict,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -62,15 +62,15 @@ fn commands_beyond_the_format_are_answered_and_the_others_run() {
         .apply(&commands(&entry))
         .into_iter()
         .map(|answer| match answer {
-            Answer::Executed { outcome, .. } => Ok(outcome.verdict),
-            Answer::Rejected(rejection) => Err(rejection),
+            CommandResult::Executed { outcome, .. } => Ok(outcome.verdict),
+            CommandResult::Rejected(rejection) => Err(rejection),
         })
         .collect();
     let expected = [
         Ok(Verdict::TooLarge),
         Ok(Verdict::TooLarge),
         Ok(Verdict::TooLarge),
-        Err(Rejection::NotOwner { epoch: Epoch(0) }),
+        Err(ApplyError::NotOwner { epoch: Epoch(0) }),
         Ok(Verdict::Done),
         Ok(Verdict::Done),
     ];
@@ -115,11 +115,11 @@ fn many_small_commands_do_not_answer_with_more_than_memory_holds() {
         .apply(&commands(&entry))
         .into_iter()
         .map(|answer| match answer {
-            Answer::Executed { outcome, .. } => {
+            CommandResult::Executed { outcome, .. } => {
                 assert_eq!(outcome.verdict, Verdict::Mismatch);
                 matches!(outcome.value, Value::Bytes(_))
             }
-            answer @ Answer::Rejected(_) => panic!("{answer:?}"),
+            answer @ CommandResult::Rejected(_) => panic!("{answer:?}"),
         })
         .collect::<Vec<_>>();
     assert_eq!(carried, [true, true, false, false, false]);
@@ -133,7 +133,7 @@ fn times_at_the_end_of_time_do_not_overflow() {
     harness.time_ms = 5;
     let operation = put(b"k".to_vec(), vec![]);
     let header = harness.header(0, 1, &operation);
-    assert_eq!(harness.rejected(header, operation), Rejection::Stale { group_time_ms: u64::MAX });
+    assert_eq!(harness.rejected(header, operation), ApplyError::Stale { group_time_ms: u64::MAX });
     assert_eq!(harness.view().group_time_ms().unwrap(), u64::MAX);
 }
 

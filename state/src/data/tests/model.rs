@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::outcome::Value;
 use api::service::{Bounds, Range, Row};
 use api::{
-    Answer, CollectionId, Command, Condition, ConfigVersion, Content, Epoch, Header, Operation,
-    Outcome, Rejection, Verdict,
+    ApplyError, CollectionId, Command, CommandResult, Condition, ConfigVersion, Content, Epoch,
+    Header, Operation, Outcome, Verdict,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::harness::{Harness, commands, fingerprint};
-use crate::read::ReadRejection;
+use crate::read::ReadError;
 
 const SHARDS_USED: u16 = 4;
 const BYTES_MAX: u32 = 700;
@@ -56,24 +56,24 @@ fn shard_of(key: &[u8]) -> u16 {
 }
 
 impl Model {
-    fn answer(&mut self, command: &Command) -> Answer {
+    fn answer(&mut self, command: &Command) -> CommandResult {
         let Command { header, operation } = command;
         let shard = header.shard.0;
         let Some(_) = self.owned.get(&shard) else {
-            return Answer::Rejected(Rejection::NotOwner { epoch: Epoch(0) });
+            return CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(0) });
         };
         if let Some((first, outcome)) = self.ran.get(&header.id.0) {
             if first.fingerprint != header.fingerprint {
-                return Answer::Rejected(Rejection::IdReused);
+                return CommandResult::Rejected(ApplyError::IdReused);
             }
-            return Answer::Executed { outcome: outcome.clone(), replay: true };
+            return CommandResult::Executed { outcome: outcome.clone(), replay: true };
         }
         if self.fences.contains_key(&header.collection.0) {
-            return Answer::Rejected(Rejection::Dropping);
+            return CommandResult::Rejected(ApplyError::Dropping);
         }
         let outcome = self.run(shard, header.collection.0, operation);
         self.ran.insert(header.id.0, (*header, outcome.clone()));
-        Answer::Executed { outcome, replay: false }
+        CommandResult::Executed { outcome, replay: false }
     }
 
     fn run(&mut self, shard: u16, collection: u32, operation: &Operation) -> Outcome {
@@ -157,12 +157,12 @@ impl Model {
         })
     }
 
-    fn scan(&self, collection: u32, range: &Range) -> Result<Vec<Row>, ReadRejection> {
+    fn scan(&self, collection: u32, range: &Range) -> Result<Vec<Row>, ReadError> {
         if self.fences.contains_key(&collection) {
-            return Err(ReadRejection::Dropping);
+            return Err(ReadError::Dropping);
         }
         if range.is_by_value() && !self.indexed.contains(&collection) {
-            return Err(ReadRejection::Unindexed);
+            return Err(ReadError::Unindexed);
         }
         let within = |bounds: &Bounds, bytes: &Bytes| {
             bytes >= &bounds.start
@@ -239,7 +239,7 @@ impl Pair {
             self.sent.push(command);
         }
         let entry = &self.sent[first..];
-        let expected: Vec<Answer> =
+        let expected: Vec<CommandResult> =
             entry.iter().map(|command| self.model.answer(command)).collect();
         assert_eq!(self.harness.apply(&commands(entry)), expected);
     }
@@ -313,7 +313,7 @@ impl Pair {
         for ((collection, key), (version, value)) in &self.model.rows {
             let found = self.harness.get(shard_of(key), *collection, key);
             if self.model.fences.contains_key(collection) {
-                assert_eq!(found, Err(ReadRejection::Dropping));
+                assert_eq!(found, Err(ReadError::Dropping));
             } else {
                 let row = Row { key: key.clone(), value: value.clone(), version: *version };
                 assert_eq!(found, Ok(Some(row)));

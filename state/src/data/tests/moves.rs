@@ -2,7 +2,7 @@
 
 use api::Verdict::{Already, Done, Mismatch, NotFound};
 use api::service::{Bounds, Range};
-use api::{Answer, CollectionId, Condition, Content, Operation, Rejection, ShardId};
+use api::{ApplyError, CollectionId, CommandResult, Condition, Content, Operation, ShardId};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -23,7 +23,7 @@ fn servers(cluster: &mut Cluster) -> Vec<u32> {
         assert_eq!(page.rows.len(), 2 * page.served.len());
         assert_eq!(group.view().counts(CollectionId(1)).unwrap().rows, page.rows.len() as u64);
         let answer = cluster.send_to(*gid, &write);
-        assert_eq!(matches!(answer, Answer::Rejected(Rejection::NotOwner { .. })), !reads);
+        assert_eq!(matches!(answer, CommandResult::Rejected(ApplyError::NotOwner { .. })), !reads);
         reads
     };
     [1, 2].into_iter().filter(&mut serves).collect()
@@ -149,7 +149,10 @@ fn t13_a_retry_finds_its_first_attempt_in_the_new_group() {
     before.iter().chain(&meanwhile).for_each(|write| cluster.assert_replayed(write));
     assert_eq!(cluster.get(0, 1, "k").unwrap().value, "xxx");
     let epoch = cluster.meta.state().shard(ShardId(0)).unwrap().epoch;
-    assert_eq!(cluster.send_to(1, &before[0].0), Answer::Rejected(Rejection::NotOwner { epoch }));
+    assert_eq!(
+        cluster.send_to(1, &before[0].0),
+        CommandResult::Rejected(ApplyError::NotOwner { epoch })
+    );
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn t15_one_id_twice_in_an_entry_and_at_both_groups_has_one_effect() {
             let mut answers = [1, 2].map(|gid| cluster.group(gid).apply(&entry)).concat();
             cluster.settle();
             answers.extend(cluster.group(2).apply(&entry));
-            answers.retain(|it| matches!(it, Answer::Executed { replay: false, .. }));
+            answers.retain(|it| matches!(it, CommandResult::Executed { replay: false, .. }));
             assert_eq!((answers.len(), cluster.get(0, 1, "k").unwrap().value), (1, "x".into()));
         },
     );
@@ -179,7 +182,7 @@ fn t16_what_the_source_has_expired_is_refused_by_a_target_whose_clock_is_behind(
     old.iter().for_each(|retry| assert_stale(&cluster.send(retry)));
     let mut ahead = cluster.request(0, 1, append("k"));
     ahead.header.issued_at_ms += HOUR_MS;
-    assert!(matches!(cluster.send(&ahead), Answer::Rejected(Rejection::FromFuture { .. })));
+    assert!(matches!(cluster.send(&ahead), CommandResult::Rejected(ApplyError::FromFuture { .. })));
     assert_eq!(cluster.write(0, 1, append("k")).1.version, 3);
 }
 
@@ -238,7 +241,7 @@ fn t20_a_drop_in_any_stage_of_a_move_leaves_no_row() {
             }
             cluster.settle();
             let late = cluster.request(0, 1, append("a"));
-            assert_eq!(cluster.send(&late), Answer::Rejected(Rejection::Dropping));
+            assert_eq!(cluster.send(&late), CommandResult::Rejected(ApplyError::Dropping));
             let again = cluster.create("books");
             assert_eq!((cluster.get(0, again, "a"), cluster.stored()), (None, vec![0, 1]));
         });
@@ -295,7 +298,7 @@ fn one_id_in_two_shards_keeps_both_outcomes_when_they_meet() {
     for _ in 0..2 {
         cluster.assert_replayed(&one);
         cluster.assert_replayed(&other);
-        assert_eq!(cluster.send(&third), Answer::Rejected(Rejection::IdReused));
+        assert_eq!(cluster.send(&third), CommandResult::Rejected(ApplyError::IdReused));
         cluster.group(2).reopen();
     }
     cluster.wait(HOUR_MS);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::moves::Step;
-use api::{Answer, Command, Content, Operation, Outcome, Rejection, ShardId, ShardSet, Verdict};
+use api::{
+    ApplyError, Command, CommandResult, Content, Operation, Outcome, ShardId, ShardSet, Verdict,
+};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -83,9 +85,9 @@ impl Run {
         let (command, first) = &mut self.requests[request];
         let (shard, collection) = (command.header.shard.0, command.header.collection);
         let outcome = match self.cluster.send_to(gid, command) {
-            Answer::Executed { outcome, replay: false } => outcome,
-            Answer::Executed { outcome, .. } => return assert_eq!(Some(outcome), *first),
-            Answer::Rejected(why) => return assert_ne!(why, Rejection::IdReused),
+            CommandResult::Executed { outcome, replay: false } => outcome,
+            CommandResult::Executed { outcome, .. } => return assert_eq!(Some(outcome), *first),
+            CommandResult::Rejected(why) => return assert_ne!(why, ApplyError::IdReused),
         };
         assert_eq!(first.replace(outcome.clone()), None, "it ran twice");
         assert_eq!(self.cluster.owner(shard), gid, "O1");

@@ -7,8 +7,8 @@ use api::limits::{
 };
 use api::outcome::Value;
 use api::{
-    Answer, Command, Content, Fingerprint, Header, Operation, Outcome, Rejection, RequestClass,
-    RequestId, Verdict,
+    ApplyError, Command, CommandResult, Content, Fingerprint, Header, Operation, Outcome,
+    RequestClass, RequestId, Verdict,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -23,10 +23,10 @@ fn append() -> Operation {
     Operation::Append { key, value, bytes_max: 1 << 20 }
 }
 
-fn executed(answer: Answer) -> (Outcome, bool) {
+fn executed(answer: CommandResult) -> (Outcome, bool) {
     match answer {
-        Answer::Executed { outcome, replay } => (outcome, replay),
-        Answer::Rejected(rejection) => panic!("{rejection:?}"),
+        CommandResult::Executed { outcome, replay } => (outcome, replay),
+        CommandResult::Rejected(rejection) => panic!("{rejection:?}"),
     }
 }
 
@@ -51,7 +51,7 @@ fn a_request_is_remembered_until_no_retry_of_it_may_run() {
     assert_eq!(outcome.version, 1);
     harness.time_ms += 1;
     let group_time_ms = harness.time_ms;
-    assert_eq!(harness.rejected(header, append()), Rejection::Stale { group_time_ms });
+    assert_eq!(harness.rejected(header, append()), ApplyError::Stale { group_time_ms });
     assert_eq!(harness.remembered(), 0);
     assert_eq!(harness.get(0, 1, b"log").unwrap().unwrap().value, "x");
 }
@@ -71,8 +71,8 @@ fn issue_times_are_accepted_up_to_their_class_bounds() {
             let header = harness.header(0, 1, &append());
             harness.command(Header { class, issued_at_ms, ..header }, append())
         };
-        let stale = Answer::Rejected(Rejection::Stale { group_time_ms: now_ms });
-        let future = Answer::Rejected(Rejection::FromFuture { group_time_ms: now_ms });
+        let stale = CommandResult::Rejected(ApplyError::Stale { group_time_ms: now_ms });
+        let future = CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: now_ms });
         assert_eq!(answer(now_ms - ttl_ms - 1), stale);
         assert!(!executed(answer(now_ms - ttl_ms)).1);
         assert!(!executed(answer(now_ms + skew_ms)).1);
@@ -94,9 +94,9 @@ fn the_same_id_twice_in_one_entry_runs_once() {
         value: Value::Bytes(Bytes::from_static(b"x")),
     };
     let expected = [
-        Answer::Executed { outcome: done.clone(), replay: false },
-        Answer::Executed { outcome: done, replay: true },
-        Answer::Rejected(Rejection::IdReused),
+        CommandResult::Executed { outcome: done.clone(), replay: false },
+        CommandResult::Executed { outcome: done, replay: true },
+        CommandResult::Rejected(ApplyError::IdReused),
     ];
     assert_eq!(answers, expected);
 }
@@ -131,7 +131,7 @@ fn overflow_forgets_the_oldest_and_refuses_what_was_issued_with_them() {
     assert_eq!(harness.remembered(), 3);
     for _ in 0..2 {
         let group_time_ms = harness.time_ms;
-        let stale = Rejection::Stale { group_time_ms };
+        let stale = ApplyError::Stale { group_time_ms };
         assert_eq!(harness.rejected(ahead, append()), stale);
         let fresh = harness.header(0, 1, &append());
         assert_eq!(harness.rejected(fresh, append()), stale, "issued before the floor");
@@ -187,7 +187,7 @@ fn a_retry_after_a_drop_is_answered_and_a_new_request_is_not() {
     let again = Header { collection: api::CollectionId(9), ..header };
     assert!(executed(harness.command(again, append())).1);
     let new = harness.header(0, 1, &append());
-    assert_eq!(harness.rejected(new, append()), Rejection::Dropping);
+    assert_eq!(harness.rejected(new, append()), ApplyError::Dropping);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn rejections_are_not_remembered() {
     let mut harness = Harness::new();
     let header = harness.header(0, 1, &append());
     let epoch = api::Epoch(0);
-    assert_eq!(harness.rejected(header, append()), Rejection::NotOwner { epoch });
+    assert_eq!(harness.rejected(header, append()), ApplyError::NotOwner { epoch });
     harness.assign(1, &[0]);
     assert!(!executed(harness.command(header, append())).1);
 }
@@ -251,13 +251,13 @@ proptest! {
             };
             sent.push(header);
             match harness.command(header, append()) {
-                Answer::Executed { outcome, replay: false } => {
+                CommandResult::Executed { outcome, replay: false } => {
                     prop_assert_eq!(ran.insert(header.id, outcome.version), None, "ran twice");
                 }
-                Answer::Executed { outcome, replay: true } => {
+                CommandResult::Executed { outcome, replay: true } => {
                     prop_assert_eq!(ran.get(&header.id), Some(&outcome.version));
                 }
-                Answer::Rejected(_) => {}
+                CommandResult::Rejected(_) => {}
             }
             prop_assert!(harness.remembered() as u64 <= items_max);
             harness.assert_sound();

@@ -20,14 +20,14 @@ use std::fmt::Write;
 use api::outcome::Value;
 use api::service::{Bounds, Range, Row};
 use api::{
-    Answer, CollectionId, Command, Condition, ConfigVersion, Content, Fingerprint, Operation,
-    Rejection, RequestClass, RequestId, ShardId,
+    ApplyError, CollectionId, Command, CommandResult, Condition, ConfigVersion, Content,
+    Fingerprint, Operation, RequestClass, RequestId, ShardId,
 };
 use bytes::Bytes;
 
 use super::harness::{Harness, commands};
 use crate::dedup;
-use crate::read::ReadRejection;
+use crate::read::ReadError;
 use crate::scan::{Position, ScanRequest};
 use crate::tests::run_scripts;
 
@@ -209,9 +209,9 @@ fn line(text: &str) -> String {
     format!("{text}\n")
 }
 
-fn show(answer: &Answer) -> String {
+fn show(answer: &CommandResult) -> String {
     match answer {
-        Answer::Executed { outcome, replay } => {
+        CommandResult::Executed { outcome, replay } => {
             let replay = if *replay { "replay: " } else { "" };
             let value = match &outcome.value {
                 Value::None => String::new(),
@@ -220,12 +220,14 @@ fn show(answer: &Answer) -> String {
             };
             format!("{replay}{:?} version {}{value}", outcome.verdict, outcome.version)
         }
-        Answer::Rejected(Rejection::NotOwner { epoch }) => format!("rejected: epoch {epoch}"),
-        Answer::Rejected(rejection) => format!("rejected: {rejection:?}"),
+        CommandResult::Rejected(ApplyError::NotOwner { epoch }) => {
+            format!("rejected: epoch {epoch}")
+        }
+        CommandResult::Rejected(rejection) => format!("rejected: {rejection:?}"),
     }
 }
 
-fn show_read_rejection(rejection: ReadRejection) -> String {
+fn show_read_rejection(rejection: ReadError) -> String {
     format!("rejected: {rejection}")
 }
 

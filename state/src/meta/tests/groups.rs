@@ -3,7 +3,7 @@
 use api::Verdict::{Already, Conflict, Done, Mismatch, NotFound, TooLarge};
 use api::limits::GROUPS_MAX;
 use api::reshard::{Reshard, Watermark};
-use api::topology::{self, Life};
+use api::topology::{self, GroupState};
 use api::{GroupId, ShardSet, Verdict};
 
 use super::SHARDING;
@@ -15,8 +15,8 @@ fn end(meta: &mut Harness, group: u32, reached: Option<(u64, u64)>) -> Verdict {
     meta.reshard(Reshard::EndGroup { group: GroupId(group), watermark })
 }
 
-fn lives(meta: &Harness) -> Vec<Life> {
-    meta.state().topology.data_groups().map(|(_, group)| group.life).collect()
+fn lives(meta: &Harness) -> Vec<GroupState> {
+    meta.state().topology.data_groups().map(|(_, group)| group.state).collect()
 }
 
 #[test]
@@ -88,14 +88,14 @@ fn the_last_group_is_the_last_that_is_not_leaving_when_the_entry_is_applied() {
         [meta.remove(1, true), meta.remove(2, false), meta.remove(3, false)],
         [Done, Done, Conflict]
     );
-    assert_eq!(lives(&meta), [Life::Leaving, Life::Leaving, Life::Active]);
+    assert_eq!(lives(&meta), [GroupState::Leaving, GroupState::Leaving, GroupState::Active]);
     assert_eq!([end(&mut meta, 1, None), end(&mut meta, 1, Some((1, 1)))], [Mismatch; 2]);
     meta.reshard(add(None));
     assert_eq!(
         [meta.remove(3, false), meta.remove(4, false), meta.remove(4, true)],
         [Done, Conflict, Done]
     );
-    assert_eq!(lives(&meta), [Life::Closing; 3]);
+    assert_eq!(lives(&meta), [GroupState::Closing; 3]);
     assert_eq!(
         [meta.reshard(Reshard::KeepGroup(GroupId(1))), end(&mut meta, 1, None)],
         [Mismatch; 2]
@@ -141,6 +141,9 @@ fn the_rows_of_level_two_never_change() {
     assert_eq!(hex::encode(body(&meta, &[5, 0, 0])), "00000000000000000000000a00");
     meta.reshard(add(None));
     assert!(body(&meta, &[8]).ends_with(r#""size":1,"life":"forming"}},"last_ended":1}"#));
-    assert_eq!(topology::encode(&[Life::Leaving, Life::Closing]), r#"["leaving","closing"]"#);
+    assert_eq!(
+        topology::encode(&[GroupState::Leaving, GroupState::Closing]),
+        r#"["leaving","closing"]"#
+    );
     meta.view().expect_sound().unwrap();
 }

@@ -1,12 +1,13 @@
 //! Harness: a meta machine, entry by entry, without a store.
 
+use api::auth::audit::Actor;
 use api::limits::SHARDS;
 use api::reshard::Reshard;
-use api::rights::audit::Actor;
 use api::topology::Change;
 use api::{
-    Answer, Answers, ClusterId, Content, GroupId, Header, Incarnation, Member, MetaCommand,
-    MetaOperation, MoveId, NodeId, Outcome, Payload, RequestClass, RequestId, ShardId, Verdict,
+    ClusterId, CommandResult, CommandResults, Content, GroupId, Header, Incarnation, Member,
+    MetaCommand, MetaOperation, MoveId, NodeId, Outcome, Payload, RequestClass, RequestId, ShardId,
+    Verdict,
 };
 use disk::Environment;
 use tempfile::TempDir;
@@ -48,7 +49,7 @@ impl Harness {
     pub(crate) fn run(&mut self, operation: MetaOperation) -> Outcome {
         match self.apply_all(&[payload(self.index, 1_000_000, &[operation])]).remove(0).0.remove(0)
         {
-            Answer::Executed { outcome, replay: false } => outcome,
+            CommandResult::Executed { outcome, replay: false } => outcome,
             answer => panic!("{answer:?}"),
         }
     }
@@ -106,7 +107,7 @@ impl Harness {
     }
 
     /// Applies payloads in one transaction.
-    pub(super) fn apply_all(&mut self, payloads: &[Payload]) -> Vec<Answers> {
+    pub(super) fn apply_all(&mut self, payloads: &[Payload]) -> Vec<CommandResults> {
         let mut txn = self.environment.heed().write_txn().unwrap();
         let mut answers = Vec::new();
         for payload in payloads {

@@ -2,7 +2,7 @@
 
 use api::cluster::Map;
 use api::reshard::{Reshard, Size, Watermark};
-use api::service::Failure;
+use api::service::RequestError;
 use api::topology::{Change, Move, Phase};
 use api::{GroupId, MetaOperation, MoveId, NodeId, ShardSet, Verdict};
 
@@ -13,7 +13,7 @@ fn operations() -> Vec<MetaOperation> {
     let ([old, group], shards) = ([1, 2].map(GroupId), "17,40-63".parse().unwrap());
     let (voters, node) = ([NodeId(2)].into(), NodeId(3));
     let place = Move { group, version: 2, voters, add: [node].into(), drop: [].into() };
-    let advance = |to| Change::Advance { group, node, stay: 4, to: Some(to) };
+    let advance = |to| Change::Advance { group, node, id: 4, to: Some(to) };
     let end = |group| Reshard::EndGroup { group, watermark: Some(Watermark::default()) };
     let (change, reshard) = (MetaOperation::Change, MetaOperation::Reshard);
     vec![
@@ -73,7 +73,7 @@ fn the_history_is_bounded_and_says_what_it_has_forgotten() {
     assert_eq!(rows.count(), 4);
     for number in 0..=15 {
         let kept = maps[8..].iter().find(|map| map.number == number.min(14)).cloned();
-        let expected = kept.ok_or(Failure::NoSuchMap { number, oldest: 9, latest: 14 });
+        let expected = kept.ok_or(RequestError::NoSuchMap { number, oldest: 9, latest: 14 });
         assert_eq!(meta.view().map(Some(number)).unwrap(), expected);
     }
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use api::limits::{COLLECTIONS_MAX, SHARDS};
 use api::{
-    Answer, ClusterId, CollectionId, GroupId, Member, MetaOperation, NodeId, Outcome, Verdict,
+    ClusterId, CollectionId, CommandResult, GroupId, Member, MetaOperation, NodeId, Outcome,
+    Verdict,
 };
 use proptest::prelude::*;
 
@@ -142,8 +143,8 @@ fn an_entry_of_many_commands_runs_them_in_order() {
         .0
         .iter()
         .map(|answer| match answer {
-            Answer::Executed { outcome, .. } => Some(outcome.verdict),
-            Answer::Rejected(_) => None,
+            CommandResult::Executed { outcome, .. } => Some(outcome.verdict),
+            CommandResult::Rejected(_) => None,
         })
         .collect();
     let expected = [

@@ -13,9 +13,9 @@
 
 use std::fmt::Write;
 
+use api::auth::audit::Actor;
 use api::limits::SHARDS;
-use api::rights::audit::Actor;
-use api::{Answer, ClusterId, CollectionId, GroupId, MetaOperation, ShardId};
+use api::{ClusterId, CollectionId, CommandResult, GroupId, MetaOperation, ShardId};
 
 use super::harness::{Harness, member, payload_by};
 use crate::tests::run_scripts;
@@ -77,13 +77,13 @@ impl Run {
         let payload = payload_by(self.actor.as_ref(), id, self.time_ms, &[operation]);
         let answers = self.harness.apply_all(&[payload]);
         match &answers[0].0[..] {
-            [Answer::Executed { outcome, replay }] => {
+            [CommandResult::Executed { outcome, replay }] => {
                 let again = if *replay { " again" } else { "" };
                 let (verdict, version) = (outcome.verdict, outcome.version);
                 let config = self.harness.state().config;
                 writeln!(answered, "{verdict:?} {version}{again}, config {config}").unwrap();
             }
-            [Answer::Rejected(rejection)] => writeln!(answered, "{rejection:?}").unwrap(),
+            [CommandResult::Rejected(rejection)] => writeln!(answered, "{rejection:?}").unwrap(),
             other => panic!("{other:?}"),
         }
     }
@@ -150,7 +150,7 @@ fn parse(words: &[&str]) -> MetaOperation {
         "change" => MetaOperation::Change(api::topology::decode(words[1].as_bytes()).unwrap()),
         "rights" => {
             let json = words[1].replace("HASH", &"07".repeat(32));
-            MetaOperation::Rights(serde_json::from_str(&json).unwrap())
+            MetaOperation::Auth(serde_json::from_str(&json).unwrap())
         }
         "create" => MetaOperation::CreateCollection { name: name() },
         "drop" => MetaOperation::BeginDrop { name: name() },

@@ -22,7 +22,9 @@ fn applied_entries_are_visible_with_their_position() {
     let answers = lab.apply(&store, &log_to(9));
     assert_eq!(answers.len(), 10);
     assert_eq!(answers[0].0, vec![]);
-    let api::Answer::Executed { outcome, replay: false } = &answers[2].0[0] else { panic!() };
+    let api::CommandResult::Executed { outcome, replay: false } = &answers[2].0[0] else {
+        panic!()
+    };
     assert_eq!((outcome.verdict, outcome.version), (Verdict::Done, 1));
     assert_eq!(applied(&store), Some(9));
     let (last, stored) = store.position();

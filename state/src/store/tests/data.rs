@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api::{
-    Answer, CollectionId, Command, Condition, Content, Epoch, GroupId, Header, NodeId, Operation,
-    Payload, RequestClass, RequestId, ShardId, Verdict,
+    CollectionId, Command, CommandResult, Condition, Content, Epoch, GroupId, Header, NodeId,
+    Operation, Payload, RequestClass, RequestId, ShardId, Verdict,
 };
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -91,7 +91,7 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
     let retried = vec![Entry { log_id: log_id(1, NodeId(1), 101), payload }];
     let answers = (from.apply(&leader, &retried), to.apply(&follower, &retried));
     assert_eq!(answers.0, answers.1);
-    let Answer::Executed { outcome, replay: true } = &answers.0[0].0[0] else { panic!() };
+    let CommandResult::Executed { outcome, replay: true } = &answers.0[0].0[0] else { panic!() };
     assert_eq!(outcome.verdict, Verdict::Done);
 
     let crashed = Lab::on_copy_of(&to.path());

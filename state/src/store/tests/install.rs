@@ -95,7 +95,7 @@ fn old_snapshots_are_removed() {
         lab.apply(&store, &[entry(index)]);
         store.build_snapshot().unwrap();
     }
-    let mut kept: Vec<_> = crate::snapshot::shelf::list(&lab.path())
+    let mut kept: Vec<_> = crate::snapshot::store::list(&lab.path())
         .unwrap()
         .iter()
         .map(|path| SnapshotFile::open(path).unwrap().header().last_index())

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use api::limits::SHARDS;
 use api::{
-    Answers, ClusterId, Content, GroupId, Header, Incarnation, Member, MetaCommand, MetaOperation,
-    NodeId, Payload, RequestClass, RequestId, ShardId,
+    ClusterId, CommandResults, Content, GroupId, Header, Incarnation, Member, MetaCommand,
+    MetaOperation, NodeId, Payload, RequestClass, RequestId, ShardId,
 };
 use disk::Fault;
 use failpoints::CrashPoint;
@@ -168,7 +168,7 @@ impl Lab {
         self.runtime.spawn(future)
     }
 
-    pub(super) fn apply(&self, store: &Store, log: &[Entry]) -> Vec<Answers> {
+    pub(super) fn apply(&self, store: &Store, log: &[Entry]) -> Vec<CommandResults> {
         self.wait(answers(store, log.to_vec())).unwrap()
     }
 
@@ -191,7 +191,7 @@ impl Lab {
 }
 
 /// Applies entries; what they came to, once they are visible.
-pub(super) async fn answers(store: &Store, log: Vec<Entry>) -> Result<Vec<Answers>, Fault> {
+pub(super) async fn answers(store: &Store, log: Vec<Entry>) -> Result<Vec<CommandResults>, Fault> {
     let (sender, mut answers) = tokio::sync::oneshot::channel();
     let hand_out = |answers| sender.send(answers).unwrap();
     store.apply(log, hand_out).await?;

@@ -7,7 +7,7 @@ use super::lab::{Lab, applied, entry, expected, log_to, shown};
 use crate::raft_machine::CHUNK_ENTRIES_MAX;
 
 openraft::declare_raft_types!(
-    Types: D = api::Payload, R = api::Answers, NodeId = api::NodeId, Node = api::Member
+    Types: D = api::Payload, R = api::CommandResults, NodeId = api::NodeId, Node = api::Member
 );
 
 fn machine(store: &mut impl RaftStateMachine<Types>) -> &mut impl RaftStateMachine<Types> {

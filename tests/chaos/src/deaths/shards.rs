@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Instant;
 
-use api::cluster::{Order, Overview, Stage};
+use api::cluster::{AdminOp, Overview, Stage};
 use api::{ShardId, ShardSet};
 use failpoints::CrashPoint;
 use rand::SeedableRng;
@@ -65,19 +65,19 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
             if self.lacks(&[Scene::Move]) {
                 let idle = ShardSet::from_iter((0..IDLE_SHARDS).map(ShardId));
                 let shards = stand.stage.rota.shards() | idle;
-                let pins = stand.owners().into_iter().map(|to| Order::Pin { shards, to });
+                let pins = stand.owners().into_iter().map(|to| AdminOp::Pin { shards, to });
                 self.play(Scene::Move, pins.collect()).await?;
             }
             if self.lacks(&[Scene::Grow, Scene::Shrink]) {
                 let gid = *stand.owners().first().ok_or("no group has shards")?;
-                self.play(Scene::Grow, vec![Order::AddGroup { replicas: None }]).await?;
-                self.play(Scene::Shrink, vec![Order::RemoveGroup { gid, last: None }]).await?;
+                self.play(Scene::Grow, vec![AdminOp::AddGroup { replicas: None }]).await?;
+                self.play(Scene::Shrink, vec![AdminOp::RemoveGroup { gid, last: None }]).await?;
             }
         }
         Ok(())
     }
 
-    async fn play(&mut self, scene: Scene, orders: Vec<Order>) -> Result<(), String> {
+    async fn play(&mut self, scene: Scene, orders: Vec<AdminOp>) -> Result<(), String> {
         let stand = self.reaper.stand;
         self.restart(scene, 0..NODES).await;
         let work = async {
@@ -93,14 +93,14 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
     /// given up. Then it has the abort to take note of.
     async fn abort(&mut self) -> Result<(), String> {
         let (stand, scene) = (self.reaper.stand, Scene::Abort);
-        stand.carry_out(&Order::AddGroup { replicas: Some(1) }).await?;
+        stand.carry_out(&AdminOp::AddGroup { replicas: Some(1) }).await?;
         let gid = stand.groups().pop().unwrap_or_default();
         let n = stand.voters(gid).pop().ok_or("the new group has no voter")?;
         let _ran = stand.member(n).kill().await;
         self.restart(scene, (0..NODES).filter(|other| *other != n)).await;
         let moment = Moment { scene, point: CrashPoint::MoveComplete };
         stand.start_to_die(Role { n, moment, visit: 1 });
-        let pin = Order::Pin { shards: stand.stage.rota.shards(), to: gid };
+        let pin = AdminOp::Pin { shards: stand.stage.rota.shards(), to: gid };
         let is_given_up = |now: &Overview| {
             !now.transfers.iter().any(|it| it.to == gid && it.stage == Stage::Copying)
         };
@@ -114,7 +114,7 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         failed?;
         let go_on = async {
             stand.carry_out(&pin).await?;
-            stand.carry_out(&Order::RemoveGroup { gid, last: None }).await?;
+            stand.carry_out(&AdminOp::RemoveGroup { gid, last: None }).await?;
             stand.until_settled().await
         };
         self.watch(scene, go_on).await
@@ -147,10 +147,10 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
             stand.until("a write", |_| version.get().is_some()).await?;
             let cluster = stand.member(0).node.status().await?.cluster_id;
             for gid in stand.owners() {
-                stand.give(&Order::RemoveGroup { gid, last: Some(cluster.clone()) }).await?;
+                stand.give(&AdminOp::RemoveGroup { gid, last: Some(cluster.clone()) }).await?;
             }
             stand.until("the end of all data groups", |now| now.groups.len() == 1).await?;
-            stand.carry_out(&Order::AddGroup { replicas: None }).await?;
+            stand.carry_out(&AdminOp::AddGroup { replicas: None }).await?;
             is_over.set(true);
             stand.until_settled().await
         };

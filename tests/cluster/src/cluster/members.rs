@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use api::cluster::{GroupState, Order, Overview, Plan, Replica, Role, WarningCode};
+use api::cluster::{AdminOp, GroupState, Overview, Plan, Replica, Role, WarningCode};
 use api::status::Status;
 
 use crate::authority::{Authority, Leaf};
@@ -143,14 +143,14 @@ impl Cluster {
     /// # Panics
     ///
     /// If that takes too long.
-    pub async fn order(&self, order: Order) -> Overview {
+    pub async fn order(&self, order: AdminOp) -> Overview {
         let what = format!("{order:?}");
         let key = format!("order-{}", rand::random::<u64>());
         let plan: Plan = until(&what, SETTLE_MAX, async || {
             let node = self.running().next().ok_or("no node runs")?;
             let answer = match order {
                 // Repeated without a key, it would make another group.
-                Order::AddGroup { .. } => node.client.order_as(&order, &key).await,
+                AdminOp::AddGroup { .. } => node.client.order_as(&order, &key).await,
                 _ => node.client.order(&order).await,
             };
             let answer = answer.map_err(|none| none.why)?;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::cluster::{Map, Order, Setting};
-use api::service::{Bounds, Call, Failure, OutsideId, Range, Service};
-use api::topology::Life;
+use api::cluster::{AdminOp, Map, Setting};
+use api::service::{Bounds, Call, OutsideId, Range, RequestError, Service};
+use api::topology::GroupState;
 use api::{Condition, GroupId, RequestId, ShardSet};
 
 use crate::door::COLLECTION;
@@ -30,12 +30,12 @@ pub const ALL: [Scenario; 7] = [
 ];
 
 /// Adds a group.
-pub const ADD: Order = Order::AddGroup { replicas: None };
+pub const ADD: AdminOp = AdminOp::AddGroup { replicas: None };
 
 /// Removes one that is not the last.
 #[must_use]
-pub const fn remove(gid: u32) -> Order {
-    Order::RemoveGroup { gid, last: None }
+pub const fn remove(gid: u32) -> AdminOp {
+    AdminOp::RemoveGroup { gid, last: None }
 }
 
 /// Four of five nodes found nothing. With the fifth the first does, and dies as soon as it has
@@ -68,17 +68,18 @@ fn last_group(scene: &mut Scene<'_, '_>) -> Held {
     let (old, write) = (Call { request_id, ..PATIENT }, || put("c", "row", "x", Condition::Absent));
     let first = scene.write(0, old.clone(), write())??.outcome;
     for last in [None, Some("another cluster".to_owned())] {
-        let said = scene.answer(scene.stand.node(0).order(Order::RemoveGroup { gid: 1, last }))?;
-        ensure(matches!(said, Err(Failure::ChangeRefused(_))), || format!("{said:?}"))?;
+        let said =
+            scene.answer(scene.stand.node(0).order(AdminOp::RemoveGroup { gid: 1, last }))?;
+        ensure(matches!(said, Err(RequestError::ChangeRefused(_))), || format!("{said:?}"))?;
     }
-    scene.carry_out(Order::RemoveGroup { gid: 1, last: Some(id) })?;
+    scene.carry_out(AdminOp::RemoveGroup { gid: 1, last: Some(id) })?;
     scene.restart_all();
     scene.rest()?;
-    same("a write", scene.write(1, PATIENT, write())?, Err(Failure::NoGroups))?;
+    same("a write", scene.write(1, PATIENT, write())?, Err(RequestError::NoGroups))?;
     same("the row", scene.read(2, PATIENT, get("c", "row"))??, None)?;
     same("rows", scene.scan(2, PATIENT, "c", Range::Keys(Bounds::default()))??, vec![])?;
     scene.carry_out(ADD)?;
-    same("the old request", scene.write(1, old, write())?, Err(Failure::IdExpired))?;
+    same("the old request", scene.write(1, old, write())?, Err(RequestError::IdExpired))?;
     same("the row", scene.read(2, PATIENT, get("c", "row"))??, None)?;
     let next = scene.write(1, PATIENT, write())??.outcome;
     ensure(next.version > first.version, || format!("{next:?} follows {first:?}"))?;
@@ -125,26 +126,27 @@ fn group_down(scene: &mut Scene<'_, '_>) -> Held {
 /// One founder of a new group dies, then all do and come back. A group whose only founder stays
 /// dead is given up for the next id.
 fn founders_die(scene: &mut Scene<'_, '_>) -> Held {
-    let life = |scene: &Scene<'_, '_>, gid| scene.meta().topology.life(GroupId(gid));
+    let state = |scene: &Scene<'_, '_>, gid| scene.meta().topology.group_state(GroupId(gid));
     scene.pin_unused()?;
     scene.stand.node(1).order(ADD);
     scene.until(COMMIT_MAX, "it opens", |scene| scene.stand.node(0).stores(GroupId(2)))?;
     scene.crash(0);
-    scene.until(COMMIT_MAX, "two form it", |scene| life(scene, 2) == Some(Life::Active))?;
+    scene.until(COMMIT_MAX, "two form it", |scene| state(scene, 2) == Some(GroupState::Active))?;
     scene.start(0);
     scene.rest()?;
     scene.order(ADD)?;
     scene.pass_some(0..10)?;
     scene.restart_all();
     scene.rest()?;
-    scene.order(Order::Set(vec![Setting::ReplaceAfterMs(Some(1_000))]))?;
-    scene.stand.node(1).order(Order::AddGroup { replicas: Some(1) });
-    scene.until(COMMIT_MAX, "it is made", |scene| life(scene, 4) == Some(Life::Forming))?;
+    scene.order(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(1_000))]))?;
+    scene.stand.node(1).order(AdminOp::AddGroup { replicas: Some(1) });
+    scene.until(COMMIT_MAX, "it is made", |scene| state(scene, 4) == Some(GroupState::Forming))?;
     let (mut nodes, meta) = (scene.connected(), scene.meta());
     nodes.retain(|n| scene.id(*n).and_then(|id| meta.topology.replica(GroupId(4), id)).is_some());
     scene.crash(one_of(&nodes, &[])?);
-    scene.until(CHANGE_MAX, "another forms", |scene| life(scene, 5) == Some(Life::Active))?;
-    same("the group that was given up", life(scene, 4), None)
+    scene
+        .until(CHANGE_MAX, "another forms", |scene| state(scene, 5) == Some(GroupState::Active))?;
+    same("the group that was given up", state(scene, 4), None)
 }
 
 /// Six groups are added at once, through all nodes. Then five go while two more come.
@@ -168,7 +170,7 @@ fn historical_maps(scene: &mut Scene<'_, '_>) -> Held {
         Ok(scene.call(n, async move |it| Service::map(&*it, PATIENT, number).await)??)
     };
     let (shards, mut maps) = (scene.pin_unused()?, Vec::new());
-    for order in [ADD, ADD, Order::Pin { shards, to: 2 }, remove(2)] {
+    for order in [ADD, ADD, AdminOp::Pin { shards, to: 2 }, remove(2)] {
         scene.order(order)?;
         maps.push(map(scene, 0, None)?);
         scene.rest()?;

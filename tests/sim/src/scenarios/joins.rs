@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::{NodeState, Order, WarningCode};
+use api::cluster::{AdminOp, NodeState, WarningCode};
 
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
@@ -61,9 +61,9 @@ fn one_copy_at_a_time(scene: &mut Scene<'_, '_>) -> Held {
     scene.stand.node(3).disk.set_sync(Duration::from_millis(40));
     scene.add(3, 0);
     watch_copies(scene, 3)?;
-    scene.carry_out(Order::Drain(scene.name(3)))?;
+    scene.carry_out(AdminOp::Drain(scene.name(3)))?;
     scene.rest()?;
-    scene.order(Order::Undrain(scene.name(3)))?;
+    scene.order(AdminOp::Undrain(scene.name(3)))?;
     watch_copies(scene, 3)
 }
 
@@ -105,7 +105,7 @@ fn two_nodes(scene: &mut Scene<'_, '_>) -> Held {
     scene.no_leader(&[1])?;
     scene.refuses(1)?;
     scene.start(0);
-    scene.carry_out(Order::Drain(scene.name(0)))?;
+    scene.carry_out(AdminOp::Drain(scene.name(0)))?;
     scene.remove(0)?;
     scene.serves(1)
 }

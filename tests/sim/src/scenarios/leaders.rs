@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::Order;
+use api::cluster::AdminOp;
 
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
@@ -46,7 +46,7 @@ fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
     scene.under_load(|scene| {
         scene.seat(&GROUPS.map(|gid| (gid, 1)))?;
         scene.pass(A_WHILE)?;
-        scene.carry_out(Order::BalanceLeaders)
+        scene.carry_out(AdminOp::BalanceLeaders)
     })?;
     probes.into_iter().try_for_each(|probe| probe.end(scene, HANDOVER_MAX).map(drop))?;
     same("machines that lead", machines(scene), 3)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::cluster::{NodeState, Order, Setting};
+use api::cluster::{AdminOp, NodeState, Setting};
 
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
@@ -24,7 +24,7 @@ pub const ALL: [Scenario; 3] = [
 /// The spare takes the place of a dead leader. When that returns the group wants it already, but
 /// takes it in only after it has deleted its old replica.
 fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
-    scene.carry_out(Order::Set(vec![Setting::ReplaceAfterMs(Some(3_000))]))?;
+    scene.carry_out(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(3_000))]))?;
     let dead = scene.leader_of(GROUP)?;
     let (id, spare) = (scene.id(dead), one_of(&scene.connected(), &scene.holders())?);
     scene.crash(dead);
@@ -33,14 +33,14 @@ fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
         scene.voters(spare, GROUP).len() == 3 && scene.membership(spare, GROUP).nodes().count() == 3
     })?;
     scene.rest()?;
-    scene.order(Order::Set(vec![Setting::Replicas(4)]))?;
+    scene.order(AdminOp::Set(vec![Setting::Replicas(4)]))?;
     scene.start(dead);
     scene.until(CHANGE_MAX, "it deletes its replica", |scene| {
         !scene.stand.node(dead).stores(GROUP)
     })?;
     let members = scene.membership(spare, GROUP).nodes().count();
     ensure(members == 3, || "it was taken in with its old replica".to_owned())?;
-    scene.carry_out(Order::Drain(scene.name(spare)))?;
+    scene.carry_out(AdminOp::Drain(scene.name(spare)))?;
     scene.rest()?;
     let is_back = scene.id(dead) == id && scene.voters(dead, GROUP).contains(&dead);
     ensure(is_back, || format!("{dead} does not vote under its id"))
@@ -54,7 +54,7 @@ fn removed_node_returns(scene: &mut Scene<'_, '_>) -> Held {
     scene.crash(gone);
     let backup = scene.stand.node(gone).back_up();
     scene.cut(behind);
-    scene.carry_out(Order::Remove(scene.name(gone)))?;
+    scene.carry_out(AdminOp::Remove(scene.name(gone)))?;
     scene.start(gone);
     scene.see_off(gone)?;
     scene.stand.node(gone).restore(&backup);

@@ -166,7 +166,7 @@ fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
     for (node, replica) in readers {
         let late = replica.store.view().err();
         ensure(late.is_some(), || "the state of a node that stopped is open".to_owned())?;
-        late.iter().for_each(|closed| assert_eq!(node.fault(closed), api::Refusal::Stopping));
+        late.iter().for_each(|closed| assert_eq!(node.fault(closed), api::Unavailable::Stopping));
     }
     all_end(scene, &calls)?;
     scene.restart_all();

@@ -1,6 +1,6 @@
 //! Members: are reads confirmed by the voters of the moment, and by nobody else?
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
@@ -26,7 +26,7 @@ fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     (5..9).for_each(|n| scene.add(n, 4));
     scene.rest()?;
     for n in 0..4 {
-        scene.order(Order::Drain(scene.name(n)))?;
+        scene.order(AdminOp::Drain(scene.name(n)))?;
     }
     scene.until(CHANGE_MAX, "a new node votes", |scene| {
         scene.newest_leader(GROUP).is_some_and(|n| scene.voters(n, GROUP).last() >= Some(&5))
@@ -44,7 +44,7 @@ fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     (0..4).try_for_each(|n| scene.remove(n))?;
     scene.add(9, 5);
     scene.rest()?;
-    scene.carry_out(Order::Drain(scene.name(4)))?;
+    scene.carry_out(AdminOp::Drain(scene.name(4)))?;
     scene.remove(4)?;
     scene.rest()?;
     depose(scene, &[9])
@@ -73,7 +73,7 @@ fn reads_under_joint_voters(scene: &mut Scene<'_, '_>) -> Held {
     for (reaches_old, reaches_new) in [(true, false), (false, true), (true, true)] {
         let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
         let (old, new) = (one_of(&holders, &[leader])?, one_of(&scene.connected(), &holders)?);
-        scene.order(Order::Drain(scene.name(old)))?;
+        scene.order(AdminOp::Drain(scene.name(old)))?;
         scene.until(CHANGE_MAX, "the voters are joint", |scene| {
             scene.membership(leader, GROUP).get_joint_config().len() == 2
         })?;
@@ -83,7 +83,7 @@ fn reads_under_joint_voters(scene: &mut Scene<'_, '_>) -> Held {
         ensure(answers == (reaches_old && reaches_new), || format!("{side:?} read: {answers}"))?;
         scene.mend();
         scene.rest()?;
-        scene.carry_out(Order::Undrain(scene.name(old)))?;
+        scene.carry_out(AdminOp::Undrain(scene.name(old)))?;
         scene.agree(3)?;
     }
     Ok(())

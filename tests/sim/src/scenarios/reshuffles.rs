@@ -3,7 +3,7 @@
 //! Only the shards that clients use are free to move, so that every move carries rows.
 
 use api::GroupId;
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
@@ -41,9 +41,9 @@ fn storm(scene: &mut Scene<'_, '_>) -> Held {
         let order = match scene.dice.random_range(0..6) {
             0 if groups.len() < 5 => ADD,
             1 if gid > 1 => remove(gid),
-            2 => Order::KeepGroup(gid),
-            3 => Order::Pin { shards, to: gid },
-            _ => Order::Unpin(shards),
+            2 => AdminOp::KeepGroup(gid),
+            3 => AdminOp::Pin { shards, to: gid },
+            _ => AdminOp::Unpin(shards),
         };
         taken += usize::from(scene.answer(scene.stand.node(n).order(order))?.is_ok());
         scene.pass_some(0..40)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::cluster::{NodeState, Order};
+use api::cluster::{AdminOp, NodeState};
 use api::{GroupId, NodeId};
 
 use crate::scenario::Scenario;
@@ -44,7 +44,7 @@ fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
         let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
         let old = if of_leader { leader } else { one_of(&holders, &[leader])? };
         let new = one_of(&scene.connected(), &holders)?;
-        let drain = scene.order(Order::Drain(scene.name(old)))?;
+        let drain = scene.order(AdminOp::Drain(scene.name(old)))?;
         let deadline = scene.stand.sim.elapsed() + CHANGE_MAX;
         while !drain.is_done(scene.stand) {
             ensure(scene.stand.sim.elapsed() < deadline, || drain.to_string())?;
@@ -53,7 +53,7 @@ fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
         scene.rest()?;
         ensure(scene.holders() == scene.all_but(&[old]), || format!("{old} has the group"))?;
         scene.serves(old)?;
-        scene.carry_out(Order::Undrain(scene.name(old)))?;
+        scene.carry_out(AdminOp::Undrain(scene.name(old)))?;
     }
     Ok(())
 }
@@ -84,7 +84,7 @@ fn step(scene: &Scene<'_, '_>, gid: GroupId) -> Option<Step> {
 /// away until another one leads.
 fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
     let old = one_of(&scene.holders(), &scene.all_but(&scene.voters(0, META)))?;
-    let drain = scene.order(Order::Drain(scene.name(old)))?;
+    let drain = scene.order(AdminOp::Drain(scene.name(old)))?;
     let mut seen = BTreeSet::new();
     loop {
         let new_step = |scene: &Scene<'_, '_>| step(scene, gid).filter(|it| !seen.contains(it));
@@ -109,7 +109,7 @@ fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
 fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
     let leader = scene.leader_of(GROUP)?;
     let old = one_of(&scene.holders(), &[leader])?;
-    scene.order(Order::Drain(scene.name(old)))?;
+    scene.order(AdminOp::Drain(scene.name(old)))?;
     scene.until(CHANGE_MAX, "a learner is added", |scene| {
         scene.membership(leader, GROUP).nodes().count() == 4
     })?;
@@ -129,7 +129,7 @@ fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
 fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Held {
     let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
     let old = one_of(&holders, &[leader])?;
-    scene.order(Order::Drain(scene.name(old)))?;
+    scene.order(AdminOp::Drain(scene.name(old)))?;
     scene.until(CHANGE_MAX, "a copy begins", |scene| scene.holders() != holders)?;
     scene.crash(one_of(&scene.holders(), &holders)?);
     scene.shows(leader, old, NodeState::Drained)
@@ -142,9 +142,9 @@ fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
     scene.trim()?;
     (1..4).for_each(|n| scene.add(n, 0));
     scene.rest()?;
-    scene.carry_out(Order::Drain(scene.name(0)))?;
+    scene.carry_out(AdminOp::Drain(scene.name(0)))?;
     scene.rest()?;
-    scene.order(Order::Undrain(scene.name(0)))?;
+    scene.order(AdminOp::Undrain(scene.name(0)))?;
     let is_alone = |scene: &Scene<'_, '_>| scene.voters(0, GROUP) == [0];
     scene.until(CHANGE_MAX, "it has the first membership", is_alone)?;
     scene.cut(0);

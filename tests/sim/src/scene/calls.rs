@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use api::service::{Call, Consistency, Failure, Get, Range, Row, Scan, Service, Write, Written};
+use api::service::{
+    Call, Consistency, Get, Range, RequestError, Row, Scan, Service, Write, Written,
+};
 use api::{Condition, Operation};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::sync::oneshot::Receiver;
@@ -20,7 +22,7 @@ pub const BRIEF: Call = Call::within(Duration::from_millis(300));
 const PAGE_ROWS: usize = 16;
 
 /// What a node that stayed alive answered.
-pub type Said<T> = Held<Result<T, Failure>>;
+pub type Said<T> = Held<Result<T, RequestError>>;
 
 /// A put.
 #[must_use]

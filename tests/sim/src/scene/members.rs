@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::{NodeState, Order, WarningCode};
+use api::cluster::{AdminOp, NodeState, WarningCode};
 use oracle::workload::{self, Action};
 use raft::node::binding::StoredMembership;
 
@@ -54,7 +54,7 @@ impl Scene<'_, '_> {
     }
 
     /// Gives an order, and returns in the tick in which it is taken.
-    pub fn order(&mut self, order: Order) -> Held<Asking> {
+    pub fn order(&mut self, order: AdminOp) -> Held<Asking> {
         let (mut asking, nodes) = (Asking::new(order), self.connected());
         let deadline = self.stand.sim.elapsed() + CHANGE_MAX;
         while !asking.ask(self.stand, &nodes) {
@@ -65,14 +65,14 @@ impl Scene<'_, '_> {
     }
 
     /// Gives an order, and waits until it is carried out.
-    pub fn carry_out(&mut self, order: Order) -> Held {
+    pub fn carry_out(&mut self, order: AdminOp) -> Held {
         let asking = self.order(order)?;
         self.poll(|stand| asking.is_done(stand).then_some(()).ok_or_else(|| asking.to_string()))
     }
 
     /// Removes a drained node, which must stop by itself.
     pub fn remove(&mut self, n: usize) -> Held {
-        self.carry_out(Order::Remove(self.name(n)))?;
+        self.carry_out(AdminOp::Remove(self.name(n)))?;
         self.see_off(n)
     }
 

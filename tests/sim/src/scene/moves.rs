@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::cluster::Order;
+use api::cluster::AdminOp;
 use api::shard::of_key;
 use api::{GroupId, ShardId, ShardSet};
 use state::MetaState;
@@ -93,7 +93,7 @@ impl Scene<'_, '_> {
     pub fn pin_unused(&mut self) -> Held<ShardSet> {
         let used = load_rows().iter().map(|row| of_key(COLLECTION, row.as_bytes())).collect();
         for (gid, owned) in self.meta().owners() {
-            self.order(Order::Pin { shards: owned - used, to: gid.0 })?;
+            self.order(AdminOp::Pin { shards: owned - used, to: gid.0 })?;
         }
         Ok(used)
     }
@@ -186,6 +186,6 @@ impl Scene<'_, '_> {
     }
 }
 
-fn pin(to: GroupId) -> Order {
-    Order::Pin { shards: ShardSet::from_iter([shard()]), to: to.0 }
+fn pin(to: GroupId) -> AdminOp {
+    AdminOp::Pin { shards: ShardSet::from_iter([shard()]), to: to.0 }
 }

@@ -21,9 +21,9 @@ pub struct PeerName(pub String);
 /// Finds groups for incoming messages. It has the cluster from when the node's groups are open
 /// until the node stops.
 #[derive(Default)]
-pub struct Switchboard(pub(crate) ArcSwapOption<Cluster>);
+pub struct GroupRegistry(pub(crate) ArcSwapOption<Cluster>);
 
-impl Switchboard {
+impl GroupRegistry {
     /// The cluster, while its messages are taken.
     #[must_use]
     pub fn cluster(&self) -> Option<Arc<Cluster>> {

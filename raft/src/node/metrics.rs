@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::figures::{Figures, GroupFigures, RaftFigures};
+use api::metrics::{GroupMetrics, Metrics, RaftMetrics};
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
@@ -11,32 +11,32 @@ use crate::node::group::Group;
 impl Node {
     /// What this node measures of itself. Blocks on the disk, briefly.
     #[must_use]
-    pub fn figures(&self) -> Figures {
-        let cluster = self.switchboard.cluster();
+    pub fn metrics(&self) -> Metrics {
+        let cluster = self.groups.cluster();
         let others = self.nodes().into_iter().filter(|node| node.name != self.options.name);
         // Of two ids under one name, the newer one.
         let peers: BTreeMap<_, _> = others.map(|node| (node.name, node.reachable)).collect();
-        Figures {
+        Metrics {
             groups: cluster.as_deref().map(of_groups).unwrap_or_default(),
-            log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.figures()),
-            space: Some(self.space.figures()),
+            log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.metrics()),
+            space: Some(self.space.metrics()),
             scrub: cluster.map(|_| *self.scrubbed.lock()),
             peers: peers.into_iter().collect(),
         }
     }
 }
 
-fn of_groups(cluster: &Cluster) -> Vec<GroupFigures> {
+fn of_groups(cluster: &Cluster) -> Vec<GroupMetrics> {
     let view = cluster.view();
-    let figures = view.groups.values().map(|group| GroupFigures {
+    let metrics = view.groups.values().map(|group| GroupMetrics {
         group: group.gid,
         raft: of_raft(cluster, group),
-        state: group.store.figures(),
+        state: group.store.metrics(),
     });
-    figures.collect()
+    metrics.collect()
 }
 
-fn of_raft(cluster: &Cluster, group: &Group) -> RaftFigures {
+fn of_raft(cluster: &Cluster, group: &Group) -> RaftMetrics {
     let metrics = group.handle.metrics();
     let committed = metrics.local_committed.map_or(0, |at| at.index);
     let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != cluster.me);
@@ -49,7 +49,7 @@ fn of_raft(cluster: &Cluster, group: &Group) -> RaftFigures {
         };
         (cluster.name(*id), lag)
     });
-    RaftFigures {
+    RaftMetrics {
         has_leader: metrics.current_leader.is_some(),
         is_leader: metrics.current_leader == Some(cluster.me),
         term: metrics.current_term,

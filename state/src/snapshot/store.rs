@@ -25,7 +25,7 @@ pub(crate) const KEPT: usize = 2;
 
 /// The snapshots of one group on this node.
 #[derive(Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct SnapshotStore {
     folder: Folder,
     cluster: ClusterId,
     group: GroupId,
@@ -47,7 +47,7 @@ struct Stock {
     verified: BTreeSet<[u8; 32]>,
 }
 
-impl Shelf {
+impl SnapshotStore {
     /// Looks through the folder. A file that is not a snapshot of this group is
     /// left alone and never used.
     pub(crate) fn scan(folder: &Folder, cluster: ClusterId, group: GroupId) -> Result<Self, Fault> {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use api::rights::audit::Record;
-use api::rights::{Change, Changed, Rights};
-use api::service::{Call, Failure};
+use api::auth::audit::Record;
+use api::auth::{AuthStore, Change, Changed};
+use api::service::{Call, RequestError};
 use api::{MetaOperation, NodeId, Verdict};
 
 use crate::membership::view::Cluster;
@@ -21,35 +21,36 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
 impl Router {
-    /// See [`Service::change_rights`](api::service::Service::change_rights).
+    /// See [`Service::change_auth`](api::service::Service::change_auth).
     pub(crate) async fn order_rights(
         &self,
         call: Call,
         change: Change,
-    ) -> Result<Changed, Failure> {
+    ) -> Result<Changed, RequestError> {
         let (cluster, end) = (self.node.cluster()?, Instant::now() + call.timeout);
         self.raise_level(&cluster, call.timeout).await?;
         let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
         let (outcome, _) =
-            self.meta_write(&cluster, call, MetaOperation::Rights(change.clone())).await?;
+            self.meta_write(&cluster, call, MetaOperation::Auth(change.clone())).await?;
         if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
             return Err(change.refusal(outcome.verdict));
         }
         let spread = SPREAD_MAX + 3 * cluster.round_trip();
         let (version, end) = (outcome.version, end.min(Instant::now() + spread));
         let nodes = cluster.view().nodes.clone();
-        let asked = nodes.keys().map(|id| timeout_at(end, self.has_rights(&cluster, *id, version)));
+        let asked =
+            nodes.keys().map(|id| timeout_at(end, self.has_auth_version(&cluster, *id, version)));
         let answers = nodes.values().zip(join_all(asked).await);
         let unconfirmed = answers.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
         Ok(Changed { version, unconfirmed: unconfirmed.collect() })
     }
 
     /// Waits until the node judges by this version. False if it does not answer.
-    async fn has_rights(&self, cluster: &Cluster, node: NodeId, version: u64) -> bool {
+    async fn has_auth_version(&self, cluster: &Cluster, node: NodeId, version: u64) -> bool {
         loop {
             let has = match cluster.peer(node) {
                 Some(peer) => self.node.greet(&peer).await.map(|hello| hello.rights_version),
-                None => cluster.meta().ok().map(|meta| meta.rights.version()),
+                None => cluster.meta().ok().map(|meta| meta.auth.version()),
             };
             match has {
                 Some(has) if has < version => sleep(SPREAD_PAUSE).await,
@@ -58,16 +59,20 @@ impl Router {
         }
     }
 
-    /// See [`Service::rights`](api::service::Service::rights).
-    pub(crate) async fn read_rights(&self, call: Call) -> Result<Arc<Rights>, Failure> {
+    /// See [`Service::auth_store`](api::service::Service::auth_store).
+    pub(crate) async fn read_rights(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
         let cluster = self.node.cluster()?;
         self.catch_up_with_meta(&cluster, call).await?;
-        let rights = Arc::clone(&cluster.meta()?.rights);
-        if rights.switch.is_some() { Ok(rights) } else { Err(Failure::RightsOff) }
+        let auth = Arc::clone(&cluster.meta()?.auth);
+        if auth.switch.is_some() { Ok(auth) } else { Err(RequestError::AuthDisabled) }
     }
 
     /// See [`Service::audit`](api::service::Service::audit).
-    pub(crate) async fn read_audit(&self, call: Call, after: u64) -> Result<Vec<Record>, Failure> {
+    pub(crate) async fn read_audit(
+        &self,
+        call: Call,
+        after: u64,
+    ) -> Result<Vec<Record>, RequestError> {
         self.read_rights(call).await?;
         let cluster = self.node.cluster()?;
         let meta = cluster.meta()?;

@@ -1,6 +1,6 @@
 //! Change: what can happen to the rights, and under which conditions. Pure.
 //!
-//! [`Rights::apply`] is part of the log's format: replicas of the meta group must agree on it.
+//! [`AuthStore::apply`] is part of the log's format: replicas of the meta group must agree on it.
 //! [`Change::check`] and the wording of refusals are the proposer's.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ADMIN, ANONYMOUS, Binding, EVERYTHING, Limit, Right, Rights, Role, Rule, Switch, Token,
+    ADMIN, ANONYMOUS, AuthStore, Binding, EVERYTHING, Limit, Permission, Role, Rule, Switch, Token,
     TokenHash, TokenId,
 };
 use crate::Verdict;
@@ -17,7 +17,7 @@ use crate::limits::{
     CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, PRINCIPAL_NAME_BYTES_MAX,
     ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX,
 };
-use crate::service::Failure;
+use crate::service::RequestError;
 
 /// One change of the rights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ pub struct RoleChange {
 /// A part of the rights that is stored by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// [`Rights::switch`].
+    /// [`AuthStore::switch`].
     Switch,
     /// The role of this name.
     Role(String),
@@ -97,7 +97,7 @@ fn require(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
     holds.then_some(()).ok_or(otherwise)
 }
 
-impl Rights {
+impl AuthStore {
     /// Makes the change at `now_ms`, and returns the parts that differ. It makes nothing if rights
     /// are off (`Mismatch`), what it names is not there (`NotFound`), something is in its way
     /// (`Conflict`), or there would be too many (`TooLarge`).
@@ -265,12 +265,13 @@ impl Change {
         }
     }
 
-    /// What it means that [`Rights::apply`] has refused it with `verdict`.
+    /// What it means that [`AuthStore::apply`] has refused it with `verdict`.
     #[must_use]
-    pub fn refusal(&self, verdict: Verdict) -> Failure {
-        let missing = |what, name: &str| Failure::NoSuch { what, name: format!("{name:.128}") };
-        Failure::ChangeRefused(match (verdict, self) {
-            (Verdict::Mismatch, _) => return Failure::RightsOff,
+    pub fn refusal(&self, verdict: Verdict) -> RequestError {
+        let missing =
+            |what, name: &str| RequestError::NoSuch { what, name: format!("{name:.128}") };
+        RequestError::ChangeRefused(match (verdict, self) {
+            (Verdict::Mismatch, _) => return RequestError::AuthDisabled,
             (Verdict::NotFound, Self::RevokeToken(id)) => return missing("token", &id.to_string()),
             (Verdict::NotFound, Self::DeleteCertificate(name)) => {
                 return missing("certificate", name);
@@ -312,7 +313,7 @@ impl RoleChange {
             let fits = prefix.len() <= KEY_BYTES_MAX;
             ensure(fits, || format!("a prefix has up to {KEY_BYTES_MAX} bytes"))?;
             let is_on_all = collection == EVERYTHING && prefix.is_empty();
-            ensure(is_on_all || !allow.contains(&Right::Monitor), || {
+            ensure(is_on_all || !allow.contains(&Permission::Monitor), || {
                 "monitor is a right on the cluster: give it on *, without a prefix".to_owned()
             })?;
         }

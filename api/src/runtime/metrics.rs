@@ -9,33 +9,33 @@ use crate::meter::Distribution;
 
 /// What a node measures of itself.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Figures {
+pub struct Metrics {
     /// Every group with a replica here.
-    pub groups: Vec<GroupFigures>,
+    pub groups: Vec<GroupMetrics>,
     /// The log, once it is open.
-    pub log: Option<LogFigures>,
+    pub log: Option<LogMetrics>,
     /// The disk under all of it.
-    pub space: Option<SpaceFigures>,
+    pub space: Option<DiskSpace>,
     /// The scrubber, once it runs.
-    pub scrub: Option<ScrubFigures>,
+    pub scrub: Option<ScrubMetrics>,
     /// The other nodes, by name, and whether they answered lately.
     pub peers: Vec<(String, bool)>,
 }
 
 /// One group's replica.
 #[derive(Clone, Debug, PartialEq)]
-pub struct GroupFigures {
+pub struct GroupMetrics {
     /// Which group.
     pub group: GroupId,
     /// The consensus.
-    pub raft: RaftFigures,
+    pub raft: RaftMetrics,
     /// The state.
-    pub state: StateFigures,
+    pub state: StateMetrics,
 }
 
 /// One group's consensus, as its replica sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RaftFigures {
+pub struct RaftMetrics {
     /// Somebody leads it.
     pub has_leader: bool,
     /// This node does.
@@ -73,7 +73,7 @@ pub struct RaftFigures {
 
 /// One group's state.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct StateFigures {
+pub struct StateMetrics {
     /// Transactions of applied entries, seconds.
     pub apply: Distribution,
     /// Snapshots built, seconds.
@@ -90,7 +90,7 @@ pub struct StateFigures {
 
 /// The log of all groups.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct LogFigures {
+pub struct LogMetrics {
     /// Batches made durable, seconds: written and synced.
     pub sync: Distribution,
     /// Entries in each of them.
@@ -101,14 +101,14 @@ pub struct LogFigures {
 
 /// The disk a node's data lies on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpaceFigures {
+pub struct DiskSpace {
     /// What is free.
     pub free_bytes: u64,
     /// Below this, there is no room for writes.
     pub reserve_bytes: u64,
 }
 
-impl SpaceFigures {
+impl DiskSpace {
     /// Whether there is no room for writes.
     #[must_use]
     pub fn is_short(&self) -> bool {
@@ -118,7 +118,7 @@ impl SpaceFigures {
 
 /// What a node's scrubber did since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScrubFigures {
+pub struct ScrubMetrics {
     /// Rows and entries that it read and found to be what was written.
     pub rows: u64,
     /// Times that it read everything.
@@ -126,3 +126,19 @@ pub struct ScrubFigures {
     /// When it ended the last of them, by this node's clock; absent before the first.
     pub last_pass_ms: Option<u64>,
 }
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::DiskSpace as SpaceFigures;
+#[doc(hidden)]
+pub use self::GroupMetrics as GroupFigures;
+#[doc(hidden)]
+pub use self::LogMetrics as LogFigures;
+#[doc(hidden)]
+pub use self::Metrics as Figures;
+#[doc(hidden)]
+pub use self::RaftMetrics as RaftFigures;
+#[doc(hidden)]
+pub use self::ScrubMetrics as ScrubFigures;
+#[doc(hidden)]
+pub use self::StateMetrics as StateFigures;

@@ -1,6 +1,6 @@
 //! Refusal: why a node will not serve a call now, and whether it took effect.
 //!
-//! Every refusal but [`Refusal::Unknown`] promises that nothing was proposed.
+//! Every refusal but [`Unavailable::Unknown`] promises that nothing was proposed.
 //! A call that lost its leader or its node *after* proposing is `Unknown`.
 
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::id::{GroupId, NodeId};
 
 /// Why a call was refused. Each variant names who acts next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum Unavailable {
     /// Nobody leads the group as far as this node knows; the client tries again soon.
     #[error("no leader available for group {group}")]
     NoLeader {
@@ -93,7 +93,7 @@ pub enum Applied {
     Unknown,
 }
 
-impl Refusal {
+impl Unavailable {
     /// Whether the refused write may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {
@@ -112,7 +112,7 @@ impl Refusal {
 
     /// Whether the cause is a lack of space. Requests that need none still work.
     #[must_use]
-    pub fn is_for_room(&self) -> bool {
+    pub fn is_out_of_space(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::MapFull { .. })
     }
 

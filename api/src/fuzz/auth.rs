@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::KEY;
-use crate::rights::audit::Actor;
+use crate::auth::audit::Actor;
 use crate::{Command, Condition, Header, MetaCommand, MetaOperation, Operation, topology};
 
 const ACTOR: &str = r#"{"principal":"token:a","address":"::1","node":"n1"}"#;
@@ -52,7 +52,7 @@ fn changes() -> [String; 8] {
 
 pub(super) fn meta_commands() -> [Bytes; 8] {
     changes().map(|json| {
-        let operation = MetaOperation::Rights(topology::decode(json.as_bytes()).unwrap());
+        let operation = MetaOperation::Auth(topology::decode(json.as_bytes()).unwrap());
         let actor: Actor = topology::decode(ACTOR.as_bytes()).unwrap();
         MetaCommand { header: Header::sample(), operation, actor: Some(actor) }.encode()
     })

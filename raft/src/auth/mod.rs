@@ -17,8 +17,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use api::limits::RIGHTS_OLD_AFTER;
-use api::rights::{Change, Enforcement, TokenId};
+use api::auth::{Change, Enforcement, TokenId};
+use api::limits::AUTH_STALE_AFTER;
 use api::{GroupId, MetaOperation};
 
 use crate::membership::view::Cluster;
@@ -67,28 +67,28 @@ impl Node {
     /// See [`Service::enforcement`](api::service::Service::enforcement).
     pub(crate) fn enforcement(&self) -> Enforcement {
         let Some(cluster) = self.member.get() else { return Enforcement::Unknown };
-        let rights = cluster.meta().ok().map(|meta| meta.rights.clone());
-        let Some(rights) = rights.filter(|rights| rights.switch.is_some()) else {
-            let is_on = cluster.topology().has_rights;
+        let auth = cluster.meta().ok().map(|meta| meta.auth.clone());
+        let Some(auth) = auth.filter(|auth| auth.switch.is_some()) else {
+            let is_on = cluster.topology().auth_enabled;
             return if is_on { Enforcement::Pending } else { Enforcement::Off };
         };
         // A new replica passes through all earlier rights.
         let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
-        let may_be_old = match *self.rights.contact.lock() {
-            Contact::Since(at) => at.elapsed() >= RIGHTS_OLD_AFTER,
+        let may_be_old = match *self.auth.contact.lock() {
+            Contact::Since(at) => at.elapsed() >= AUTH_STALE_AFTER,
             Contact::Never if !is_copy => true,
             Contact::Never | Contact::Starting => return Enforcement::Pending,
         };
-        Enforcement::On { rights, may_be_old }
+        Enforcement::On { auth, may_be_old }
     }
 }
 
 /// Keeps in touch with the meta group while rights are on.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    let (upkeep, started) = (&router.node.rights, Instant::now());
+    let (upkeep, started) = (&router.node.auth, Instant::now());
     loop {
         sleep(LOOK_EVERY).await;
-        let (asked, is_on) = (Instant::now(), cluster.topology().has_rights);
+        let (asked, is_on) = (Instant::now(), cluster.topology().auth_enabled);
         let contact = *upkeep.contact.lock();
         let travel = ROUND_TRIPS * cluster.round_trip();
         let is_fresh = match (contact, cluster.group(GroupId::META)) {
@@ -110,12 +110,12 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
 }
 
 async fn report_use(router: &Router, cluster: &Cluster) {
-    let used = &router.node.rights.used;
+    let used = &router.node.auth.used;
     let tokens = std::mem::take(&mut *used.lock());
     if tokens.is_empty() {
         return;
     }
-    let report = MetaOperation::Rights(Change::Used(tokens.clone()));
+    let report = MetaOperation::Auth(Change::Used(tokens.clone()));
     if router.meta_write(cluster, OWN_CALL, report).await.is_err() {
         used.lock().extend(tokens);
     }

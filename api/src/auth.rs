@@ -2,11 +2,17 @@
 //!
 //! A *principal* is whoever asks: the holder of a token or of a certificate, or else `anonymous`.
 //! Each has one [`Role`], whose [`Rule`]s allow things; nothing forbids. The meta group keeps the
-//! [`Rights`], changes them by one [`Change`] at a time, and notes that in the [`audit`] log.
+//! [`AuthStore`], changes them by one [`Change`] at a time, and notes that in the [`audit`] log.
 //! Their form in the log, on disks and at the HTTP routes is JSON.
 
 pub mod audit;
 mod change;
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::AuthStore as Rights;
+#[doc(hidden)]
+pub use self::Permission as Right;
+
 #[cfg(test)]
 mod tests;
 mod token;
@@ -34,7 +40,7 @@ pub const EVERYTHING: &str = "*";
 
 /// Roles and who has them, as of one entry of the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rights {
+pub struct AuthStore {
     /// `None` while rights are off.
     pub switch: Option<Switch>,
     /// By name.
@@ -84,13 +90,13 @@ pub struct Rule {
     #[serde(default)]
     pub prefix: String,
     /// The rights.
-    pub allow: BTreeSet<Right>,
+    pub allow: BTreeSet<Permission>,
 }
 
 /// Something that a rule allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Right {
+pub enum Permission {
     /// To see rows.
     Read,
     /// To change them.
@@ -121,9 +127,9 @@ pub enum Enforcement {
     /// These rights.
     On {
         /// As far as they are applied here.
-        rights: Arc<Rights>,
+        auth: Arc<AuthStore>,
         /// It has not heard from a majority of the meta group for
-        /// [`RIGHTS_OLD_AFTER`](crate::limits::RIGHTS_OLD_AFTER).
+        /// [`AUTH_STALE_AFTER`](crate::limits::AUTH_STALE_AFTER).
         may_be_old: bool,
     },
     /// Rights are on, and the node does not have them yet.
@@ -151,7 +157,7 @@ pub struct Named<T> {
     pub it: T,
 }
 
-impl Rights {
+impl AuthStore {
     /// 0 while rights are off.
     #[must_use]
     pub fn version(&self) -> u64 {
@@ -169,19 +175,19 @@ impl Role {
     /// The role that has every right.
     #[must_use]
     pub fn admin() -> Self {
-        let (collection, allow) = (EVERYTHING.to_owned(), [Right::Admin].into());
+        let (collection, allow) = (EVERYTHING.to_owned(), [Permission::Admin].into());
         Self { rules: vec![Rule { collection, prefix: String::new(), allow }], ..Self::default() }
     }
 
     /// Whether it has the right on all keys that start with `prefix`, and so on that key. With
     /// [`EVERYTHING`], in all collections.
     #[must_use]
-    pub fn allows(&self, right: Right, collection: &str, prefix: &[u8]) -> bool {
+    pub fn allows(&self, right: Permission, collection: &str, prefix: &[u8]) -> bool {
         self.prefixes(right, collection).any(|allowed| prefix.starts_with(allowed))
     }
 
     /// What the keys of a collection start with on which it has the right.
-    pub fn prefixes(&self, right: Right, collection: &str) -> impl Iterator<Item = &[u8]> {
+    pub fn prefixes(&self, right: Permission, collection: &str) -> impl Iterator<Item = &[u8]> {
         let rules = self.rules.iter().filter(move |it| it.is_on(collection) && it.grants(right));
         rules.map(|rule| rule.prefix.as_bytes())
     }
@@ -189,7 +195,9 @@ impl Role {
     /// Whether it has a right on any row of the collection.
     #[must_use]
     pub fn sees(&self, collection: &str) -> bool {
-        [Right::Read, Right::Write].iter().any(|it| self.prefixes(*it, collection).count() > 0)
+        [Permission::Read, Permission::Write]
+            .iter()
+            .any(|it| self.prefixes(*it, collection).count() > 0)
     }
 }
 
@@ -198,12 +206,12 @@ impl Rule {
         self.collection == EVERYTHING || self.collection == collection
     }
 
-    fn grants(&self, right: Right) -> bool {
-        self.allow.contains(&right) || self.allow.contains(&Right::Admin)
+    fn grants(&self, right: Permission) -> bool {
+        self.allow.contains(&right) || self.allow.contains(&Permission::Admin)
     }
 }
 
-impl Right {
+impl Permission {
     /// All of them.
     pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
 

@@ -2,14 +2,14 @@
 
 use crate::id::ShardId;
 use crate::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
-use crate::refusal::{Applied, Refusal};
+use crate::service::{Applied, Unavailable};
 
 /// Why a request has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum RequestError {
     /// The node or group will not serve it now.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Unavailable(#[from] Unavailable),
     /// The request id was used for another request; the client chooses a fresh key.
     #[error("this idempotency key was used for another request; use a new key")]
     IdReused,
@@ -82,7 +82,7 @@ pub enum Failure {
     },
     /// There are no rights to show or change; the operator switches them on.
     #[error("rights are off; the operator switches them on with `rdbctl auth enable`")]
-    RightsOff,
+    AuthDisabled,
     /// The last group was removed; the operator adds one.
     #[error("the cluster has no data group; add one with `rdbctl group add`")]
     NoGroups,
@@ -115,12 +115,12 @@ pub enum Failure {
     },
 }
 
-impl Failure {
+impl RequestError {
     /// Whether the failed write may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
-            Self::Refused(refusal) => refusal.applied(),
+            Self::Unavailable(refusal) => refusal.applied(),
             Self::IdReused
             | Self::Untimely { .. }
             | Self::TooManyCollections { .. }
@@ -130,7 +130,7 @@ impl Failure {
             | Self::NoSuchGroup { .. }
             | Self::NoSuchMap { .. }
             | Self::NoSuch { .. }
-            | Self::RightsOff
+            | Self::AuthDisabled
             | Self::NoGroups
             | Self::ShardMoving { .. }
             | Self::ChangeRefused(_)
@@ -145,7 +145,7 @@ impl Failure {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Refused(refusal) => refusal.code(),
+            Self::Unavailable(refusal) => refusal.code(),
             Self::IdReused => "idempotency_key_reused",
             Self::IdExpired => "request_expired",
             Self::Untimely { .. } => "proxy_clock",
@@ -156,7 +156,7 @@ impl Failure {
             Self::NoSuchGroup { .. } => "no_such_group",
             Self::NoSuchMap { .. } => "no_such_map",
             Self::NoSuch { .. } => "not_found",
-            Self::RightsOff => "rights_off",
+            Self::AuthDisabled => "rights_off",
             Self::NoGroups => "no_groups",
             Self::ShardMoving { .. } => "shard_moving",
             Self::ChangeRefused(_) => "change_refused",

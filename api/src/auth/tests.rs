@@ -6,10 +6,10 @@ use super::*;
 use crate::Verdict;
 use crate::limits::{ROLES_MAX, TOKENS_MAX};
 
-fn enabled() -> Rights {
-    let mut rights = Rights::default();
-    rights.apply(&enable("first", false), 0).unwrap();
-    rights
+fn enabled() -> AuthStore {
+    let mut auth = AuthStore::default();
+    auth.apply(&enable("first", false), 0).unwrap();
+    auth
 }
 
 fn enable(secret: &str, closed: bool) -> Change {
@@ -31,47 +31,48 @@ fn token(secret: &str, role: &str, ttl_ms: Option<u64>) -> Change {
 
 #[test]
 fn a_rule_allows_its_rights_on_its_keys_and_nothing_else() {
-    let mut rights = enabled();
+    let mut auth = enabled();
     for it in [rule("c", "a/", &["write"]), rule("*", "p", &["read"]), rule("d", "", &["admin"])] {
-        rights.apply(&role("r", it), 0).unwrap();
+        auth.apply(&role("r", it), 0).unwrap();
     }
     let allowed = |collection, key: &str| {
-        let rights =
-            Right::ALL.iter().filter(|it| rights.roles["r"].allows(**it, collection, key.as_ref()));
-        Vec::from_iter(rights.map(|it| it.name())).join(",")
+        let auth = Permission::ALL
+            .iter()
+            .filter(|it| auth.roles["r"].allows(**it, collection, key.as_ref()));
+        Vec::from_iter(auth.map(|it| it.name())).join(",")
     };
     let cases = [("c", "a/1"), ("c", "a"), ("c", ""), ("cc", "a/"), ("x", "pq"), ("*", "")];
     assert_eq!(cases.map(|it| allowed(it.0, it.1)), ["write", "", "", "", "read", ""]);
     assert_eq!(allowed("d", ""), "read,write,admin,monitor");
-    rights.apply(&role("r", rule("c", "a/", &[])), 0).unwrap();
-    assert_eq!(rights.roles["r"].rules.len(), 2);
+    auth.apply(&role("r", rule("c", "a/", &[])), 0).unwrap();
+    assert_eq!(auth.roles["r"].rules.len(), 2);
 }
 
 #[test]
 fn anonymous_may_do_everything_until_its_first_rule_and_enabling_again_opens_nothing() {
-    let is_open = |rights: &Rights| rights.roles[ANONYMOUS].allows(Right::Write, "x", b"k");
-    let mut rights = enabled();
-    assert_eq!(rights.apply(&enable("first", false), 9), Ok(vec![]));
-    rights.apply(&role(ANONYMOUS, json!({"limits": {"requests_per_second": 5}})), 0).unwrap();
-    assert!(is_open(&rights));
-    rights.apply(&role(ANONYMOUS, rule("c", "", &["read"])), 0).unwrap();
-    rights.apply(&role(ANONYMOUS, rule("d", "", &["read"])), 0).unwrap();
-    rights.apply(&enable("second", false), 0).unwrap();
-    let Role { rules, limits } = &*rights.roles[ANONYMOUS];
-    assert_eq!((is_open(&rights), rules.len(), rights.tokens.len()), (false, 2, 2));
+    let is_open = |auth: &AuthStore| auth.roles[ANONYMOUS].allows(Permission::Write, "x", b"k");
+    let mut auth = enabled();
+    assert_eq!(auth.apply(&enable("first", false), 9), Ok(vec![]));
+    auth.apply(&role(ANONYMOUS, json!({"limits": {"requests_per_second": 5}})), 0).unwrap();
+    assert!(is_open(&auth));
+    auth.apply(&role(ANONYMOUS, rule("c", "", &["read"])), 0).unwrap();
+    auth.apply(&role(ANONYMOUS, rule("d", "", &["read"])), 0).unwrap();
+    auth.apply(&enable("second", false), 0).unwrap();
+    let Role { rules, limits } = &*auth.roles[ANONYMOUS];
+    assert_eq!((is_open(&auth), rules.len(), auth.tokens.len()), (false, 2, 2));
     assert_eq!(*limits, [(Limit::RequestsPerSecond, 5)].into());
-    rights.apply(&enable("second", true), 0).unwrap();
-    assert_eq!(*rights.roles[ANONYMOUS], Role::default());
+    auth.apply(&enable("second", true), 0).unwrap();
+    assert_eq!(*auth.roles[ANONYMOUS], Role::default());
 }
 
 #[test]
 fn a_refused_change_changes_nothing() {
-    assert_eq!(Rights::default().apply(&role("r", json!({})), 0), Err(Verdict::Mismatch));
-    let mut rights = enabled();
-    (2..ROLES_MAX).for_each(|n| _ = rights.apply(&role(&format!("r{n}"), json!({})), 0).unwrap());
-    rights.apply(&token("t", "r2", None), 0).unwrap();
-    rights.apply(&Change::PutCertificate { name: "n".into(), role: "r3".into() }, 0).unwrap();
-    let before = rights.clone();
+    assert_eq!(AuthStore::default().apply(&role("r", json!({})), 0), Err(Verdict::Mismatch));
+    let mut auth = enabled();
+    (2..ROLES_MAX).for_each(|n| _ = auth.apply(&role(&format!("r{n}"), json!({})), 0).unwrap());
+    auth.apply(&token("t", "r2", None), 0).unwrap();
+    auth.apply(&Change::PutCertificate { name: "n".into(), role: "r3".into() }, 0).unwrap();
+    let before = auth.clone();
     for (change, why) in [
         (role(ADMIN, json!({})), "cannot be changed"),
         (role("more", json!({})), "delete some"),
@@ -84,21 +85,21 @@ fn a_refused_change_changes_nothing() {
         (enable("t", true), "another role"),
         (Change::RevokeToken(TokenHash::of("u").id()), "token"),
     ] {
-        let text = change.refusal(rights.apply(&change, 1).unwrap_err()).to_string();
-        assert!(text.contains(why) && rights == before, "{change:?}: {text}");
+        let text = change.refusal(auth.apply(&change, 1).unwrap_err()).to_string();
+        assert!(text.contains(why) && auth == before, "{change:?}: {text}");
     }
 }
 
 #[test]
 fn expired_tokens_make_room_and_the_operator_always_has_some() {
-    let mut rights = enabled();
+    let mut auth = enabled();
     for n in 1..TOKENS_MAX {
-        rights.apply(&token(&n.to_string(), ADMIN, (n == 1).then_some(5)), 0).unwrap();
+        auth.apply(&token(&n.to_string(), ADMIN, (n == 1).then_some(5)), 0).unwrap();
     }
-    assert_eq!(rights.apply(&token("more", ADMIN, None), 4), Err(Verdict::TooLarge));
-    rights.apply(&token("more", ADMIN, None), 5).unwrap();
-    rights.apply(&enable("spare", false), 5).unwrap();
-    let has = |secret| rights.token(&TokenHash::of(secret)).is_some();
+    assert_eq!(auth.apply(&token("more", ADMIN, None), 4), Err(Verdict::TooLarge));
+    auth.apply(&token("more", ADMIN, None), 5).unwrap();
+    auth.apply(&enable("spare", false), 5).unwrap();
+    let has = |secret| auth.token(&TokenHash::of(secret)).is_some();
     assert_eq!(["1", "2", "more", "spare"].map(has), [false, true, true, true]);
 }
 

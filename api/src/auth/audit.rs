@@ -55,7 +55,7 @@ impl Record {
         let (action, detail) = match operation {
             MetaOperation::CreateCollection { name } => ("create_collection", named(name)),
             MetaOperation::BeginDrop { name } => ("drop_collection", named(name)),
-            MetaOperation::Rights(change) => of_rights(change),
+            MetaOperation::Auth(change) => of_rights(change),
             MetaOperation::Change(change) => of_nodes(change, topology),
             MetaOperation::Reshard(change) => of_groups(change, group),
             _ => INTERNAL,
