@@ -26,8 +26,8 @@ use serde::{Deserialize, Serialize};
 pub use change::{Change, Part, RoleChange};
 pub use token::{Listed, Token, TokenHash, TokenId};
 
-/// The level from which there are rights, increments, and conditions on several versions.
-pub const LEVEL: u32 = 3;
+#[doc(hidden)]
+pub use crate::version::AUTH as LEVEL;
 
 /// The role that may do everything. It cannot be changed.
 pub const ADMIN: &str = "admin";

@@ -21,6 +21,7 @@ pub mod majority;
 mod runtime;
 pub mod service;
 pub mod shard;
+pub mod version;
 pub mod wire;
 
 pub use admin::{backup, cluster, snapshot, status};

@@ -87,7 +87,13 @@ fn the_entries_of_level_two_never_change() {
         let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(form[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }
-    assert_eq!(topology::encode(&Change::RaiseToReshard), r#""raise_to_reshard""#);
+    for (version, name) in [(1, "raise"), (2, "raise_to_reshard"), (3, "raise_to_rights")] {
+        let encoded = topology::encode(&Change::RaiseTo(version));
+        assert_eq!(encoded, format!("{name:?}"));
+        assert_eq!(topology::decode(&encoded), Ok(Change::RaiseTo(version)));
+    }
+    let unsupported = topology::encode(&Change::RaiseTo(crate::version::LATEST + 1));
+    assert!(topology::decode::<Change>(&unsupported).is_err());
 }
 
 #[test]

@@ -249,12 +249,12 @@ impl Operation {
         }
     }
 
-    /// The level that every node must read before it is proposed.
+    /// The [cluster version](crate::version) that this operation requires.
     #[must_use]
-    pub fn level(&self) -> u32 {
+    pub fn cluster_version(&self) -> u32 {
         let is_new = matches!(self, Self::Increment { .. })
             || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
-        if is_new { crate::auth::LEVEL } else { 0 }
+        if is_new { crate::version::INCREMENT } else { 0 }
     }
 
     /// The limit on the new value, for an operation that computes it from the old one.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{GroupId, MoveId, NodeId, ShardSet};
 
-/// The level from which groups change and shards move.
-pub const LEVEL: u32 = 2;
+#[doc(hidden)]
+pub use crate::version::RESHARDING as LEVEL;
 
 /// One decision. Its outcome has the config after it as the version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

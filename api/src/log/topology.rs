@@ -27,12 +27,6 @@ use crate::codec::Malformed;
 use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
-/// The highest level that this build reads. Release 0.1.0 reads 0, which has no [`Change`].
-pub const LEVEL: u32 = crate::auth::LEVEL;
-
-/// The level from which nodes and replicas change.
-pub const NODES_LEVEL: u32 = 1;
-
 /// Fewer voters survive no loss: only [`Change::Shrink`] takes a group below it.
 pub const VOTERS_MIN: usize = 3;
 
@@ -42,7 +36,7 @@ pub const VOTERS_MIN: usize = 3;
 pub struct Topology {
     /// Grows with every change.
     pub version: u64,
-    /// Which forms every node must be able to read.
+    /// The [cluster version](crate::version).
     #[serde(rename = "level")]
     pub cluster_version: u32,
     /// The cluster's settings.
@@ -312,4 +306,7 @@ pub fn decode<T: Serialize + DeserializeOwned>(form: &[u8]) -> Result<T, Malform
 
 // The names in release 0.2.0.
 #[doc(hidden)]
-pub use self::GroupState as Life;
+pub use {
+    self::GroupState as Life,
+    crate::version::{LATEST as LEVEL, NODE_CHANGES as NODES_LEVEL},
+};

@@ -28,7 +28,7 @@ impl Router {
         change: Change,
     ) -> Result<Changed, RequestError> {
         let (cluster, end) = (self.node.cluster()?, Instant::now() + call.timeout);
-        self.raise_level(&cluster, call.timeout).await?;
+        self.require_version(&cluster, api::version::AUTH, call.timeout).await?;
         let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
         let (outcome, _) =
             self.meta_write(&cluster, call, MetaOperation::Auth(change.clone())).await?;

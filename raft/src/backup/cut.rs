@@ -76,10 +76,7 @@ impl Router {
     /// See [`Service::cut`](api::service::Service::cut).
     pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, RequestError> {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
-        let nodes = cluster.outdated(api::topology::LEVEL);
-        if !nodes.is_empty() {
-            return Err(RequestError::UpgradePending { nodes });
-        }
+        cluster.check_supported(api::version::BACKUPS)?;
         self.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
         let mut failure = again("it took too long");
         while Instant::now() < deadline {

@@ -15,7 +15,8 @@ use tonic::{Request, Response, Status};
 use api::Incarnation;
 use api::metrics::DiskSpace;
 use api::throttle::Throttle;
-use api::topology::{self, LEVEL};
+use api::topology::{self};
+use api::version;
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
@@ -178,7 +179,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
         name: identity.name.clone(),
         incarnation: Bytes::copy_from_slice(&identity.incarnation.0),
         wall_ms,
-        level: LEVEL,
+        level: version::LATEST,
         ..peer::HelloResponse::default()
     };
     hello.set_state(State::Empty);
@@ -225,7 +226,7 @@ impl Node {
             process,
             cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
-            level: LEVEL,
+            level: version::LATEST,
         };
         let mut client = FoundingClient::new(peer.control.clone());
         let answer = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;

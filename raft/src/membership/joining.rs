@@ -113,7 +113,7 @@ pub(super) async fn admit(
 
 async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result<(), String> {
     let (node, topology, name) = (&router.node, cluster.topology(), &member.name);
-    let mut nodes = cluster.outdated(topology::NODES_LEVEL);
+    let mut nodes = cluster.outdated(api::version::NODE_CHANGES);
     nodes.retain(|other| other != name);
     if !nodes.is_empty() {
         return Err(RequestError::UpgradePending { nodes }.to_string());

@@ -28,7 +28,8 @@ use api::backup::Restore;
 use api::cluster::{Setting, Settings};
 use api::limits::{ROWS_PER_STEP, SHARDS};
 use api::service::RequestError;
-use api::topology::{Change, GroupState, LEVEL, NODES_LEVEL};
+use api::topology::{Change, GroupState};
+use api::version;
 use api::{CollectionId, Content, GroupId, MetaOperation};
 
 use crate::membership::identity::Adopted;
@@ -91,9 +92,9 @@ impl Reconciler {
         }
         // Restores and clusters without groups need the newest level, so every founder's answer.
         let restoring = self.cluster.topology().restoring;
-        let nodes = self.cluster.outdated(LEVEL);
-        if (restoring.is_some() || self.adopted.groups == 0) && !nodes.is_empty() {
-            return Err(RequestError::UpgradePending { nodes });
+        if restoring.is_some() || self.adopted.groups == 0 {
+            // A backup may hold anything that this build can store.
+            self.cluster.check_supported(version::LATEST)?;
         }
         // First, or a crash in between would leave a cluster that looks like an older release's.
         self.set_first_settings().await?;
@@ -118,7 +119,7 @@ impl Reconciler {
     async fn set_first_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
         let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
-        if let Some(peer) = peers.values().find(|peer| level(peer) < NODES_LEVEL) {
+        if let Some(peer) = peers.values().find(|peer| level(peer) < version::NODE_CHANGES) {
             tracing::warn!(
                 "{} may run an older release, so cluster.replicas and cluster.replace_after are \
                  not taken from the settings; give them with `rdbctl cluster set`",
@@ -126,9 +127,8 @@ impl Reconciler {
             );
             return Ok(());
         }
-        if peers.values().all(|peer| level(peer) >= LEVEL) {
-            self.tell_meta(MetaOperation::Change(Change::RaiseToRights)).await?;
-        }
+        let supported = peers.values().map(|peer| level(peer)).fold(version::LATEST, u32::min);
+        self.tell_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
         let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
         let settings = replicas.map(Setting::Replicas).into_iter();
         let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();

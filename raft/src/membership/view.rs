@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use api::majority::Voters;
+use api::service::RequestError;
 use api::topology::{Phase, State, Topology};
 use api::wire::peer;
 use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable};
@@ -137,6 +138,12 @@ impl Cluster {
                 && peer.contact.answer().is_none_or(|it| it.level < level)
         };
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
+    }
+
+    /// Fails unless every node supports this cluster version.
+    pub(crate) fn check_supported(&self, version: u32) -> Result<(), RequestError> {
+        let nodes = self.outdated(version);
+        if nodes.is_empty() { Ok(()) } else { Err(RequestError::UpgradePending { nodes }) }
     }
 
     /// Whether there are other nodes, and this one's seeds name none of them.

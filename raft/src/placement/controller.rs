@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use api::limits::{CONTROLLERS_MAX, NODES_MAX};
-use api::topology::{Change, LEVEL};
+use api::topology::Change;
+use api::version;
 
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
@@ -16,7 +17,7 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let (node, controller) = (cluster.me, router.node.options.controller);
     let mut views = cluster.subscribe();
     while cluster.topology().nodes.get(&node).is_some_and(|it| it.controller != controller) {
-        drop(views.wait_for(|view| view.topology.cluster_version >= LEVEL).await);
+        drop(views.wait_for(|view| view.topology.cluster_version >= version::NODE_ROLES).await);
         if !matches!(router.change(cluster, Change::Control { node, controller }).await, Ok(true)) {
             tracing::warn!(
                 "node.controller is not in force yet: it needs a majority, other nodes for the \

@@ -11,7 +11,8 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use api::cluster::Handover;
-use api::topology::{LEVEL, State, Topology};
+use api::topology::{State, Topology};
+use api::version;
 use api::{GroupId, NodeId};
 
 use super::health::Health;
@@ -58,7 +59,7 @@ pub(super) fn wanted(
     topology: &Topology,
     health: &Health,
 ) -> Vec<(GroupId, NodeId, NodeId)> {
-    let groups = topology.data_groups().filter(|_| topology.cluster_version >= LEVEL);
+    let groups = topology.data_groups().filter(|_| topology.cluster_version >= version::NODE_ROLES);
     let now = groups.filter_map(|(gid, _)| Some((gid, cluster.leader(gid)?))).collect();
     let changes = spread(topology, health, &now).into_iter();
     changes.filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use api::limits::REQUEST_TIMEOUT_DEFAULT;
 use api::service::{Call, RequestError};
-use api::topology::{Change, LEVEL, Topology};
+use api::topology::{Change, Topology};
 use api::{GroupId, MetaOperation, Unavailable, Verdict};
 
 use crate::membership::view::Cluster;
@@ -76,21 +76,19 @@ impl Router {
         Ok(cluster.topology())
     }
 
-    /// Returns once every node is bound to read all that this build writes. Changes nothing else.
-    pub(crate) async fn raise_level(
+    /// Makes sure that the cluster version is at least `version`, raising it if all nodes allow.
+    pub(crate) async fn require_version(
         &self,
         cluster: &Cluster,
-        time: Duration,
+        version: u32,
+        timeout: Duration,
     ) -> Result<(), RequestError> {
-        if cluster.topology().cluster_version >= LEVEL {
+        if cluster.topology().cluster_version >= version {
             return Ok(());
         }
-        let nodes = cluster.outdated(LEVEL);
-        if !nodes.is_empty() {
-            return Err(RequestError::UpgradePending { nodes });
-        }
-        let raise = MetaOperation::Change(Change::RaiseToRights);
-        let raised = self.meta_write(cluster, Call::within(time), raise).await;
+        cluster.check_supported(version)?;
+        let raise = MetaOperation::Change(Change::RaiseTo(version));
+        let raised = self.meta_write(cluster, Call::within(timeout), raise).await;
         // Whatever became of it, the caller's own request has not begun.
         raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
     }

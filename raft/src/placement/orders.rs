@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use api::cluster::{AdminOp, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, RequestError};
-use api::topology::{Change, GroupState, LEVEL, NODES_LEVEL, State, Topology, VOTERS_MIN};
+use api::topology::{Change, GroupState, State, Topology, VOTERS_MIN};
+use api::version;
 use api::{MetaOperation, NodeId, Verdict};
 
 use super::health::Health;
@@ -47,8 +48,9 @@ impl Router {
             _ => return Box::pin(self.reshard(&cluster, call, order, dry_run)).await,
         };
         let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-        let level = if matches!(order, AdminOp::Shrink(_)) { LEVEL } else { NODES_LEVEL };
-        let mut nodes = cluster.outdated(level);
+        let is_shrink = matches!(order, AdminOp::Shrink(_));
+        let required = if is_shrink { version::NODE_ROLES } else { version::NODE_CHANGES };
+        let mut nodes = cluster.outdated(required);
         if matches!(order, AdminOp::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
             nodes.retain(|other| *other != name);
         }
@@ -59,8 +61,8 @@ impl Router {
         let steps = overview::steps(&topology, &future);
         let mut version = topology.version;
         if !dry_run {
-            if level == LEVEL {
-                self.raise_level(&cluster, call.timeout).await?;
+            if is_shrink {
+                self.require_version(&cluster, required, call.timeout).await?;
             }
             let (outcome, _) =
                 self.meta_write(&cluster, call, MetaOperation::Change(change)).await?;
@@ -79,10 +81,7 @@ async fn balance(
     health: &Health,
     dry_run: bool,
 ) -> Result<Plan, RequestError> {
-    let nodes = cluster.outdated(api::reshard::LEVEL);
-    if !nodes.is_empty() {
-        return Err(RequestError::UpgradePending { nodes });
-    }
+    cluster.check_supported(version::RESHARDING)?;
     let wanted = leaders::wanted(cluster, topology, health);
     if !dry_run {
         leaders::balance(cluster, &wanted).await;

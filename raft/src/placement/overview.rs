@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use api::cluster::{self, Action, NodeState, Overview, Role, Step, Transfer, Warning, WarningCode};
 use api::service::RequestError;
-use api::topology::{GroupState, LEVEL, NODES_LEVEL, Phase, Placement, State, Topology};
+use api::topology::{GroupState, Phase, Placement, State, Topology};
+use api::version;
 use api::{GroupId, Member, NodeId, ShardSet};
 use state::MetaState;
 
@@ -177,9 +178,10 @@ impl Look<'_> {
     }
 
     fn upgrade_pending(&self) -> Option<String> {
-        let old = Some(self.cluster.outdated(LEVEL).join(", ")).filter(|old| !old.is_empty())?;
+        let old = Some(self.cluster.outdated(version::LATEST).join(", "))
+            .filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.answers(id)) {
-            _ if self.topology.cluster_version >= NODES_LEVEL => {
+            _ if self.topology.cluster_version >= version::NODE_CHANGES => {
                 "every change of groups waits".to_owned()
             }
             Some(silent) => format!("the replacement of {silent} waits"),

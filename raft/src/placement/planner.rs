@@ -6,7 +6,8 @@ use failpoints::CrashPoint;
 
 use api::GroupId;
 use api::service::RequestError;
-use api::topology::{Change, LEVEL, NODES_LEVEL, Topology};
+use api::topology::{Change, Topology};
+use api::version;
 
 use super::health::Health;
 use super::policy;
@@ -28,16 +29,11 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, RequestError> 
         return Ok(false);
     }
     let topology = cluster.topology();
-    for (level, raise) in [
-        (LEVEL, Change::RaiseToRights),
-        (api::reshard::LEVEL, Change::RaiseToReshard),
-        (NODES_LEVEL, Change::Raise),
-    ] {
-        if topology.cluster_version < level && cluster.outdated(level).is_empty() {
-            return router.change(cluster, raise).await;
-        }
+    let mut higher = (topology.cluster_version + 1..=version::LATEST).rev();
+    if let Some(version) = higher.find(|version| cluster.outdated(*version).is_empty()) {
+        return router.change(cluster, Change::RaiseTo(version)).await;
     }
-    if topology.cluster_version < NODES_LEVEL {
+    if topology.cluster_version < version::NODE_CHANGES {
         return Ok(false);
     }
     let health = router.node.health(cluster, &topology);

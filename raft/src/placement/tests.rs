@@ -198,7 +198,7 @@ fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
 #[test]
 fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
     let mut model = Model::old(6, 1);
-    assert_eq!(model.topology.apply(&Change::Raise), Verdict::Done);
+    assert_eq!(model.topology.apply(&Change::RaiseTo(1)), Verdict::Done);
     assert_eq!(model.rest(), "1 2 3 4 5 6");
     model.start(7);
     assert_eq!(model.rest(), "1 2 3 4 5");

@@ -10,9 +10,10 @@ use tokio::time::Instant;
 use api::cluster::{AdminOp, Plan};
 use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::outcome::Value;
-use api::reshard::{LEVEL, Reshard};
+use api::reshard::Reshard;
 use api::service::{Call, RequestError};
 use api::topology::{Change, GroupState, Topology};
+use api::version;
 use api::{GroupId, MetaOperation, Outcome, Verdict};
 use state::MetaState;
 
@@ -32,15 +33,13 @@ impl Router {
         order: &AdminOp,
         dry_run: bool,
     ) -> Result<Plan, RequestError> {
-        let (nodes, begun) = (cluster.outdated(LEVEL), Instant::now());
-        if !nodes.is_empty() {
-            return Err(RequestError::UpgradePending { nodes });
-        }
+        cluster.check_supported(version::RESHARDING)?;
+        let begun = Instant::now();
         let left = || call.timeout.saturating_sub(begun.elapsed());
         let mut meta = MetaState::clone(&*cluster.meta()?);
         let health = self.node.health(cluster, &meta.topology);
         let (change, named) = self.change_of(cluster, &meta.topology, &health, order)?;
-        let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseToReshard);
+        let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseTo(version::RESHARDING));
         let mut outcome = meta.reshard(&change, 0);
         if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
             can_close(&meta.topology, &health)?;
@@ -50,8 +49,12 @@ impl Router {
         if !dry_run && !is_void {
             if raise == Verdict::Done {
                 let call = Call::within(left());
-                self.meta_write(cluster, call, MetaOperation::Change(Change::RaiseToReshard))
-                    .await?;
+                self.meta_write(
+                    cluster,
+                    call,
+                    MetaOperation::Change(Change::RaiseTo(version::RESHARDING)),
+                )
+                .await?;
             }
             let call = Call { timeout: left(), ..call };
             (outcome, _) = self.meta_write(cluster, call, MetaOperation::Reshard(change)).await?;

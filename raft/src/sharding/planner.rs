@@ -8,9 +8,10 @@ use failpoints::CrashPoint;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use api::reshard::{LEVEL, Reshard};
+use api::reshard::Reshard;
 use api::service::RequestError;
 use api::topology::GroupState;
+use api::version;
 use api::{GroupId, MoveId};
 use state::meta::sharding::Sharding;
 
@@ -44,7 +45,7 @@ impl Mover<'_> {
     pub(super) async fn plan(&self, backoff: &Backoff) -> Result<bool, RequestError> {
         let meta = self.cluster.meta()?;
         let topology = &*meta.topology;
-        if topology.cluster_version < LEVEL {
+        if topology.cluster_version < version::RESHARDING {
             return Ok(false);
         }
         let health = self.router.node.health(self.cluster, topology);

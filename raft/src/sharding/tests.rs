@@ -11,8 +11,9 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::advance;
 
 use api::limits::SHARDS;
-use api::reshard::{LEVEL, Reshard, Size};
+use api::reshard::{Reshard, Size};
 use api::topology::{GroupState, Topology};
+use api::version;
 use api::{
     ApplyError, ClusterId, CollectionId, CommandResult, Epoch, Fingerprint, GroupId, Header,
     Member, MoveId, NodeId, RequestClass, RequestId, ShardId, ShardSet, Verdict,
@@ -46,7 +47,7 @@ impl Model {
             gids.clone().cycle().map(|gid| ShardOwner { group: Some(gid), epoch: Epoch(0) });
         let meta = MetaState {
             founding: Some(Founding { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
-            topology: Arc::new(Topology { cluster_version: LEVEL, ..topology }),
+            topology: Arc::new(Topology { cluster_version: version::RESHARDING, ..topology }),
             groups: Arc::new(gids.collect()),
             shards: Arc::new(owners.take(SHARDS.into()).collect()),
             ..MetaState::default()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
-    ShardId, ShardSet, Verdict, auth, reshard, topology,
+    ShardId, ShardSet, Verdict, auth, topology,
 };
 
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
@@ -95,7 +95,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
 fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
     let before = state.clone();
     let verdict = Arc::make_mut(&mut state.topology).apply(change);
-    if state.topology.cluster_version >= reshard::LEVEL
+    if state.topology.cluster_version >= api::version::RESHARDING
         && !history::difference(&before, state).is_empty()
     {
         advance(state);
@@ -107,7 +107,7 @@ fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
 }
 
 fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
-    if state.founding.is_none() || state.topology.cluster_version < auth::LEVEL {
+    if state.founding.is_none() || state.topology.cluster_version < api::version::AUTH {
         return unchanged(Verdict::Mismatch, 0);
     }
     let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {
@@ -153,7 +153,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     }
     let Founding { shards, groups, .. } = founding;
     // Without groups, only a cluster that can add one is of use.
-    let groups_min = u32::from(state.topology.cluster_version < reshard::LEVEL);
+    let groups_min = u32::from(state.topology.cluster_version < api::version::RESHARDING);
     if shards != SHARDS
         || !(groups_min..=GROUPS_MAX).contains(&groups)
         || founding.cluster == NO_CLUSTER

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use api::limits::GROUPS_MAX;
 use api::outcome::Value;
-use api::reshard::{LEVEL, Reshard, Size, Watermark};
+use api::reshard::{Reshard, Size, Watermark};
 use api::topology::{GroupState, Placement, State};
+use api::version;
 use api::{Epoch, GroupId, MoveId, NodeId, Outcome, ShardSet, Verdict};
 
 use super::sharding::{Abort, Move, Sharding};
@@ -31,7 +32,8 @@ impl MetaState {
     /// (`Conflict`) or make too many (`TooLarge`).
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> Outcome {
         let mut next = self.clone();
-        let is_open = self.topology.cluster_version >= LEVEL && self.founding.is_some();
+        let is_open =
+            self.topology.cluster_version >= version::RESHARDING && self.founding.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
             return Outcome::bare(verdict, self.config.0);

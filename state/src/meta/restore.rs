@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::auth::{self, Part, Role, Token};
+use api::auth::{Part, Role, Token};
 use api::backup::{self, BackupId, Manifest, Restore};
 use api::{CollectionId, Outcome, Verdict};
 
@@ -39,7 +39,7 @@ impl MetaState {
 pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     let is_turn = match step {
         Restore::Begin(_) => {
-            state.founding.is_none() && state.topology.cluster_version >= auth::LEVEL
+            state.founding.is_none() && state.topology.cluster_version >= api::version::BACKUPS
         }
         _ => state.founding.is_some() && state.topology.restoring.is_some(),
     };

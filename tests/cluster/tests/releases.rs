@@ -229,7 +229,7 @@ async fn restart(nodes: &[Node]) {
 }
 
 async fn has_voters(cluster: &Cluster, voters: usize) {
-    cluster.wait_overview("the highest level", |it| it.level == api::topology::LEVEL).await;
+    cluster.wait_overview("the highest level", |it| it.level == api::version::LATEST).await;
     let overview = cluster.wait_at_rest().await;
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");

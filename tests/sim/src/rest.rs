@@ -6,7 +6,8 @@ use std::fmt::Debug;
 
 use api::cluster::{NodeState, Overview, Role};
 use api::limits::SHARDS;
-use api::topology::{GroupState, LEVEL, Placement};
+use api::topology::{GroupState, Placement};
+use api::version;
 use api::{GroupId, NodeId, ShardSet};
 use state::MetaState;
 
@@ -33,7 +34,7 @@ fn check_node(
     let overview = status.cluster.ok_or("it has no cluster")?;
     same("steps", overview.steps.as_slice(), &[])?;
     same("transfers", overview.transfers.as_slice(), &[])?;
-    same("level", overview.level, LEVEL)?;
+    same("level", overview.level, version::LATEST)?;
     let own = [overview.version, overview.config];
     same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();

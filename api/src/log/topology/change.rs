@@ -7,23 +7,15 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    GroupState, NODES_LEVEL, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN,
-};
+use super::{GroupState, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
 use crate::cluster::{Setting, Settings};
 use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
-use crate::{GroupId, Member, NodeId, Verdict};
+use crate::{GroupId, Member, NodeId, Verdict, version};
 
-/// One change of the topology. Each one raises the level to 1.
+/// One change of the topology. Each one raises the cluster version to at least 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// Nothing else.
-    Raise,
-    /// Raises it to 2.
-    RaiseToReshard,
-    /// Raises it to 3.
-    RaiseToRights,
     /// Changes settings.
     Set(Vec<Setting>),
     /// Gives a node the next id, unless its incarnation has one.
@@ -70,6 +62,49 @@ pub enum Change {
         /// Its new phase; `None`: deleted.
         to: Option<Phase>,
     },
+    /// Raises the [cluster version](crate::version).
+    #[serde(untagged, with = "raise")]
+    RaiseTo(u32),
+}
+
+/// Encodes [`Change::RaiseTo`]. Versions up to 3 have names, which older releases must find.
+mod raise {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use crate::version::LATEST;
+
+    #[derive(Serialize, Deserialize)]
+    enum Encoded {
+        #[serde(rename = "raise")]
+        V1,
+        #[serde(rename = "raise_to_reshard")]
+        V2,
+        #[serde(rename = "raise_to_rights")]
+        V3,
+        #[serde(rename = "raise_to")]
+        Later(u32),
+    }
+
+    pub(super) fn serialize<S: Serializer>(version: &u32, to: S) -> Result<S::Ok, S::Error> {
+        match *version {
+            1 => Encoded::V1,
+            2 => Encoded::V2,
+            3 => Encoded::V3,
+            later => Encoded::Later(later),
+        }
+        .serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+        match Encoded::deserialize(from)? {
+            Encoded::V1 => Ok(1),
+            Encoded::V2 => Ok(2),
+            Encoded::V3 => Ok(3),
+            Encoded::Later(version) if version > 3 && version <= LATEST => Ok(version),
+            Encoded::Later(_) => Err(D::Error::custom("unknown cluster version")),
+        }
+    }
 }
 
 /// One step from a placement to the next.
@@ -100,18 +135,13 @@ impl Topology {
     /// (`TooLarge`).
     pub fn apply(&mut self, change: &Change) -> Verdict {
         let mut next = Self {
-            cluster_version: self.cluster_version.max(NODES_LEVEL),
+            cluster_version: self.cluster_version.max(version::NODE_CHANGES),
             version: self.version + 1,
             ..self.clone()
         };
         let checked = match change {
-            Change::Raise => Ok(()),
-            Change::RaiseToReshard => {
-                next.cluster_version = next.cluster_version.max(crate::reshard::LEVEL);
-                Ok(())
-            }
-            Change::RaiseToRights => {
-                next.cluster_version = next.cluster_version.max(crate::auth::LEVEL);
+            Change::RaiseTo(version) => {
+                next.cluster_version = next.cluster_version.max(*version);
                 Ok(())
             }
             Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),

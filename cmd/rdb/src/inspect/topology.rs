@@ -53,9 +53,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
 #[must_use]
 pub fn describe(change: &Change) -> String {
     match change {
-        Change::Raise => "raise the level to 1".to_owned(),
-        Change::RaiseToReshard => "raise the level to 2".to_owned(),
-        Change::RaiseToRights => "raise the level to 3".to_owned(),
+        Change::RaiseTo(version) => format!("raise the level to {version}"),
         Change::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }

@@ -23,8 +23,9 @@ impl Service for Router {
     async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let cluster = self.node.cluster()?;
         let mut attempts = self.attempts(call);
-        if write.operation.level() > 0 {
-            Box::pin(self.raise_level(&cluster, attempts.left())).await?;
+        let version = write.operation.cluster_version();
+        if version > 0 {
+            Box::pin(self.require_version(&cluster, version, attempts.left())).await?;
         }
         self.run(&cluster, &write, &mut attempts).await
     }

@@ -40,7 +40,7 @@ impl Harness {
     /// Three nodes and so many groups, at level 2 and config 1.
     pub(crate) fn founded(groups: u32) -> Self {
         let mut harness = Self::new();
-        harness.run(MetaOperation::Change(Change::RaiseToReshard));
+        harness.run(MetaOperation::Change(Change::RaiseTo(api::version::RESHARDING)));
         harness.run(found(groups));
         harness
     }

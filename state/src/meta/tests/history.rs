@@ -19,7 +19,7 @@ fn operations() -> Vec<MetaOperation> {
     vec![
         found(1),
         MetaOperation::CreateCollection { name: "books".to_owned() },
-        change(Change::RaiseToReshard),
+        change(Change::RaiseTo(api::version::RESHARDING)),
         reshard(add(None)),
         reshard(Reshard::OpenGroup(group)),
         change(Change::Place(place)),

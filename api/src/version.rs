@@ -1,0 +1,29 @@
+//! Cluster versions, which make rolling upgrades safe.
+//!
+//! A replica stops at a log entry that it cannot decode, so no node may write a new format until
+//! all nodes can read it. The meta group stores the cluster version, and raises it once every node
+//! has reported a build that supports the next one. From then on, older builds cannot join.
+//!
+//! Each feature names the version that it requires, and waits for that version only. Release 0.1.0
+//! supports version 0, and release 0.2.0 version 3.
+
+/// Adding, draining and removing nodes, and moving replicas.
+pub const NODE_CHANGES: u32 = 1;
+
+/// Adding and removing groups, and moving shards.
+pub const RESHARDING: u32 = 2;
+
+/// Roles, tokens and the audit log.
+pub const AUTH: u32 = 3;
+
+/// Backup and restore.
+pub const BACKUPS: u32 = 3;
+
+/// Controller nodes, shrinking below three voters, and balancing leaders automatically.
+pub const NODE_ROLES: u32 = 3;
+
+/// Increments, and conditions on several row versions.
+pub const INCREMENT: u32 = 3;
+
+/// The highest version that this build supports.
+pub const LATEST: u32 = 3;
