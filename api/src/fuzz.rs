@@ -126,7 +126,7 @@ fn fuzz_payloads() {
 #[test]
 fn fuzz_answers() {
     let executed = |value, replay| {
-        let outcome = Outcome { verdict: Verdict::Mismatch, version: 3, value };
+        let outcome = Outcome { verdict: Verdict::Mismatch, number: 3, value };
         CommandResult::Executed { outcome, replay }
     };
     let answers = [

@@ -37,13 +37,13 @@ pub(crate) async fn answer<S: Service>(
     let (service, timeout) = (Arc::clone(&door.service), call.timeout);
     let read = async move {
         let read = match action {
-            Action::Cut => service.cut(call).await.map(|cut| Reply::json(&cut)),
+            Action::Cut => service.start_backup(call).await.map(|cut| Reply::json(&cut)),
             Action::Read(id, spool, offset) => {
-                let frames = service.frames(id, spool, offset).await;
+                let frames = service.read_backup(id, spool, offset).await;
                 frames.map(|frames| Reply::of("application/octet-stream", frames))
             }
             Action::Release(id) => {
-                service.release(id).await;
+                service.release_backup(id).await;
                 Ok(Reply::bare(StatusCode::NO_CONTENT))
             }
         };

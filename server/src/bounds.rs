@@ -2,32 +2,65 @@
 //!
 //! A refusal names the field as its dialect calls it, the limit, and what to do.
 
-use api::Condition;
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
-use api::service::Consistency;
+use api::service::{Consistency, InvalidWrite, Write};
+use api::{Condition, Operation};
 
 use crate::refused::{Limit, Refused};
 
-/// A collection's name.
+/// What an API calls the parts of a write, for its error messages.
+pub(crate) struct FieldNames {
+    pub(crate) collection: &'static str,
+    pub(crate) key: &'static str,
+    pub(crate) value: &'static str,
+    pub(crate) expected: &'static str,
+}
+
+/// The names in gRPC messages, which also suit the other APIs that have no special ones.
+pub(crate) const PLAIN: FieldNames =
+    FieldNames { collection: "collection", key: "key", value: "value", expected: "if_value" };
+
+/// Builds a write, or the error that names its invalid field.
+pub(crate) fn write(
+    collection: String,
+    operation: Operation,
+    value_bytes_max: usize,
+    names: &FieldNames,
+) -> Result<Write, Refused> {
+    Write::new(collection, operation, value_bytes_max).map_err(|invalid| match invalid {
+        InvalidWrite::EmptyCollection => empty_collection(names.collection),
+        InvalidWrite::LongCollection => too_long(names.collection, COLLECTION_NAME_BYTES_MAX),
+        InvalidWrite::EmptyKey => empty_key(names.key),
+        InvalidWrite::LongKey => too_long(names.key, KEY_BYTES_MAX),
+        InvalidWrite::LongValue => too_large(names.value, value_bytes_max),
+        InvalidWrite::LongExpectedValue => too_large(names.expected, value_bytes_max),
+    })
+}
+
+/// Checks a collection's name.
 pub(crate) fn collection(name: &str, field: &str) -> Result<(), Refused> {
     if name.is_empty() {
-        let text = format!("{field} is missing or empty: name the collection");
-        return Err(Refused::bad_request(text));
+        return Err(empty_collection(field));
     }
     at_most(name.len(), COLLECTION_NAME_BYTES_MAX, field)
 }
 
-/// The length of a key, or of where a range of keys begins or ends.
+/// Checks the key of a row that is to be read.
+pub(crate) fn row_key(key: &[u8], field: &str) -> Result<(), Refused> {
+    if key.is_empty() {
+        return Err(empty_key(field));
+    }
+    self::key(key.len(), field)
+}
+
+/// Checks the length of a key, or of a bound of a range of keys.
 pub(crate) fn key(length: usize, field: &str) -> Result<(), Refused> {
     at_most(length, KEY_BYTES_MAX, field)
 }
 
-/// The length of a value, where the operator allows `most`.
+/// Checks the length of a value that is searched for.
 pub(crate) fn value(length: usize, most: usize, field: &str) -> Result<(), Refused> {
-    if length <= most {
-        return Ok(());
-    }
-    Err(Refused::too_large(&format!("{field} is too large: at most {most} bytes"), most))
+    if length <= most { Ok(()) } else { Err(too_large(field, most)) }
 }
 
 /// The condition of a delete. Version 0 stands for "no row", which cannot be deleted.
@@ -67,10 +100,23 @@ pub(crate) fn consistency(
 }
 
 fn at_most(length: usize, most: usize, field: &str) -> Result<(), Refused> {
-    if length <= most {
-        return Ok(());
-    }
-    Err(limited(format!("{field} is too long: at most {most} bytes"), most))
+    if length <= most { Ok(()) } else { Err(too_long(field, most)) }
+}
+
+fn empty_collection(field: &str) -> Refused {
+    Refused::bad_request(format!("{field} is missing or empty: name the collection"))
+}
+
+fn empty_key(field: &str) -> Refused {
+    Refused::bad_request(format!("{field} is missing or empty: give the row's key"))
+}
+
+fn too_long(field: &str, most: usize) -> Refused {
+    limited(format!("{field} is too long: at most {most} bytes"), most)
+}
+
+fn too_large(field: &str, most: usize) -> Refused {
+    Refused::too_large(&format!("{field} is too large: at most {most} bytes"), most)
 }
 
 fn limited(text: String, most: usize) -> Refused {

@@ -161,7 +161,7 @@ async fn change<S: Service>(
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
     let (service, draining) = (Arc::clone(&door.service), door.draining.clone());
     let performed = async move {
-        let taken = service.order(call, order.clone(), dry_run).await;
+        let taken = service.administer(call, order.clone(), dry_run).await;
         let plan =
             taken.map_err(|failure| match (Refused::by_service(&failure, !dry_run), &order) {
                 // The group is in the body, and the path exists.

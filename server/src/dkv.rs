@@ -25,7 +25,7 @@ use crate::proxy::Caller;
 use crate::query::{self, Query};
 use crate::refused::Refused;
 use crate::reply::Reply;
-use crate::{bounds, form, grpc};
+use crate::{bounds, form};
 
 /// What its REST routes start with.
 pub(crate) const PATH: &str = "/v0/";
@@ -81,7 +81,7 @@ pub(crate) async fn answer<S: Service>(
     let written = async move { asking.write(call, write).await };
     let (written, _) = door.carry_out(timeout, true, hold, written).await?;
     let reply = Reply::json(&json!({"message": SUCCESS})).replay(written.replay);
-    Ok(reply.of_row(written.route.as_ref(), written.outcome.version))
+    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
 /// The key from the rest of the path, slashes and all, or from the query.
@@ -104,13 +104,12 @@ fn decode(text: &str, field: &str) -> Result<Bytes, Refused> {
 }
 
 pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, Refused> {
-    let Get { collection, key, .. } = get(key)?;
-    bounds::value(value.len(), options.value_bytes_max, "value")?;
-    Ok(Write { collection, operation: Operation::Put { key, value, condition: Condition::Always } })
+    let operation = Operation::Put { key, value, condition: Condition::Always };
+    bounds::write(COLLECTION.to_owned(), operation, options.value_bytes_max, &bounds::PLAIN)
 }
 
 pub(crate) fn get(key: Bytes) -> Result<Get, Refused> {
-    let key = grpc::ask::key(key)?;
+    bounds::row_key(&key, "key")?;
     Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
 }
 

@@ -17,12 +17,12 @@ use crate::auth::REFUSALS;
 use crate::auth::code::AdminCode;
 use crate::auth::guesses::Guesses;
 use crate::auth::quota::Quotas;
+use crate::command;
 use crate::counters::Counters;
 use crate::expiry::Expiries;
 use crate::metrics::SCRAPES_MAX;
-use crate::metrics::requests::Requests;
+use crate::metrics::requests::{ROW_OPS, Requests};
 use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX, Options};
-use crate::{command, grpc, rest};
 
 /// What all routes share.
 #[derive(Debug)]
@@ -73,8 +73,8 @@ impl<S: Service> Door<S> {
             service,
             counters: Arc::default(),
             requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
-            grpc_requests: Arc::new(Requests::new(grpc::OPS)),
-            rest_requests: Arc::new(Requests::new(rest::OPS)),
+            grpc_requests: Arc::new(Requests::new(ROW_OPS)),
+            rest_requests: Arc::new(Requests::new(ROW_OPS)),
             auth_refusals: Default::default(),
             quotas: Quotas::default(),
             guesses: Guesses::default(),

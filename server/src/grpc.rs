@@ -46,8 +46,6 @@ use ask::{Ask, Checked};
 use conversation::Conversation;
 use intake::Intake;
 
-pub(crate) use ask::OPS;
-
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 

@@ -168,11 +168,6 @@ impl Options {
         body_bytes_max(self.value_bytes_max)
     }
 
-    /// The longest value that an append may make, as the log has it.
-    pub(crate) fn append_max(&self) -> u32 {
-        u32::try_from(self.value_bytes_max).unwrap_or(u32::MAX)
-    }
-
     /// Checks every setting against its bounds.
     pub fn validate(&self) -> Result<(), BadOption> {
         let visible = !self.node.is_empty() && self.node.bytes().all(|b| b.is_ascii_graphic());

@@ -14,12 +14,13 @@ use serde_json::value::RawValue;
 
 use crate::auth::Guard;
 use crate::body::{self, RequestBody};
+use crate::bounds::{self, FieldNames, PLAIN};
+use crate::form;
 use crate::metrics::requests::{Measured, OK};
 use crate::proxy::Caller;
 use crate::query::Query;
 use crate::refused::Refused;
 use crate::reply::Reply;
-use crate::{bounds, form};
 
 /// Where its rows are.
 const COLLECTION: &str = "ravel";
@@ -78,19 +79,18 @@ pub(crate) async fn answer<S: Service>(
     let asked = read(head, &bytes)?;
     let (key, condition) = (Bytes::from(asked.key.clone()), Condition::Always);
     let operation = match verb {
-        Verb::Put => Some(Operation::Put {
-            key,
-            value: asked.value(door.options.value_bytes_max)?,
-            condition,
-        }),
+        Verb::Put => Some(Operation::Put { key, value: asked.value()?, condition }),
         Verb::Delete => Some(Operation::Delete { key, condition }),
         Verb::Get => None,
     };
+    let (limit, names) = (door.options.value_bytes_max, FieldNames { value: "val", ..PLAIN });
+    let request = operation.map(|it| bounds::write(COLLECTION.to_owned(), it, limit, &names));
+    let request = request.transpose()?;
     let (call, asking) = (door.call(caller, &head.headers)?, Arc::clone(&guard));
-    let (timeout, writes) = (call.timeout, operation.is_some());
+    let (timeout, writes) = (call.timeout, request.is_some());
     let performed = async move {
-        match operation {
-            Some(operation) => write(&asking, call, operation).await,
+        match request {
+            Some(request) => write(&asking, call, request).await,
             None => get(&asking, call, &asked.key).await,
         }
     };
@@ -115,26 +115,20 @@ fn read(head: &Parts, body: &[u8]) -> Result<Asked, Refused> {
 }
 
 impl Asked {
-    fn value(&self, bytes_max: usize) -> Result<Bytes, Refused> {
+    fn value(&self) -> Result<Bytes, Refused> {
         let [val, value] = [&self.val, &self.value].map(|it| it.as_deref().map(RawValue::get));
         if val.zip(value).is_some_and(|(val, value)| val != value) {
             return Err(Refused::bad_request("val and value differ: give one of them"));
         }
         let text = val.or(value).ok_or_else(|| form::wrong("val is missing", EXAMPLE))?;
-        bounds::value(text.len(), bytes_max, "val")?;
         Ok(Bytes::copy_from_slice(text.as_bytes()))
     }
 }
 
-async fn write<S: Service>(
-    guard: &Guard<S>,
-    call: Call,
-    operation: Operation,
-) -> Result<Reply, Refused> {
-    let (written, _) =
-        guard.write(call, Write { collection: COLLECTION.into(), operation }).await?;
+async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, Refused> {
+    let (written, _) = guard.write(call, write).await?;
     let reply = Reply::json(&json!({"msg": "ok"})).replay(written.replay);
-    Ok(reply.of_row(written.route.as_ref(), written.outcome.version))
+    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
 async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Reply, Refused> {

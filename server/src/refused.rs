@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use api::service::RequestError;
 use api::wire::error::{Format, Problem};
-use api::{Applied, Operation, Unavailable, Verdict};
+use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
 
@@ -86,41 +86,6 @@ impl Refused {
         Self { limit: Some(Limit { most, setting: Some(setting) }), ..refused }
     }
 
-    /// Refuses an operation whose verdict is a failure in every dialect.
-    pub(crate) fn by_verdict(operation: &Operation, verdict: Verdict) -> Result<(), Self> {
-        let conflict = |code, text| Self::new(StatusCode::CONFLICT, code, text);
-        Err(match (verdict, operation) {
-            (Verdict::Conflict, Operation::Increment { .. }) => conflict(
-                "not_a_number",
-                "the row does not hold a whole number of 64 bits: digits and a sign, without \
-                 spaces or a line end",
-            ),
-            (Verdict::TooLarge, Operation::Increment { .. }) => {
-                conflict("overflow", "the sum would not fit a signed number of 64 bits")
-            }
-            (Verdict::Conflict, _) => Self::value_key_conflict(),
-            (Verdict::TooLarge, _) => {
-                let sent = operation.value().map_or(0, |value| value.len());
-                let most = operation.result_bytes_max().unwrap_or(sent);
-                Self::too_large(
-                    &format!("the value would be too large: at most {most} bytes"),
-                    most,
-                )
-            }
-            _ => return Ok(()),
-        })
-    }
-
-    /// Someone put other bytes under the key of this value.
-    pub(crate) fn value_key_conflict() -> Self {
-        Self::new(
-            StatusCode::CONFLICT,
-            "value_key_conflict",
-            "other bytes are stored under the key of this value: somebody put them there by key; \
-             delete that key first",
-        )
-    }
-
     /// As many requests are inside as may be.
     pub(crate) fn busy(text: impl Into<Cow<'static, str>>) -> Self {
         let refused = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
@@ -129,6 +94,9 @@ impl Refused {
 
     /// What the service refused, for a request that changes rows or not.
     pub(crate) fn by_service(failure: &RequestError, writes: bool) -> Self {
+        if let RequestError::ValueTooLarge { limit } = failure {
+            return Self::too_large(&failure.to_string(), *limit);
+        }
         let (status, retryable) = status_of(failure);
         let text = match failure {
             RequestError::Unavailable(Unavailable::Busy { .. }) => format!("busy: {failure}"),
@@ -224,6 +192,10 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
             (StatusCode::SERVICE_UNAVAILABLE, true)
         }
         RequestError::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
+        RequestError::NotANumber | RequestError::Overflow | RequestError::ValueKeyConflict => {
+            (StatusCode::CONFLICT, false)
+        }
+        RequestError::ValueTooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, false),
         RequestError::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
         RequestError::IdExpired | RequestError::TooManyCollections { .. } => {
             (StatusCode::CONFLICT, false)

@@ -86,8 +86,8 @@ impl Reply {
 
     /// Says the same of a write, whether it had run before, and why a value is missing.
     pub(crate) fn of_write(self, written: &Written, shown: Shown) -> Self {
-        let reply = self.of_row(written.route.as_ref(), written.outcome.version);
-        match (shown, &written.outcome.value) {
+        let reply = self.of_row(written.route.as_ref(), written.result.version());
+        match (shown, written.result.value()) {
             (Shown::Withheld, _) => reply.with(header::VALUE, "withheld"),
             (Shown::Yes, Value::Omitted) => reply.with(header::REPLAY_VALUE, "omitted"),
             (Shown::Yes, _) => reply,

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use api::budget::Reservation;
 use api::outcome::Value;
-use api::service::{Call, Get, Service, Write, Written};
+use api::service::{Call, Get, Service, Write, WriteResult};
 use api::wire::error::Format;
-use api::{Condition, Operation, Verdict};
+use api::{Condition, Operation};
 use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
@@ -20,15 +20,13 @@ use bytes::Bytes;
 use self::precondition::Preconditions;
 use crate::auth::Guard;
 use crate::body::{self, RequestBody};
+use crate::bounds::{self, PLAIN};
+use crate::header;
 use crate::metrics::requests::{MISMATCH, Measured, OK};
 use crate::proxy::Caller;
 use crate::query::{self, Query};
 use crate::refused::Refused;
 use crate::reply::Reply;
-use crate::{bounds, header};
-
-/// What metrics call its requests.
-pub(crate) const OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
 
 const PATH: &str = "/v1/kv/";
 
@@ -49,7 +47,8 @@ pub(crate) async fn answer<S: Service>(
     let writes = !head.method.is_safe();
     let reply = if writes {
         let (operation, hold) = operation(&guard, (head, body), key, measured).await?;
-        let written = async move { write(&asking, call, Write { collection, operation }).await };
+        let request = bounds::write(collection, operation, door.options.value_bytes_max, &PLAIN)?;
+        let written = async move { write(&asking, call, request).await };
         door.carry_out(timeout, true, hold, written).await
     } else if key.is_none() && !head.uri.query().is_some_and(names_key) {
         measured.is("range");
@@ -128,9 +127,7 @@ async fn operation<S: Service>(
     let operation = match op {
         "put" => Operation::Put { key, value, condition },
         "delete" => Operation::Delete { key, condition },
-        "append" if by.is_none() => {
-            Operation::Append { key, value, bytes_max: options.append_max() }
-        }
+        "append" if by.is_none() => Operation::append(key, value),
         "increment" if value.is_empty() => Operation::Increment { key, by: by.unwrap_or(1) },
         _ => return Err(Refused::bad_request("append takes a body and increment takes by=NUMBER")),
     };
@@ -156,24 +153,24 @@ async fn read<S: Service>(
 }
 
 async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, Refused> {
-    // Clones share the bytes.
-    let operation = write.operation.clone();
+    let operation = write.operation();
+    let creates = operation.condition() == Some(&Condition::Absent);
+    let computes = matches!(operation, Operation::Append { .. } | Operation::Increment { .. });
     let (written, shown) = guard.write(call, write).await?;
-    let Written { outcome, .. } = &written;
-    Refused::by_verdict(&operation, outcome.verdict)?;
-    let reply = match (outcome.verdict, &operation, &outcome.value) {
-        (Verdict::Mismatch, ..) => tagged(failed(), outcome.version),
-        (Verdict::NotFound, ..) => no_row(),
-        (_, Operation::Delete { .. }, _) => Reply::bare(StatusCode::NO_CONTENT),
-        (_, Operation::Put { condition: Condition::Absent, .. }, _) => {
-            tagged(Reply::bare(StatusCode::CREATED), outcome.version)
+    let version = written.result.version();
+    let reply = match &written.result {
+        WriteResult::Mismatch { .. } => tagged(failed(), version),
+        WriteResult::NotFound => no_row(),
+        WriteResult::Deleted { .. } => Reply::bare(StatusCode::NO_CONTENT),
+        WriteResult::Stored { .. } if creates => tagged(Reply::bare(StatusCode::CREATED), version),
+        WriteResult::Stored { value: Value::Bytes(new), .. } => tagged(value(new.clone()), version),
+        WriteResult::Stored { .. } | WriteResult::Unchanged { .. } => {
+            tagged(Reply::bare(StatusCode::NO_CONTENT), version)
         }
-        (_, _, Value::Bytes(new)) => tagged(value(new.clone()), outcome.version),
-        _ => tagged(Reply::bare(StatusCode::NO_CONTENT), outcome.version),
     };
-    Ok(match operation {
-        Operation::Append { .. } | Operation::Increment { .. } => reply.of_write(&written, shown),
-        _ => reply.of_row(written.route.as_ref(), outcome.version).replay(written.replay),
+    Ok(match computes {
+        true => reply.of_write(&written, shown),
+        false => reply.of_row(written.route.as_ref(), version).replay(written.replay),
     })
 }
 

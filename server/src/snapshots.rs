@@ -17,7 +17,7 @@ pub(crate) fn ask<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
     let noted = if door.draining.is_cancelled() {
         Err(RequestError::Unavailable(Unavailable::Stopping))
     } else {
-        door.service.ask_snapshots()
+        door.service.request_snapshots()
     };
     let noted = noted.map_err(|failure| Refused::by_service(&failure, false))?;
     Ok(Reply::json(&noted).status(StatusCode::ACCEPTED))

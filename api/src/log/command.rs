@@ -189,6 +189,12 @@ impl Command {
 }
 
 impl Operation {
+    /// An append, whose result [`Write::new`](crate::service::Write::new) then limits.
+    #[must_use]
+    pub fn append(key: Bytes, value: Bytes) -> Self {
+        Self::Append { key, value, bytes_max: u32::MAX }
+    }
+
     /// Whether it may make the state larger. On a disk that is nearly full such
     /// operations are refused, while those that make room go on.
     #[must_use]
@@ -255,13 +261,6 @@ impl Operation {
         let is_new = matches!(self, Self::Increment { .. })
             || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
         if is_new { crate::version::INCREMENT } else { 0 }
-    }
-
-    /// The limit on the new value, for an operation that computes it from the old one.
-    #[must_use]
-    pub fn result_bytes_max(&self) -> Option<usize> {
-        let Self::Append { bytes_max, .. } = self else { return None };
-        Some(*bytes_max as usize)
     }
 
     /// What it asks, hashed together with the collection's *name*: a retry

@@ -4,6 +4,8 @@
 //! which shard, and the collections. Its commands use the same [`Header`] and
 //! the same request-id rules as data commands.
 
+mod result;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,6 +17,11 @@ use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
 use crate::topology::{self, Change};
+
+pub use result::{
+    AuthResult, BeginDrop, CollectionResult, CreateCollection, MetaRequest, ReshardResult,
+    TopologyResult,
+};
 
 /// One node as the others know it: its name, where peers reach it, and which
 /// life of its data directory was admitted.
@@ -91,11 +98,11 @@ pub enum MetaOperation {
         /// The collection that is searched by value.
         collection: CollectionId,
     },
-    /// Changes nodes, replicas or settings. The outcome has the topology's version.
+    /// Changes nodes, replicas or settings.
     Change(Change),
     /// Changes groups, pins or moves.
     Reshard(Reshard),
-    /// Changes roles, tokens or certificates. The outcome has the rights' version.
+    /// Changes roles, tokens or certificates.
     Auth(auth::Change),
     /// Takes in a backup's catalogue and rights.
     Restore(Restore),

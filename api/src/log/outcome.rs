@@ -29,15 +29,18 @@ pub enum CommandResult {
     Rejected(ApplyError),
 }
 
-/// What a command came to.
+/// The result of a command, as it is stored for retries and sent between nodes.
+///
+/// Its meaning depends on the operation, so read it through the operation's result type:
+/// [`WriteResult`](crate::service::WriteResult) for rows, and those of [`crate::meta`] for the meta
+/// group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// How it ended.
+    /// How the command ended.
     pub verdict: Verdict,
-    /// The row's version after the command (the version that was removed, for a
-    /// delete); 0 if there is no row. In the meta group: the collection's id.
-    pub version: u64,
-    /// The row's value, where the answer carries one.
+    /// The version or id that the result type reports.
+    pub number: u64,
+    /// The bytes that the result type reports, if any.
     pub value: Value,
 }
 
@@ -136,14 +139,14 @@ impl Verdict {
 impl Outcome {
     /// An outcome without a value.
     #[must_use]
-    pub fn bare(verdict: Verdict, version: u64) -> Self {
-        Self { verdict, version, value: Value::None }
+    pub fn bare(verdict: Verdict, number: u64) -> Self {
+        Self { verdict, number, value: Value::None }
     }
 
     /// Appends the outcome's form.
     pub fn encode(&self, form: &mut BytesMut) {
         form.put_u8(self.verdict.tag());
-        form.put_u64(self.version);
+        form.put_u64(self.number);
         match &self.value {
             Value::None => form.put_u8(VALUE_NONE),
             Value::Bytes(bytes) => {
@@ -157,14 +160,14 @@ impl Outcome {
     /// Takes an outcome off the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let verdict = Verdict::from_tag(reader.u8("verdict")?)?;
-        let version = reader.u64("version")?;
+        let number = reader.u64("version")?;
         let value = match reader.u8("value kind")? {
             VALUE_NONE => Value::None,
             VALUE_BYTES => Value::Bytes(reader.bytes("value")?),
             VALUE_OMITTED => Value::Omitted,
             tag => return Err(Malformed::UnknownTag { field: "value kind", tag: tag.into() }),
         };
-        Ok(Self { verdict, version, value })
+        Ok(Self { verdict, number, value })
     }
 }
 
@@ -241,7 +244,7 @@ mod tests {
     #[test]
     fn answers_decode_to_themselves() {
         let executed = |value, replay| CommandResult::Executed {
-            outcome: Outcome { verdict: Verdict::Mismatch, version: 3, value },
+            outcome: Outcome { verdict: Verdict::Mismatch, number: 3, value },
             replay,
         };
         let answers = CommandResults(vec![

@@ -11,7 +11,7 @@ use crate::{GroupId, MoveId, NodeId, ShardSet};
 #[doc(hidden)]
 pub use crate::version::RESHARDING as LEVEL;
 
-/// One decision. Its outcome has the config after it as the version.
+/// One decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reshard {

@@ -10,6 +10,27 @@ pub enum RequestError {
     /// The node or group will not serve it now.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
+    /// An increment found a value that is not a 64-bit integer.
+    #[error(
+        "the row does not hold a whole number of 64 bits: digits and a sign, without spaces or a \
+         line end"
+    )]
+    NotANumber,
+    /// The result of an increment does not fit a 64-bit integer.
+    #[error("the sum would not fit a signed number of 64 bits")]
+    Overflow,
+    /// A write by value found a different value under the key that is derived from it.
+    #[error(
+        "other bytes are stored under the key of this value: somebody put them there by key; \
+         delete that key first"
+    )]
+    ValueKeyConflict,
+    /// The value after the write would exceed the limit.
+    #[error("the value would be too large: at most {limit} bytes")]
+    ValueTooLarge {
+        /// The limit in bytes.
+        limit: usize,
+    },
     /// The request id was used for another request; the client chooses a fresh key.
     #[error("this idempotency key was used for another request; use a new key")]
     IdReused,
@@ -121,7 +142,11 @@ impl RequestError {
     pub fn applied(&self) -> Applied {
         match self {
             Self::Unavailable(refusal) => refusal.applied(),
-            Self::IdReused
+            Self::NotANumber
+            | Self::Overflow
+            | Self::ValueKeyConflict
+            | Self::ValueTooLarge { .. }
+            | Self::IdReused
             | Self::Untimely { .. }
             | Self::TooManyCollections { .. }
             | Self::BadCursor
@@ -146,6 +171,10 @@ impl RequestError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Unavailable(refusal) => refusal.code(),
+            Self::NotANumber => "not_a_number",
+            Self::Overflow => "overflow",
+            Self::ValueKeyConflict => "value_key_conflict",
+            Self::ValueTooLarge { .. } => "too_large",
             Self::IdReused => "idempotency_key_reused",
             Self::IdExpired => "request_expired",
             Self::Untimely { .. } => "proxy_clock",

@@ -75,7 +75,7 @@ impl Restore {
         let (sender, parts) = mpsc::channel(2);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
         router.restore(&manifest, parts).await.map_err(Failure::cannot("restore"))?;
-        let cluster = api::service::Service::status(router).cluster_id;
+        let cluster = api::service::Monitor::status(router).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {
             output::progress("rights are on; this administrator's token is shown only once:");

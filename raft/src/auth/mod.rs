@@ -64,7 +64,7 @@ impl Upkeep {
 }
 
 impl Node {
-    /// See [`Service::enforcement`](api::service::Service::enforcement).
+    /// See `enforcement` of the service.
     pub(crate) fn enforcement(&self) -> Enforcement {
         let Some(cluster) = self.member.get() else { return Enforcement::Unknown };
         let auth = cluster.meta().ok().map(|meta| meta.auth.clone());

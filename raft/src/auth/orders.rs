@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use api::auth::audit::Record;
 use api::auth::{AuthStore, Change, Changed};
 use api::service::{Call, RequestError};
-use api::{MetaOperation, NodeId, Verdict};
+use api::{NodeId, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
@@ -21,7 +21,7 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
 impl Router {
-    /// See [`Service::change_auth`](api::service::Service::change_auth).
+    /// See `change_auth` of the service.
     pub(crate) async fn order_rights(
         &self,
         call: Call,
@@ -30,13 +30,12 @@ impl Router {
         let (cluster, end) = (self.node.cluster()?, Instant::now() + call.timeout);
         self.require_version(&cluster, api::version::AUTH, call.timeout).await?;
         let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
-        let (outcome, _) =
-            self.meta_write(&cluster, call, MetaOperation::Auth(change.clone())).await?;
+        let (outcome, _) = self.meta_write(&cluster, call, change.clone()).await?;
         if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
             return Err(change.refusal(outcome.verdict));
         }
         let spread = SPREAD_MAX + 3 * cluster.round_trip();
-        let (version, end) = (outcome.version, end.min(Instant::now() + spread));
+        let (version, end) = (outcome.auth_version, end.min(Instant::now() + spread));
         let nodes = cluster.view().nodes.clone();
         let asked =
             nodes.keys().map(|id| timeout_at(end, self.has_auth_version(&cluster, *id, version)));
@@ -59,7 +58,7 @@ impl Router {
         }
     }
 
-    /// See [`Service::auth_store`](api::service::Service::auth_store).
+    /// See `auth_store` of the service.
     pub(crate) async fn read_rights(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
         let cluster = self.node.cluster()?;
         self.catch_up_with_meta(&cluster, call).await?;
@@ -67,7 +66,7 @@ impl Router {
         if auth.switch.is_some() { Ok(auth) } else { Err(RequestError::AuthDisabled) }
     }
 
-    /// See [`Service::audit`](api::service::Service::audit).
+    /// See `audit` of the service.
     pub(crate) async fn read_audit(
         &self,
         call: Call,

@@ -73,7 +73,7 @@ struct Attempt<'a> {
 }
 
 impl Router {
-    /// See [`Service::cut`](api::service::Service::cut).
+    /// See `cut` of the service.
     pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, RequestError> {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
         cluster.check_supported(api::version::BACKUPS)?;
@@ -138,7 +138,7 @@ impl Router {
         Ok(Cut { manifest: meta.manifest(id, self.node.wall_ms()), spools: spools.collect() })
     }
 
-    /// See [`Service::frames`](api::service::Service::frames).
+    /// See `frames` of the service.
     pub(crate) async fn fetch_frames(
         &self,
         id: BackupId,

@@ -71,7 +71,7 @@ impl Backup for Backing {
 }
 
 impl Router {
-    /// See [`Service::release`](api::service::Service::release).
+    /// See `release` of the service.
     pub(crate) async fn release_spools(&self, id: BackupId) {
         spool::release(&self.node, id);
         let Ok(cluster) = &self.node.cluster() else { return };

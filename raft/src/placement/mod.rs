@@ -30,7 +30,7 @@ use std::time::Duration;
 use api::limits::REQUEST_TIMEOUT_DEFAULT;
 use api::service::{Call, RequestError};
 use api::topology::{Change, Topology};
-use api::{GroupId, MetaOperation, Unavailable, Verdict};
+use api::{GroupId, Unavailable, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
@@ -87,7 +87,7 @@ impl Router {
             return Ok(());
         }
         cluster.check_supported(version)?;
-        let raise = MetaOperation::Change(Change::RaiseTo(version));
+        let raise = Change::RaiseTo(version);
         let raised = self.meta_write(cluster, Call::within(timeout), raise).await;
         // Whatever became of it, the caller's own request has not begun.
         raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
@@ -110,7 +110,7 @@ impl Router {
         call: Call,
         change: Change,
     ) -> Result<bool, RequestError> {
-        let (outcome, _) = self.meta_write(cluster, call, MetaOperation::Change(change)).await?;
+        let (outcome, _) = self.meta_write(cluster, call, change).await?;
         self.topology(cluster, OWN_CALL).await?;
         Ok(outcome.verdict == Verdict::Done)
     }

@@ -10,7 +10,7 @@ use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, RequestError};
 use api::topology::{Change, GroupState, State, Topology, VOTERS_MIN};
 use api::version;
-use api::{MetaOperation, NodeId, Verdict};
+use api::{NodeId, Verdict};
 
 use super::health::Health;
 use super::policy;
@@ -19,7 +19,7 @@ use crate::membership::view::Cluster;
 use crate::request::router::Router;
 
 impl Router {
-    /// See [`Service::order`](api::service::Service::order).
+    /// See [`api::service::Admin::administer`].
     pub(crate) async fn take_order(
         &self,
         call: Call,
@@ -64,12 +64,11 @@ impl Router {
             if is_shrink {
                 self.require_version(&cluster, required, call.timeout).await?;
             }
-            let (outcome, _) =
-                self.meta_write(&cluster, call, MetaOperation::Change(change)).await?;
+            let (outcome, _) = self.meta_write(&cluster, call, change).await?;
             judge(outcome.verdict, &name)?;
             tracing::info!(?order, "took an operator's order");
             CrashPoint::OrderTaken.reached();
-            version = outcome.version;
+            version = outcome.topology_version;
         }
         Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })
     }

@@ -24,6 +24,7 @@ mod write;
 
 use std::sync::Arc;
 
+use api::meta::MetaRequest;
 use api::service::{Call, Consistency, Found, Get, RequestError, Route};
 use api::{CollectionId, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
 use state::MetaView;
@@ -185,7 +186,17 @@ impl Router {
     }
 
     /// Runs a meta command to its outcome, and says whether it was a replay.
-    pub async fn meta_write(
+    pub async fn meta_write<R: MetaRequest>(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+        request: R,
+    ) -> Result<(R::Result, bool), RequestError> {
+        let (outcome, replay) = self.meta_command(cluster, call, request.into()).await?;
+        Ok((outcome.into(), replay))
+    }
+
+    async fn meta_command(
         &self,
         cluster: &Cluster,
         call: Call,
@@ -231,8 +242,8 @@ impl Router {
         }
         let call = Call::within(attempts.left());
         let operation = MetaOperation::IndexValues { collection };
-        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
-        if outcome.verdict == Verdict::Done {
+        let (verdict, _) = self.meta_write(cluster, call, operation).await?;
+        if verdict == Verdict::Done {
             tracing::info!(name, %collection, "searched by value from now on: indexing its values");
         }
         self.linearize(&cluster.access(GroupId::META)?, attempts).await
@@ -278,11 +289,6 @@ impl Router {
             }
         }
     }
-}
-
-/// The meta group answers with the collection's id where others have a version.
-fn collection_of(outcome: &Outcome) -> CollectionId {
-    CollectionId(u32::try_from(outcome.version).expect("the meta machine puts an id here"))
 }
 
 fn too_many_collections() -> RequestError {

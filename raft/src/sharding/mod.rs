@@ -30,7 +30,7 @@ use failpoints::CrashPoint;
 
 use api::reshard::Reshard;
 use api::service::RequestError;
-use api::{CommandResult, CommandResults, GroupId, MetaOperation, MoveId, Verdict};
+use api::{CommandResult, CommandResults, GroupId, MoveId, Verdict};
 
 use crate::membership::view::Cluster;
 use crate::node::duty;
@@ -75,13 +75,12 @@ impl Mover<'_> {
     /// Returns whether it was made, in which case `point` is reached.
     async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> Result<bool, RequestError> {
         let Self { router, cluster, .. } = *self;
-        let (outcome, _) =
-            router.meta_write(cluster, OWN_CALL, MetaOperation::Reshard(change)).await?;
+        let (outcome, _) = router.meta_write(cluster, OWN_CALL, change).await?;
         let is_made = outcome.verdict == Verdict::Done;
         if is_made {
             point.reached();
         }
-        cluster.meta_from(outcome.version, OWN_CALL.timeout).await?;
+        cluster.meta_from(outcome.config.0, OWN_CALL.timeout).await?;
         Ok(is_made)
     }
 

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use api::cluster::{AdminOp, Plan};
 use api::limits::{GROUPS_MAX, NODES_MAX};
-use api::outcome::Value;
+use api::meta::ReshardResult;
 use api::reshard::Reshard;
 use api::service::{Call, RequestError};
 use api::topology::{Change, GroupState, Topology};
 use api::version;
-use api::{GroupId, MetaOperation, Outcome, Verdict};
+use api::{GroupId, MetaOperation, Verdict};
 use state::MetaState;
 
 use super::progress;
@@ -57,9 +57,9 @@ impl Router {
                 .await?;
             }
             let call = Call { timeout: left(), ..call };
-            (outcome, _) = self.meta_write(cluster, call, MetaOperation::Reshard(change)).await?;
+            (outcome, _) = self.meta_write(cluster, call, change).await?;
             // If this node lags, the copy is a fair guess of what is left to do.
-            let applied = cluster.meta_from(outcome.version, left() / 2).await;
+            let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
             meta = applied.map_or(meta, Arc::unwrap_or_clone);
         }
         if named.is_none() && outcome.verdict == Verdict::Mismatch && !self.can_map(&meta.topology)
@@ -74,7 +74,7 @@ impl Router {
         }
         let (version, transfers) =
             (cluster.topology().version, progress::transfers(&meta, &health));
-        Ok(Plan { version, dry_run, config: outcome.version, group, transfers, ..Plan::default() })
+        Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })
     }
 
     /// Whether this process has addresses for the maps of all groups, one more, and the log.
@@ -139,10 +139,10 @@ fn judge(
     topology: &Topology,
     order: &AdminOp,
     named: Option<u32>,
-    outcome: &Outcome,
+    outcome: &ReshardResult,
 ) -> Result<Option<u32>, RequestError> {
-    if let Value::Bytes(made) = &outcome.value {
-        return Ok(made.first_chunk().copied().map(u32::from_be_bytes));
+    if let Some(added) = outcome.added {
+        return Ok(Some(added.0));
     }
     let gid = named.unwrap_or_default();
     Err(RequestError::ChangeRefused(match (outcome.verdict, order) {

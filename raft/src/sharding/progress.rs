@@ -53,7 +53,7 @@ pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Opt
 }
 
 impl Router {
-    /// See [`Service::map`](api::service::Service::map).
+    /// See `map` of the service.
     pub(crate) async fn read_map(
         &self,
         call: Call,
@@ -67,7 +67,7 @@ impl Router {
         self.scan_meta(&cluster, move |state| state.map(number)).await?
     }
 
-    /// See [`Service::moves`](api::service::Service::moves).
+    /// See `moves` of the service.
     pub(crate) async fn read_moves(&self, call: Call) -> Result<Moves, RequestError> {
         let cluster = &*self.node.cluster()?;
         let meta = cluster.meta()?;

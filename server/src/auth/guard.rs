@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::Unavailable;
 use api::auth::audit::Actor;
 use api::auth::{AuthStore, Enforcement, Permission};
 use api::budget::MemoryBudget;
@@ -9,7 +10,6 @@ use api::outcome::Value;
 use api::service::{
     Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Service, Write, Written,
 };
-use api::{Unavailable, Verdict};
 use axum::http::StatusCode;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -170,7 +170,7 @@ impl<S: Service> Guard<S> {
         }
     }
 
-    /// [`Service::write`].
+    /// [`api::service::Kv::write`].
     pub(crate) async fn write(
         &self,
         mut call: Call,
@@ -181,21 +181,20 @@ impl<S: Service> Guard<S> {
             shown = if principal.may_write(&write)? { Shown::Yes } else { Shown::Withheld };
             call = self.sign(call, &principal);
         }
-        let bytes = write.operation.size();
+        let bytes = write.operation().size();
         let _place = self.take(|quota| &quota.writes, bytes)?;
         self.spend(bytes);
         let mut written = self.door.service.write(call, write).await.map_err(of_write)?;
-        let outcome = &mut written.outcome;
-        match (&outcome.value, shown) {
+        match (written.result.value(), shown) {
             (Value::Bytes(value), Shown::Yes) => self.spend_on_response(value.len()),
-            (Value::Bytes(_), Shown::Withheld) => outcome.value = Value::Omitted,
-            (Value::None | Value::Omitted, _) => {}
+            (_, Shown::Yes) => {}
+            (_, Shown::Withheld) => written.result.omit_value(),
         }
-        let has_row = outcome.version > 0 && outcome.verdict != Verdict::NotFound;
+        let has_row = written.result.version() > 0;
         Ok((written, if has_row { shown } else { Shown::Yes }))
     }
 
-    /// [`Service::get`].
+    /// [`api::service::Kv::get`].
     pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, Refused> {
         self.get_if(call, get, |_| true).await
     }
@@ -232,7 +231,7 @@ impl<S: Service> Guard<S> {
         Ok(found)
     }
 
-    /// [`Service::scan`], of the rows that may be read (Z3).
+    /// [`api::service::Kv::scan`], of the rows that may be read (Z3).
     pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Refused> {
         let (service, collection) = (&*self.door.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
@@ -256,13 +255,13 @@ impl<S: Service> Guard<S> {
         page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
-    /// [`Service::create_collection`].
+    /// [`api::service::Kv::create_collection`].
     pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.create_collection(call, name).await.map_err(of_write)
     }
 
-    /// [`Service::drop_collection`].
+    /// [`api::service::Kv::drop_collection`].
     pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.drop_collection(call, name).await.map_err(of_write)
@@ -274,7 +273,7 @@ impl<S: Service> Guard<S> {
         Ok(self.sign(call, &principal))
     }
 
-    /// [`Service::list_collections`], of those in which it has a right.
+    /// [`api::service::Kv::list_collections`], of those in which it has a right.
     pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, Refused> {
         let principal = self.principal(Consistency::Linearizable)?;
         let mut names = self.door.service.list_collections(call).await.map_err(of_read)?;

@@ -154,10 +154,8 @@ impl Principal {
     }
 
     /// Refuses unless it may make the write. Returns whether it may read the row, too.
-    pub(super) fn may_write(
-        &self,
-        Write { collection, operation }: &Write,
-    ) -> Result<bool, Refused> {
+    pub(super) fn may_write(&self, write: &Write) -> Result<bool, Refused> {
+        let (collection, operation) = (write.collection(), write.operation());
         let key = &operation.key()[..];
         self.may(Permission::Write, collection, Some(key))?;
         if matches!(operation, Operation::PutValue { .. } | Operation::DeleteValue { .. }) {

@@ -31,43 +31,45 @@ fn spelled(request: &Request) -> String {
         put("consistency", "stale".into());
     }
     let action = match &request.action {
-        Action::Write(Operation::Put { key, value, condition }) => {
-            put("key", text(key).into());
-            put("value", text(value).into());
-            match condition {
-                Condition::Always => None,
-                Condition::Absent => put("if_version", 0.into()),
-                Condition::Version(version) => put("if_version", (*version).into()),
-                Condition::Value(expected) => put("expected", text(expected).into()),
-                Condition::Among(_) | Condition::NotAmong(_) => panic!("only REST has these"),
-            };
-            if matches!(condition, Condition::Value(_)) { "cas" } else { "put" }
-        }
-        Action::Write(Operation::PutValue { value, .. }) => {
-            put("value", text(value).into());
-            "put"
-        }
-        Action::Write(Operation::Delete { key, condition }) => {
-            put("key", text(key).into());
-            if let Condition::Version(version) = condition {
-                put("if_version", (*version).into());
+        Action::Write(write) => match write.operation() {
+            Operation::Put { key, value, condition } => {
+                put("key", text(key).into());
+                put("value", text(value).into());
+                match condition {
+                    Condition::Always => None,
+                    Condition::Absent => put("if_version", 0.into()),
+                    Condition::Version(version) => put("if_version", (*version).into()),
+                    Condition::Value(expected) => put("expected", text(expected).into()),
+                    Condition::Among(_) | Condition::NotAmong(_) => panic!("only REST has these"),
+                };
+                if matches!(condition, Condition::Value(_)) { "cas" } else { "put" }
             }
-            "delete"
-        }
-        Action::Write(Operation::DeleteValue { value, .. }) => {
-            put("value", text(value).into());
-            "delete"
-        }
-        Action::Write(Operation::Append { key, value, .. }) => {
-            put("key", text(key).into());
-            put("value", text(value).into());
-            "append"
-        }
-        Action::Write(Operation::Increment { key, by }) => {
-            put("key", text(key).into());
-            put("by", (*by).into());
-            "increment"
-        }
+            Operation::PutValue { value, .. } => {
+                put("value", text(value).into());
+                "put"
+            }
+            Operation::Delete { key, condition } => {
+                put("key", text(key).into());
+                if let Condition::Version(version) = condition {
+                    put("if_version", (*version).into());
+                }
+                "delete"
+            }
+            Operation::DeleteValue { value, .. } => {
+                put("value", text(value).into());
+                "delete"
+            }
+            Operation::Append { key, value, .. } => {
+                put("key", text(key).into());
+                put("value", text(value).into());
+                "append"
+            }
+            Operation::Increment { key, by } => {
+                put("key", text(key).into());
+                put("by", (*by).into());
+                "increment"
+            }
+        },
         Action::Get { key } => {
             put("key", text(key).into());
             "get"

@@ -1,6 +1,6 @@
 //! Perform: the request to the service, and what came of it.
 
-use api::service::{Call, Found, Get, Scan, Service, Write};
+use api::service::{Call, Found, Get, RequestError, Scan, Service};
 
 use crate::auth::Guard;
 use crate::command::reply;
@@ -16,11 +16,9 @@ pub(crate) async fn perform<S: Service>(
 ) -> Result<Reply, Refused> {
     let Request { collection, action, consistency } = request;
     match action {
-        Action::Write(operation) => {
-            // Clones share the bytes.
-            let write = Write { collection: collection.clone(), operation: operation.clone() };
-            let (written, shown) = guard.write(call, write).await?;
-            reply::written(&collection, &operation, &written, shown)
+        Action::Write(write) => {
+            let (written, shown) = guard.write(call, write.clone()).await?;
+            reply::written(&write, &written, shown)
         }
         Action::Get { key } => {
             let get = Get { collection: collection.clone(), key, consistency };
@@ -32,7 +30,7 @@ pub(crate) async fn perform<S: Service>(
             let found = guard.get_value(call, get).await?;
             match &found {
                 Found { row: Some(row), .. } if row.value != value => {
-                    Err(Refused::value_key_conflict())
+                    Err(Refused::by_service(&RequestError::ValueKeyConflict, false))
                 }
                 found => reply::found(&collection, found),
             }

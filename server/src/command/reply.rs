@@ -6,8 +6,7 @@
 //! refused; a write has happened, so its answer leaves them out and says so.
 
 use api::outcome::Value;
-use api::service::{Ack, Found, Page, Row, Written};
-use api::{Operation, Verdict};
+use api::service::{Ack, Found, Page, Row, Write, WriteResult, Written};
 use axum::http::StatusCode;
 use serde::Serialize;
 
@@ -46,25 +45,17 @@ struct Entries<'a> {
 }
 
 /// The answer to a write.
-pub(crate) fn written(
-    collection: &str,
-    operation: &Operation,
-    written: &Written,
-    shown: Shown,
-) -> Result<Reply, Refused> {
-    let outcome = &written.outcome;
-    Refused::by_verdict(operation, outcome.verdict)?;
-    let value: Option<&[u8]> = match (outcome.verdict, &outcome.value) {
-        (Verdict::NotFound | Verdict::Conflict | Verdict::TooLarge, _) => None,
+pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<Reply, Refused> {
+    let (collection, operation, result) = (write.collection(), write.operation(), &written.result);
+    let is_mismatch = matches!(result, WriteResult::Mismatch { .. });
+    let value: Option<&[u8]> = match result.value() {
+        _ if result.version() == 0 => None,
         _ if shown == Shown::Withheld => Some(b""),
-        (Verdict::Mismatch, Value::None) if outcome.version == 0 => None,
-        (_, Value::Bytes(bytes)) => Some(bytes),
-        // There is a row, but the outcome does not have its value.
-        (_, Value::Omitted) | (Verdict::Mismatch, Value::None) => Some(b""),
-        // An outcome does not repeat the value that the client sent.
-        (Verdict::Done | Verdict::Already, Value::None) => {
-            Some(operation.value().map_or(b"", |value| value))
-        }
+        Value::Bytes(bytes) => Some(bytes),
+        // The result does not repeat the value that the client sent.
+        Value::None if !is_mismatch => Some(operation.value().map_or(b"", |value| value)),
+        // There is a row, but the result lacks its value.
+        Value::None | Value::Omitted => Some(b""),
     };
     let text = value.map(str::from_utf8);
     let row = match text {
@@ -75,7 +66,7 @@ pub(crate) fn written(
     if let Some(Err(_)) = text {
         reply = reply.with(header::VALUE, "not-text");
     }
-    if outcome.verdict == Verdict::Mismatch {
+    if is_mismatch {
         reply = reply.with(header::APPLIED, "no");
         (reply.status, reply.code) = (StatusCode::CONFLICT, MISMATCH);
     }

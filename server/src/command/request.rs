@@ -5,11 +5,11 @@
 //! A refusal names the field and what to do.
 
 use api::limits::KEY_BYTES_MAX;
-use api::service::{Bounds, Consistency, Range};
+use api::service::{Bounds, Consistency, Range, Write};
 use api::{Condition, Operation};
 use bytes::Bytes;
 
-use crate::bounds;
+use crate::bounds::{self, FieldNames};
 use crate::command::parse::{Expected, Fields, Skipped, Text};
 use crate::refused::Refused;
 
@@ -25,7 +25,7 @@ pub(crate) struct Request {
 /// What a request wants.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    Write(Operation),
+    Write(Write),
     /// The row under a key.
     Get {
         key: Bytes,
@@ -60,19 +60,28 @@ pub(crate) struct Verb {
 /// Validates the fields of one verb.
 type Build = fn(&Draft<'_>) -> Result<Action, Refused>;
 
+const FIELD_NAMES: FieldNames = FieldNames {
+    collection: "payload.collection",
+    key: "payload.key",
+    value: "payload.value",
+    expected: "payload.expected",
+};
+
 /// The only verb that names no collection.
 const LIST: &str = "list collections";
 
 /// Every action of `/command`. Parsing, error messages and metrics all follow this table.
 pub(crate) const VERBS: &[Verb] = &[
-    Verb::write("put", &["key", "if_version"], |draft| draft.put().map(Action::Write)),
+    Verb::write("put", &["key", "if_version"], |draft| draft.write(draft.put()?)),
     Verb::read("get", &["key"], |draft| draft.get()),
-    Verb::write("delete", &["key", "if_version"], |draft| draft.delete().map(Action::Write)),
-    Verb::write("append", &["key"], |draft| draft.append().map(Action::Write)),
-    Verb::write("increment", &["key"], |draft| draft.increment().map(Action::Write)),
-    Verb::write("cas", &["key", "if_version", "expected"], |draft| draft.cas().map(Action::Write)),
+    Verb::write("delete", &["key", "if_version"], |draft| draft.write(draft.delete()?)),
+    Verb::write("append", &["key"], |draft| draft.write(draft.append()?)),
+    Verb::write("increment", &["key"], |draft| draft.write(draft.increment()?)),
+    Verb::write("cas", &["key", "if_version", "expected"], |draft| draft.write(draft.cas()?)),
     Verb::read("range", &["key", "end", "prefix", "limit", "cursor"], |draft| draft.range()),
-    Verb::read("find", &["limit", "cursor"], |draft| draft.scan(Range::Value(draft.value()?))),
+    Verb::read("find", &["limit", "cursor"], |draft| {
+        draft.scan(Range::Value(draft.searched(draft.value()?)?))
+    }),
     Verb {
         op: "create_collection",
         ..Verb::write("create collection", &[], |_| Ok(Action::Create))
@@ -163,6 +172,11 @@ struct Draft<'b> {
 }
 
 impl Draft<'_> {
+    fn write(&self, operation: Operation) -> Result<Action, Refused> {
+        bounds::write(self.collection.to_owned(), operation, self.value_bytes_max, &FIELD_NAMES)
+            .map(Action::Write)
+    }
+
     fn put(&self) -> Result<Operation, Refused> {
         let value = self.value()?;
         let Some(key) = self.key()? else {
@@ -174,8 +188,13 @@ impl Draft<'_> {
 
     fn get(&self) -> Result<Action, Refused> {
         Ok(match self.key_or_value()? {
-            Wanted::Key(key) => Action::Get { key },
-            Wanted::Value(value) => Action::GetValue { key: self.key_of(&value)?, value },
+            Wanted::Key(key) => {
+                bounds::key(key.len(), FIELD_NAMES.key)?;
+                Action::Get { key }
+            }
+            Wanted::Value(value) => {
+                Action::GetValue { key: self.key_of(&value)?, value: self.searched(value)? }
+            }
         })
     }
 
@@ -190,10 +209,7 @@ impl Draft<'_> {
     }
 
     fn append(&self) -> Result<Operation, Refused> {
-        let key = self.needed_key()?;
-        let value = self.value()?;
-        let bytes_max = u32::try_from(self.value_bytes_max).unwrap_or(u32::MAX);
-        Ok(Operation::Append { key, value, bytes_max })
+        Ok(Operation::append(self.needed_key()?, self.value()?))
     }
 
     fn increment(&self) -> Result<Operation, Refused> {
@@ -225,9 +241,7 @@ impl Draft<'_> {
                 ));
             }
             (Expected::Null, None) => Condition::Absent,
-            (Expected::Value(expected), None) => {
-                Condition::Value(self.bounded(expected, "payload.expected")?)
-            }
+            (Expected::Value(expected), None) => Condition::Value(expected.bytes(self.body)),
         };
         Ok(Operation::Put { key, value, condition })
     }
@@ -304,7 +318,7 @@ impl Draft<'_> {
             Some(key) if key.is_empty() => Err(Refused::bad_request(format!(
                 "payload.key is empty: give 1 to {KEY_BYTES_MAX} bytes, or leave it out"
             ))),
-            Some(key) => self.key_bound(key, "payload.key").map(Some),
+            Some(key) => Ok(Some(key.bytes(self.body))),
         }
     }
 
@@ -315,11 +329,16 @@ impl Draft<'_> {
 
     fn value(&self) -> Result<Bytes, Refused> {
         match &self.fields.value {
-            Some(value) if !value.is_empty() => self.bounded(value, "payload.value"),
+            Some(value) if !value.is_empty() => Ok(value.bytes(self.body)),
             _ => Err(Refused::bad_request(
                 "payload.value is missing or empty: give a value of at least one byte",
             )),
         }
+    }
+
+    /// Checks a value that a read searches for.
+    fn searched(&self, value: Bytes) -> Result<Bytes, Refused> {
+        bounds::value(value.len(), self.value_bytes_max, FIELD_NAMES.value).map(|()| value)
     }
 
     fn bounded(&self, value: &Text<'_>, name: &str) -> Result<Bytes, Refused> {

@@ -4,15 +4,14 @@
 
 use api::outcome::Value;
 use api::service::{
-    Bounds, Call, Consistency, Get, Range, Route, Row, Scan, Service, Write, Written,
+    Bounds, Call, Consistency, Get, Range, Route, Row, Scan, Service, Write, WriteResult, Written,
 };
 use api::wire::kv;
 use api::wire::kv::kv_server::Kv;
 use api::wire::kv::put_request::Condition as Given;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
-use api::{Condition, Operation, Verdict};
-use bytes::Bytes;
+use api::{Condition, Operation};
 use futures::future::Either;
 use tonic::{Request, Response, Streaming};
 
@@ -23,10 +22,7 @@ use crate::metrics::requests::{MISMATCH, OK};
 use crate::options::Options;
 use crate::refused::Refused;
 
-/// What metrics call the messages.
-pub(crate) const OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
-
-/// A message's name in [`OPS`], and its request to the service if it is valid.
+/// A message's `op` label in metrics, and its request to the service if it is valid.
 pub(super) type Checked<A> = (&'static str, Result<A, Refused>);
 
 /// An answer, and the place of the row that it is about.
@@ -41,7 +37,7 @@ impl<S: Service> Kv for Calls<S> {
     }
 
     async fn delete(&self, request: Request<kv::DeleteRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("delete", delete(message)))).await
+        self.unary(request.map(|message| ("delete", delete(message, &self.0.options)))).await
     }
 
     async fn append(&self, request: Request<kv::AppendRequest>) -> Reply<kv::WriteResponse> {
@@ -49,7 +45,7 @@ impl<S: Service> Kv for Calls<S> {
     }
 
     async fn increment(&self, request: Request<kv::IncrementRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("increment", increment(message)))).await
+        self.unary(request.map(|message| ("increment", increment(message, &self.0.options)))).await
     }
 
     async fn get(&self, request: Request<kv::GetRequest>) -> Reply<kv::GetResponse> {
@@ -69,49 +65,45 @@ impl<S: Service> Kv for Calls<S> {
 pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Write>, Checked<Get>> {
     match action {
         Action::Put(message) => Either::Left(("put", put(message, options))),
-        Action::Delete(message) => Either::Left(("delete", delete(message))),
+        Action::Delete(message) => Either::Left(("delete", delete(message, options))),
         Action::Append(message) => Either::Left(("append", append(message, options))),
-        Action::Increment(message) => Either::Left(("increment", increment(message))),
+        Action::Increment(message) => Either::Left(("increment", increment(message, options))),
         Action::Get(message) => Either::Right(("get", get(message))),
     }
 }
 
 fn put(message: kv::PutRequest, options: &Options) -> Result<Write, Refused> {
-    let (key, value) = (key(message.key)?, value(message.value, options.value_bytes_max)?);
-    let condition = match message.condition {
+    let kv::PutRequest { collection, key, value, condition } = message;
+    let condition = match condition {
         None => Condition::Always,
         Some(Given::IfVersion(version)) => Condition::version(version),
-        Some(Given::IfValue(expected)) => {
-            bounds::value(expected.len(), options.value_bytes_max, "if_value")?;
-            Condition::Value(expected)
-        }
+        Some(Given::IfValue(expected)) => Condition::Value(expected),
     };
-    write(message.collection, Operation::Put { key, value, condition })
+    write(collection, Operation::Put { key, value, condition }, options)
 }
 
-fn delete(message: kv::DeleteRequest) -> Result<Write, Refused> {
+fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, Refused> {
     let condition = bounds::delete_condition(message.if_version, "if_version")?;
-    write(message.collection, Operation::Delete { key: key(message.key)?, condition })
+    write(message.collection, Operation::Delete { key: message.key, condition }, options)
 }
 
 fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, Refused> {
-    let (key, value) = (key(message.key)?, value(message.value, options.value_bytes_max)?);
-    write(message.collection, Operation::Append { key, value, bytes_max: options.append_max() })
+    write(message.collection, Operation::append(message.key, message.value), options)
 }
 
-fn increment(message: kv::IncrementRequest) -> Result<Write, Refused> {
-    let (key, by) = (key(message.key)?, message.by.unwrap_or(1));
-    write(message.collection, Operation::Increment { key, by })
+fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, Refused> {
+    let operation = Operation::Increment { key: message.key, by: message.by.unwrap_or(1) };
+    write(message.collection, operation, options)
 }
 
-fn write(collection: String, operation: Operation) -> Result<Write, Refused> {
-    bounds::collection(&collection, "collection")?;
-    Ok(Write { collection, operation })
+fn write(collection: String, operation: Operation, options: &Options) -> Result<Write, Refused> {
+    bounds::write(collection, operation, options.value_bytes_max, &bounds::PLAIN)
 }
 
 fn get(message: kv::GetRequest) -> Result<Get, Refused> {
     bounds::collection(&message.collection, "collection")?;
-    let (key, consistency) = (key(message.key)?, consistency(message.stale));
+    bounds::row_key(&message.key, "key")?;
+    let (key, consistency) = (message.key, consistency(message.stale));
     Ok(Get { collection: message.collection, key, consistency })
 }
 
@@ -152,9 +144,7 @@ impl Ask for Write {
     const WRITES: bool = true;
 
     async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
-        // Clones share the bytes.
-        let operation = self.operation.clone();
-        answer(&operation, guard.write(call, self).await?.0)
+        Ok(answer(guard.write(call, self).await?.0))
     }
 
     fn code(answer: &Self::Answer) -> &'static str {
@@ -181,34 +171,20 @@ impl Ask for Scan {
     }
 }
 
-fn answer(operation: &Operation, written: Written) -> Routed<kv::WriteResponse> {
-    let Written { outcome, replay, route } = written;
-    Refused::by_verdict(operation, outcome.verdict)?;
-    let result = match outcome.verdict {
-        Verdict::Done | Verdict::Already => Done::Done,
-        Verdict::NotFound => Done::NotFound,
-        Verdict::Mismatch | Verdict::Conflict | Verdict::TooLarge => Done::Mismatch,
-    };
-    let value_left_out = outcome.value == Value::Omitted;
-    let value = match outcome.value {
-        Value::Bytes(bytes) => Some(bytes),
+fn answer(Written { result, replay, route }: Written) -> (kv::WriteResponse, Option<Route>) {
+    let (version, value_left_out) = (result.version(), *result.value() == Value::Omitted);
+    let value = match result.value() {
+        Value::Bytes(bytes) => Some(bytes.clone()),
         Value::None | Value::Omitted => None,
     };
-    let (result, version) = (result.into(), outcome.version);
-    Ok((kv::WriteResponse { result, version, value, value_left_out, replay }, route))
-}
-
-pub(crate) fn key(key: Bytes) -> Result<Bytes, Refused> {
-    if key.is_empty() {
-        return Err(Refused::bad_request("key is missing or empty: give the row's key"));
-    }
-    bounds::key(key.len(), "key")?;
-    Ok(key)
-}
-
-fn value(value: Bytes, most: usize) -> Result<Bytes, Refused> {
-    bounds::value(value.len(), most, "value")?;
-    Ok(value)
+    let result = match result {
+        WriteResult::Stored { .. }
+        | WriteResult::Unchanged { .. }
+        | WriteResult::Deleted { .. } => Done::Done,
+        WriteResult::NotFound => Done::NotFound,
+        WriteResult::Mismatch { .. } => Done::Mismatch,
+    };
+    (kv::WriteResponse { result: result.into(), version, value, value_left_out, replay }, route)
 }
 
 fn consistency(stale: bool) -> Consistency {

@@ -7,6 +7,9 @@ use api::meter::{Distribution, DurationHistogram};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// The `op` labels of the REST and gRPC APIs.
+pub(crate) const ROW_OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
+
 /// The action of a request that could not be read far enough to have one.
 const NO_OP: &str = "none";
 

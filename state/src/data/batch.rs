@@ -67,7 +67,7 @@ impl Batch {
             let id = MoveId(shard.last_migration);
             moves::note_change(&rows.tables, txn, id, self.place, version, &row_key)?;
         }
-        Ok(dedup.record(header, Outcome { verdict, version, value }))
+        Ok(dedup.record(header, Outcome { verdict, number: version, value }))
     }
 
     /// The value of an answer, if the entry's answers have room for it: many small

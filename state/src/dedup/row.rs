@@ -185,7 +185,7 @@ mod tests {
         [vec![], vec![Value::None], vec![value(), Value::Omitted, value()]].map(|values| {
             let mut pending = Pending::default();
             for value in values {
-                pending.push(&header, &Outcome { verdict: Verdict::Done, version: 4, value });
+                pending.push(&header, &Outcome { verdict: Verdict::Done, number: 4, value });
             }
             pending.body()
         })

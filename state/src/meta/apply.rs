@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
+use api::meta::{AuthResult, CollectionResult, TopologyResult};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
     ShardId, ShardSet, Verdict, auth, topology,
@@ -82,7 +83,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::Restore(step) => restore::run(state, step),
         MetaOperation::Reshard(change) => {
             let before = state.clone();
-            Step { outcome: state.reshard(change, now_ms), changes: changes(&before, state) }
+            Step { outcome: state.reshard(change, now_ms).into(), changes: changes(&before, state) }
         }
     };
     let moved = step.changes.contains(&Change::Counters);
@@ -101,14 +102,14 @@ fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
         advance(state);
     }
     Step {
-        outcome: Outcome::bare(verdict, state.topology.version),
+        outcome: TopologyResult { verdict, topology_version: state.topology.version }.into(),
         changes: changes(&before, state),
     }
 }
 
 fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
     if state.founding.is_none() || state.topology.cluster_version < api::version::AUTH {
-        return unchanged(Verdict::Mismatch, 0);
+        return bare(Verdict::Mismatch);
     }
     let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {
         Ok(parts) if parts.is_empty() => (Verdict::Already, parts),
@@ -121,7 +122,7 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
         (topology.auth_enabled, topology.version) = (true, topology.version + 1);
         changes.push(Change::Topology);
     }
-    Step { outcome: Outcome::bare(verdict, state.auth.version()), changes }
+    Step { outcome: AuthResult { verdict, auth_version: state.auth.version() }.into(), changes }
 }
 
 /// What differs after a change of nodes, groups or shards. That makes no collection and no drop.
@@ -147,8 +148,8 @@ fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
 
 fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]) -> Step {
     match state.cluster() {
-        Some(cluster) if cluster == founding.cluster => return unchanged(Verdict::Already, 0),
-        Some(_) => return unchanged(Verdict::Conflict, 0),
+        Some(cluster) if cluster == founding.cluster => return bare(Verdict::Already),
+        Some(_) => return bare(Verdict::Conflict),
         None => {}
     }
     let Founding { shards, groups, .. } = founding;
@@ -158,7 +159,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
         || !(groups_min..=GROUPS_MAX).contains(&groups)
         || founding.cluster == NO_CLUSTER
     {
-        return unchanged(Verdict::Mismatch, 0);
+        return bare(Verdict::Mismatch);
     }
     advance(state);
     let epoch = Epoch(state.config.0);
@@ -175,20 +176,20 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
     let mut changes = vec![Change::Counters, Change::Founding, Change::Topology];
     changes.extend(state.groups.iter().copied().map(Change::Group));
     changes.extend(ShardSet::ALL.iter().map(Change::Shard));
-    done(0, changes)
+    Step { changes, ..bare(Verdict::Done) }
 }
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);
 
 fn create_collection(state: &mut MetaState, name: &str) -> Step {
     if let Some(collection) = state.collection(name) {
-        return unchanged(Verdict::Already, collection.id.0);
+        return unchanged(Verdict::Already, collection.id);
     }
     let kept = state.collections.len() + state.dropped_unswept().count();
     let name_fits = (1..=COLLECTION_NAME_BYTES_MAX).contains(&name.len());
     let next = state.next_collection.0.checked_add(1);
     let (true, true, Some(next)) = (name_fits, kept < COLLECTIONS_MAX, next) else {
-        return unchanged(Verdict::TooLarge, 0);
+        return bare(Verdict::TooLarge);
     };
     let id = std::mem::replace(&mut state.next_collection, CollectionId(next));
     let name: Arc<str> = name.into();
@@ -196,16 +197,16 @@ fn create_collection(state: &mut MetaState, name: &str) -> Step {
     let before = Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     assert_eq!(before, None, "a name means one collection");
     advance(state);
-    done(id.0, vec![Change::Counters, Change::Collection(name)])
+    done(id, vec![Change::Counters, Change::Collection(name)])
 }
 
 fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     let Some((name, collection)) = state.collections.get_key_value(name) else {
-        return unchanged(Verdict::NotFound, 0);
+        return bare(Verdict::NotFound);
     };
     let (name, id) = (name.clone(), collection.id);
     if collection.dropping {
-        return done(id.0, vec![]);
+        return done(id, vec![]);
     }
     advance(state);
     let dropping = Collection { id, dropping: true, indexed: false };
@@ -215,7 +216,7 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     if state.groups.is_empty() {
         state.conclude_drops();
     }
-    done(id.0, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
+    done(id, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
 }
 
 fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
@@ -224,19 +225,19 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
         return not_dropping(state, id, made);
     };
     if !groups.contains(&group) {
-        return unchanged(Verdict::NotFound, id.0);
+        return unchanged(Verdict::NotFound, id);
     }
     if !drop.fenced.insert(group) {
-        return unchanged(Verdict::Already, id.0);
+        return unchanged(Verdict::Already, id);
     }
     if drop.fenced != *groups {
-        return done(id.0, vec![Change::Drop(id)]);
+        return done(id, vec![Change::Drop(id)]);
     }
     // The last group has fenced it: here the collection is gone.
     let (name, _) = find(state, id).expect("M4: its name is taken until now");
     Arc::make_mut(&mut state.collections).remove(&name);
     advance(state);
-    done(id.0, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
+    done(id, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
 }
 
 fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
@@ -245,40 +246,40 @@ fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
         return not_dropping(state, id, made);
     };
     if !groups.contains(&group) {
-        return unchanged(Verdict::NotFound, id.0);
+        return unchanged(Verdict::NotFound, id);
     }
     // Rows go only after the collection is gone for everyone.
     if drop.fenced != *groups {
-        return unchanged(Verdict::Mismatch, id.0);
+        return unchanged(Verdict::Mismatch, id);
     }
     if !drop.swept.insert(group) {
-        return unchanged(Verdict::Already, id.0);
+        return unchanged(Verdict::Already, id);
     }
     if drop.swept.is_superset(&groups) {
         Arc::make_mut(&mut state.drops).remove(&id);
     }
-    done(id.0, vec![Change::Drop(id)])
+    done(id, vec![Change::Drop(id)])
 }
 
 fn index_values(state: &mut MetaState, id: CollectionId) -> Step {
     let live = find(state, id).filter(|(_, collection)| !collection.dropping);
-    let Some((name, collection)) = live else { return unchanged(Verdict::NotFound, id.0) };
+    let Some((name, collection)) = live else { return unchanged(Verdict::NotFound, id) };
     if collection.indexed {
-        return unchanged(Verdict::Already, id.0);
+        return unchanged(Verdict::Already, id);
     }
     let indexed = Collection { indexed: true, ..collection };
     Arc::make_mut(&mut state.collections).insert(name.clone(), indexed);
     advance(state);
-    done(id.0, vec![Change::Counters, Change::Collection(name)])
+    done(id, vec![Change::Counters, Change::Collection(name)])
 }
 
 /// A report about a collection that is not being dropped: it lives, its drop is
 /// finished, or it never was.
 fn not_dropping(state: &MetaState, id: CollectionId, made: bool) -> Step {
     match (made && id.0 != 0, find(state, id).is_some()) {
-        (true, true) => unchanged(Verdict::Mismatch, id.0),
-        (true, false) => unchanged(Verdict::Already, id.0),
-        (false, _) => unchanged(Verdict::NotFound, id.0),
+        (true, true) => unchanged(Verdict::Mismatch, id),
+        (true, false) => unchanged(Verdict::Already, id),
+        (false, _) => unchanged(Verdict::NotFound, id),
     }
 }
 
@@ -292,10 +293,15 @@ fn advance(state: &mut MetaState) {
     state.config = ConfigVersion(state.config.0 + 1);
 }
 
-fn done(version: u32, changes: Vec<Change>) -> Step {
-    Step { outcome: Outcome::bare(Verdict::Done, version.into()), changes }
+fn done(collection: CollectionId, changes: Vec<Change>) -> Step {
+    Step { outcome: CollectionResult { verdict: Verdict::Done, collection }.into(), changes }
 }
 
-fn unchanged(verdict: Verdict, version: u32) -> Step {
-    Step { outcome: Outcome::bare(verdict, version.into()), changes: Vec::new() }
+fn unchanged(verdict: Verdict, collection: CollectionId) -> Step {
+    Step { outcome: CollectionResult { verdict, collection }.into(), changes: Vec::new() }
+}
+
+/// A result that has only a verdict, of an operation that changed nothing.
+fn bare(verdict: Verdict) -> Step {
+    Step { outcome: Outcome::bare(verdict, 0), changes: Vec::new() }
 }

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::limits::GROUPS_MAX;
-use api::outcome::Value;
+use api::meta::ReshardResult;
 use api::reshard::{Reshard, Size, Watermark};
 use api::topology::{GroupState, Placement, State};
 use api::version;
-use api::{Epoch, GroupId, MoveId, NodeId, Outcome, ShardSet, Verdict};
+use api::{Epoch, GroupId, MoveId, NodeId, ShardSet, Verdict};
 
 use super::sharding::{Abort, Move, Sharding};
 use super::state::{MetaState, ShardOwner};
@@ -30,13 +30,13 @@ impl MetaState {
     /// Makes the change (`Done`), or nothing: it is made already (`Already`), its group or move
     /// is unknown (`NotFound`) or in another state (`Mismatch`), it would remove the last group
     /// (`Conflict`) or make too many (`TooLarge`).
-    pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> Outcome {
+    pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> ReshardResult {
         let mut next = self.clone();
         let is_open =
             self.topology.cluster_version >= version::RESHARDING && self.founding.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
-            return Outcome::bare(verdict, self.config.0);
+            return ReshardResult { verdict, config: self.config, added: None };
         }
         next.assign_unowned();
         next.config.0 += 1;
@@ -44,12 +44,8 @@ impl MetaState {
             Arc::make_mut(&mut next.topology).version += 1;
         }
         *self = next;
-        let mut outcome = Outcome::bare(Verdict::Done, self.config.0);
-        if let Reshard::AddGroup { .. } = change {
-            outcome.value =
-                Value::Bytes(self.topology.last_group().0.to_be_bytes().to_vec().into());
-        }
-        outcome
+        let added = matches!(change, Reshard::AddGroup { .. }).then(|| self.topology.last_group());
+        ReshardResult { verdict: Verdict::Done, config: self.config, added }
     }
 
     fn take(&mut self, change: &Reshard, now_ms: u64) -> Checked {

@@ -12,8 +12,8 @@ use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::metrics::Metrics;
 use api::outcome::Value;
 use api::service::{
-    Ack, Bounds, Call, Check, Consistency, Found, Get, OutsideId, Page, Range, RequestError, Route,
-    Row, Scan, Service, Write, Written,
+    Ack, Admin, Auth, Bounds, Call, Check, Consistency, Found, Get, Kv, Monitor, OutsideId, Page,
+    Range, RequestError, Route, Row, Scan, Write, WriteResult, Written,
 };
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::{Diagnostics, GroupStatus, Status};
@@ -168,12 +168,12 @@ fn named(call: &Call) -> Option<RequestId> {
     })
 }
 
-impl Service for Fake {
+impl Kv for Fake {
     async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let after = self.mishap(call.clone()).await?;
-        let Write { collection, operation } = write;
-        let route = route(&collection, operation.key());
-        let fingerprint = operation.fingerprint(&collection);
+        let (collection, operation) = (write.collection(), write.operation());
+        let route = route(collection, operation.key());
+        let fingerprint = operation.fingerprint(collection);
         let mut world = self.world.lock();
         if let Some((first, outcome)) = named(&call).and_then(|id| world.seen.get(&id)) {
             if *first != fingerprint {
@@ -183,15 +183,23 @@ impl Service for Fake {
             if matches!(&outcome.value, Value::Bytes(b) if b.len() > REPLAY_RESULT_BYTES_MAX) {
                 outcome.value = Value::Omitted;
             }
-            return Ok(Written { outcome, replay: true, route: Some(route) });
+            return Ok(Written {
+                result: WriteResult::decode(operation, outcome)?,
+                replay: true,
+                route: Some(route),
+            });
         }
-        let outcome = world.apply(&collection, &operation);
+        let outcome = world.apply(collection, operation);
         if let Some(id) = named(&call) {
             world.seen.insert(id, (fingerprint, outcome.clone()));
         }
         match after {
             Some(failure) => Err(failure),
-            None => Ok(Written { outcome, replay: false, route: Some(route) }),
+            None => Ok(Written {
+                result: WriteResult::decode(operation, outcome)?,
+                replay: false,
+                route: Some(route),
+            }),
         }
     }
 
@@ -266,8 +274,19 @@ impl Service for Fake {
         Ok(self.world.lock().collections.keys().cloned().collect())
     }
 
+    fn has_groups(&self) -> bool {
+        true
+    }
+}
+
+impl Admin for Fake {
     /// Answers with what [`Self::known`] says, and changes nothing of it. A new group is its last.
-    async fn order(&self, call: Call, order: AdminOp, dry_run: bool) -> Result<Plan, RequestError> {
+    async fn administer(
+        &self,
+        call: Call,
+        order: AdminOp,
+        dry_run: bool,
+    ) -> Result<Plan, RequestError> {
         let after = self.mishap(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &order {
@@ -309,6 +328,33 @@ impl Service for Fake {
         Ok(self.moves.lock().clone())
     }
 
+    fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
+        self.snapshots_asked.fetch_add(1, Ordering::SeqCst);
+        if let Some(failure) = self.snapshots_refused.lock().clone() {
+            return Err(failure);
+        }
+        let Status { node, groups, .. } = self.status();
+        let goal = |group: &GroupStatus| Goal { gid: group.gid, index: group.applied };
+        Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
+    }
+
+    async fn start_backup(&self, _: Call) -> Result<api::backup::Cut, RequestError> {
+        Err(RequestError::NoGroups)
+    }
+
+    async fn read_backup(
+        &self,
+        _: api::backup::BackupId,
+        _: api::backup::Spool,
+        _: u64,
+    ) -> Result<Bytes, RequestError> {
+        Err(RequestError::NoGroups)
+    }
+
+    async fn release_backup(&self, _: api::backup::BackupId) {}
+}
+
+impl Auth for Fake {
     async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
         self.mishap(call.clone()).await?;
         self.grant(&change).map_err(|verdict| change.refusal(verdict))?;
@@ -330,25 +376,6 @@ impl Service for Fake {
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
     }
 
-    async fn cut(&self, _: Call) -> Result<api::backup::Cut, RequestError> {
-        Err(RequestError::NoGroups)
-    }
-
-    async fn release(&self, _: api::backup::BackupId) {}
-
-    async fn frames(
-        &self,
-        _: api::backup::BackupId,
-        _: api::backup::Spool,
-        _: u64,
-    ) -> Result<Bytes, RequestError> {
-        Err(RequestError::NoGroups)
-    }
-
-    fn has_groups(&self) -> bool {
-        true
-    }
-
     fn enforcement(&self) -> Enforcement {
         let auth = self.auth.lock().clone();
         let own = auth.switch.map(|_| Enforcement::On { auth, may_be_old: false });
@@ -358,17 +385,9 @@ impl Service for Fake {
     fn note_use(&self, token: TokenId) {
         self.grant(&auth::Change::Used([token].into())).unwrap();
     }
+}
 
-    fn ask_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
-        self.snapshots_asked.fetch_add(1, Ordering::SeqCst);
-        if let Some(failure) = self.snapshots_refused.lock().clone() {
-            return Err(failure);
-        }
-        let Status { node, groups, .. } = self.status();
-        let goal = |group: &GroupStatus| Goal { gid: group.gid, index: group.applied };
-        Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
-    }
-
+impl Monitor for Fake {
     fn status(&self) -> Status {
         let alone =
             || Status { node: "n1".to_owned(), node_id: 1, ready: true, ..Status::default() };
@@ -399,7 +418,7 @@ impl World {
         let version = present.as_ref().map_or(0, |(_, version)| *version);
         let carrying = |verdict, value: Option<Bytes>| Outcome {
             verdict,
-            version,
+            number: version,
             value: value.map_or(Value::None, Value::Bytes),
         };
         let value = present.map(|(value, _)| value);
@@ -450,7 +469,7 @@ impl World {
         self.version += 1;
         rows.insert(operation.key().clone(), (write, self.version));
         let value = result.map_or(Value::None, Value::Bytes);
-        Outcome { verdict: Verdict::Done, version: self.version, value }
+        Outcome { verdict: Verdict::Done, number: self.version, value }
     }
 }
 

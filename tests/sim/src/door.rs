@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use api::limits::VALUE_BYTES_DEFAULT;
 use api::outcome::Value;
-use api::service::{Call, Consistency, Get, OutsideId, RequestError, Service, Write};
-use api::{Applied, Condition, Operation, RequestId, Verdict};
+use api::service::{Call, Consistency, Get, OutsideId, RequestError, Service, Write, WriteResult};
+use api::{Applied, Condition, Operation, RequestId};
 use oracle::workload::{Action, Reply, Shown};
 use raft::Router;
 use serde::{Deserialize, Serialize};
@@ -107,39 +107,35 @@ async fn perform(service: &impl Service, request: Request) -> Reply {
             let condition = expected.map_or(Condition::Absent, |it| Condition::Value(it.into()));
             Operation::Put { key, value: value.into(), condition }
         }
-        Action::Append(value) => {
-            let bytes_max = u32::try_from(VALUE_BYTES_DEFAULT).unwrap_or(u32::MAX);
-            Operation::Append { key, value: value.into(), bytes_max }
-        }
+        Action::Append(value) => Operation::append(key, value.into()),
     };
-    let write = Write { collection: COLLECTION.to_owned(), operation: operation.clone() };
+    let write = valid_write(COLLECTION, operation.clone());
     match service.write(call, write).await {
-        Ok(written) => done(&operation, &written.outcome),
+        Ok(written) => done(&operation, &written.result),
         Err(failure) => failed(&failure),
     }
 }
 
-fn done(operation: &Operation, outcome: &api::Outcome) -> Reply {
-    let carried = || match &outcome.value {
-        Value::Bytes(bytes) => Some(text(bytes)),
-        Value::None | Value::Omitted => None,
+/// Builds a write with the default limits.
+///
+/// # Panics
+///
+/// If it exceeds them.
+#[must_use]
+pub fn valid_write(collection: &str, operation: Operation) -> Write {
+    Write::new(collection.to_owned(), operation, VALUE_BYTES_DEFAULT).expect("the write is valid")
+}
+
+fn done(operation: &Operation, result: &WriteResult) -> Reply {
+    let value = match (operation, result.value()) {
+        (_, Value::Bytes(bytes)) => Some(text(bytes)),
+        (Operation::Put { value, .. }, _) if matches!(result, WriteResult::Stored { .. }) => {
+            Some(text(value))
+        }
+        (_, Value::None | Value::Omitted) => None,
     };
-    let row = |value| Some(Shown { value, version: outcome.version });
-    let (row, mismatch) = match (outcome.verdict, operation) {
-        (Verdict::Done | Verdict::Already, Operation::Put { value, .. }) => {
-            (row(Some(text(value))), false)
-        }
-        (Verdict::Done | Verdict::Already, Operation::Append { .. } | Operation::Delete { .. }) => {
-            (row(carried()), false)
-        }
-        (Verdict::Mismatch, _) if outcome.version == 0 => (None, true),
-        (Verdict::Mismatch, _) => (row(carried()), true),
-        (Verdict::TooLarge | Verdict::Conflict, _) => {
-            return Reply::NotApplied(format!("{:?}", outcome.verdict));
-        }
-        (Verdict::Done | Verdict::Already | Verdict::NotFound, _) => (None, false),
-    };
-    Reply::Done { row, mismatch }
+    let row = (result.version() > 0).then(|| Shown { value, version: result.version() });
+    Reply::Done { row, mismatch: matches!(result, WriteResult::Mismatch { .. }) }
 }
 
 fn failed(failure: &RequestError) -> Reply {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::cluster::{self, AdminOp, Overview};
-use api::service::{Call, RequestError, Service};
+use api::service::{Admin, Call, RequestError};
 use parking_lot::Mutex;
 use raft::node::clock::{Clock, Entropy};
 use raft::node::group::Group;
@@ -169,7 +169,7 @@ impl SimNode {
     /// Gives the node an order.
     pub fn order(&self, order: AdminOp) -> oneshot::Receiver<Ordered> {
         let call = Call::within(ORDER_MAX);
-        self.call(async move |router| Service::order(&*router, call, order, false).await)
+        self.call(async move |router| router.administer(call, order, false).await)
     }
 
     /// Asks something of the node's router, past door and history. No answer comes if it dies.

@@ -9,21 +9,23 @@ use api::auth::audit::Record;
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{BackupId, Cut, Spool};
 use api::cluster::{AdminOp, Map, Moves, Plan};
+use api::meta::{BeginDrop, CreateCollection};
 use api::metrics::Metrics;
 use api::service::{
-    Ack, Call, Consistency, Found, Get, Page, RequestError, Scan, Service, Write, Written,
+    Ack, Admin, Auth, Call, Consistency, Found, Get, Kv, Monitor, Page, RequestError, Scan, Write,
+    Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
-use api::{GroupId, MetaOperation, Unavailable, Verdict};
+use api::{GroupId, Unavailable, Verdict};
 
-use super::{Router, collection_of, too_many_collections};
+use super::{Router, too_many_collections};
 
-impl Service for Router {
+impl Kv for Router {
     async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let cluster = self.node.cluster()?;
         let mut attempts = self.attempts(call);
-        let version = write.operation.cluster_version();
+        let version = write.operation().cluster_version();
         if version > 0 {
             Box::pin(self.require_version(&cluster, version, attempts.left())).await?;
         }
@@ -58,7 +60,7 @@ impl Service for Router {
 
     async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
-        let operation = MetaOperation::CreateCollection { name };
+        let operation = CreateCollection(name);
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         match outcome.verdict {
             Verdict::TooLarge => Err(too_many_collections()),
@@ -69,13 +71,13 @@ impl Service for Router {
     async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
         let (started, timeout) = (Instant::now(), call.timeout);
-        let operation = MetaOperation::BeginDrop { name };
+        let operation = BeginDrop(name);
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         if outcome.verdict == Verdict::NotFound {
             return Ok(Ack { replay });
         }
         // From here on the drop goes on whatever happens to this request.
-        let dropping = collection_of(&outcome);
+        let dropping = outcome.collection;
         let unknown = || Unavailable::Unknown { group: GroupId::META, waited: started.elapsed() };
         let left = timeout.saturating_sub(started.elapsed());
         let mut attempts = self.attempts(Call::within(left));
@@ -102,7 +104,18 @@ impl Service for Router {
         Ok(view.collection_names())
     }
 
-    async fn order(&self, call: Call, order: AdminOp, dry_run: bool) -> Result<Plan, RequestError> {
+    fn has_groups(&self) -> bool {
+        self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
+    }
+}
+
+impl Admin for Router {
+    async fn administer(
+        &self,
+        call: Call,
+        order: AdminOp,
+        dry_run: bool,
+    ) -> Result<Plan, RequestError> {
         self.take_order(call, &order, dry_run).await
     }
 
@@ -114,6 +127,29 @@ impl Service for Router {
         self.read_moves(call).await
     }
 
+    fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
+        Ok(self.node.ask_snapshots()?)
+    }
+
+    async fn start_backup(&self, call: Call) -> Result<Cut, RequestError> {
+        self.take_cut(call).await
+    }
+
+    async fn read_backup(
+        &self,
+        id: BackupId,
+        spool: Spool,
+        offset: u64,
+    ) -> Result<Bytes, RequestError> {
+        self.fetch_frames(id, spool, offset).await
+    }
+
+    async fn release_backup(&self, id: BackupId) {
+        self.release_spools(id).await;
+    }
+}
+
+impl Auth for Router {
     async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
         self.order_rights(call, change).await
     }
@@ -126,22 +162,6 @@ impl Service for Router {
         self.read_audit(call, after).await
     }
 
-    async fn cut(&self, call: Call) -> Result<Cut, RequestError> {
-        self.take_cut(call).await
-    }
-
-    async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, RequestError> {
-        self.fetch_frames(id, spool, offset).await
-    }
-
-    async fn release(&self, id: BackupId) {
-        self.release_spools(id).await;
-    }
-
-    fn has_groups(&self) -> bool {
-        self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
-    }
-
     fn enforcement(&self) -> Enforcement {
         self.node.enforcement()
     }
@@ -149,11 +169,9 @@ impl Service for Router {
     fn note_use(&self, token: TokenId) {
         self.node.auth.note_use(token);
     }
+}
 
-    fn ask_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
-        Ok(self.node.ask_snapshots()?)
-    }
-
+impl Monitor for Router {
     fn status(&self) -> Status {
         self.node.status()
     }

@@ -9,10 +9,12 @@
 //! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
 //!   and never runs the probe. The collection is created only for a new id (U7).
 
-use api::service::{Call, RequestError, Write, Written};
-use api::{Applied, CollectionId, Command, GroupId, MetaOperation, Verdict};
+use api::Outcome;
+use api::meta::CreateCollection;
+use api::service::{Call, RequestError, Route, Write, WriteResult, Written};
+use api::{Applied, CollectionId, Command, GroupId, Verdict};
 
-use super::{Router, collection_of, too_many_collections};
+use super::{Router, too_many_collections};
 use crate::membership::view::Cluster;
 use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
 use crate::request::group_time::UNKNOWN_MS;
@@ -38,11 +40,14 @@ impl Router {
     ) -> Result<Written, RequestError> {
         let mut creation = Creation::Unprobed;
         let result = self.send_write(cluster, write, attempts, &mut creation).await;
-        result.map_err(|failure| match (creation, failure.applied()) {
-            // The row is unchanged, but the collection stays (U7).
-            (Creation::Done, Applied::No) => attempts.unknown(GroupId::META),
-            _ => failure,
-        })
+        let (outcome, replay, route) =
+            result.map_err(|failure| match (creation, failure.applied()) {
+                // The row is unchanged, but the collection stays (U7).
+                (Creation::Done, Applied::No) => attempts.unknown(GroupId::META),
+                _ => failure,
+            })?;
+        let result = WriteResult::decode(write.operation(), outcome)?;
+        Ok(Written { result, replay, route: Some(route) })
     }
 
     async fn send_write(
@@ -51,8 +56,8 @@ impl Router {
         write: &Write,
         attempts: &mut Attempts,
         creation: &mut Creation,
-    ) -> Result<Written, RequestError> {
-        let fingerprint = write.operation.fingerprint(&write.collection);
+    ) -> Result<(Outcome, bool, Route), RequestError> {
+        let fingerprint = write.operation().fingerprint(write.collection());
         let mut issued_at_ms = None;
         let mut sent_to = None;
         loop {
@@ -62,10 +67,10 @@ impl Router {
                 Some(collection) if attempts.ambiguous => collection,
                 _ => self.target_collection(cluster, write, attempts, creation).await?,
             };
-            let is_probe = collection == CollectionId::NONE && write.operation.creates_row();
+            let is_probe = collection == CollectionId::NONE && write.operation().creates_row();
             sent_to = (!is_probe).then_some(collection);
-            let key = write.operation.key();
-            let place = self.place(cluster, &write.collection, key, false, attempts).await?;
+            let key = write.operation().key();
+            let place = self.place(cluster, write.collection(), key, false, attempts).await?;
             let place =
                 place.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
             let issued = if is_probe {
@@ -78,12 +83,12 @@ impl Router {
             let wall_ms = self.node.wall_ms();
             let command = Command {
                 header: header(attempts, issued, fingerprint, place.shard, collection),
-                operation: write.operation.clone(),
+                operation: write.operation().clone(),
             };
             match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
                 AttemptResult::Executed { outcome, replay } => {
                     let route = place.route(cluster);
-                    return Ok(Written { outcome, replay, route: Some(route) });
+                    return Ok((outcome, replay, route));
                 }
                 AttemptResult::Again => {}
                 AttemptResult::Elsewhere => {
@@ -114,11 +119,12 @@ impl Router {
     async fn target_collection(
         &self,
         cluster: &Cluster,
-        Write { collection: name, operation }: &Write,
+        write: &Write,
         attempts: &mut Attempts,
         creation: &mut Creation,
     ) -> Result<CollectionId, RequestError> {
-        if !operation.creates_row() {
+        let name = write.collection();
+        if !write.operation().creates_row() {
             return Ok(self
                 .collection(cluster, name, attempts)
                 .await?
@@ -129,14 +135,14 @@ impl Router {
             return Ok(known.unwrap_or(CollectionId::NONE));
         }
         // The inner request has an id of its own, because creating a collection is idempotent.
-        let operation = MetaOperation::CreateCollection { name: name.clone() };
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
-        let (outcome, _) = self.meta_write(cluster, call, operation).await?;
-        match outcome.verdict {
+        let (created, _) =
+            self.meta_write(cluster, call, CreateCollection(name.to_owned())).await?;
+        match created.verdict {
             Verdict::TooLarge => return Err(too_many_collections()),
             Verdict::Done => *creation = Creation::Done,
             _ => {}
         }
-        Ok(collection_of(&outcome))
+        Ok(created.collection)
     }
 }

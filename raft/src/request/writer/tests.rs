@@ -77,7 +77,7 @@ fn command(bytes: usize) -> Vec<Bytes> {
 
 fn version(answers: &[CommandResult]) -> u64 {
     match answers {
-        [CommandResult::Executed { outcome, .. }] => outcome.version,
+        [CommandResult::Executed { outcome, .. }] => outcome.number,
         other => panic!("{other:?}"),
     }
 }

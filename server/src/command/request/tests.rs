@@ -33,20 +33,24 @@ fn request(action: &str, payload: &str) -> String {
     format!(r#"{{"action":"{action}","payload":{{"collection":"c"{comma}{payload}}}}}"#)
 }
 
+fn write(operation: Operation) -> Action {
+    Action::Write(Write::new("c".to_owned(), operation, VALUE_BYTES_MAX).unwrap())
+}
+
 fn put(condition: Condition) -> Action {
     let (key, value) = (Bytes::from_static(b"k"), Bytes::from_static(b"v"));
-    Action::Write(Operation::Put { key, value, condition })
+    write(Operation::Put { key, value, condition })
 }
 
 #[test]
 fn values_without_a_key_are_found_under_their_hash() {
     let (key, value) = (api::shard::key_of_value("c", b"v"), Bytes::from_static(b"v"));
     let (k, v) = (key.clone(), value.clone());
-    let by_value = Action::Write(Operation::PutValue { key: k, value: v });
+    let by_value = write(Operation::PutValue { key: k, value: v });
     assert_eq!(of("put", r#""value":"v""#), by_value);
     let (k, v) = (key.clone(), value.clone());
     assert_eq!(of("get", r#""value":"v""#), Action::GetValue { key: k, value: v });
-    let by_value = Action::Write(Operation::DeleteValue { key, value });
+    let by_value = write(Operation::DeleteValue { key, value });
     assert_eq!(of("delete", r#""value":"v""#), by_value);
 }
 
@@ -64,7 +68,7 @@ fn conditions_are_what_the_fields_say() {
     assert_eq!(of_fields("cas", r#","expected":"""#), value(""));
     let key = Bytes::from_static(b"k");
     let condition = Condition::Version(7);
-    let delete = Action::Write(Operation::Delete { key, condition });
+    let delete = write(Operation::Delete { key, condition });
     assert_eq!(of("delete", r#""key":"k","if_version":7"#), delete);
 }
 

@@ -110,7 +110,7 @@ impl Cluster {
 
     pub(super) fn create(&mut self, name: &str) -> u32 {
         let outcome = self.meta.run(MetaOperation::CreateCollection { name: name.to_owned() });
-        outcome.version.try_into().unwrap()
+        outcome.number.try_into().unwrap()
     }
 
     pub(super) fn begin_drop(&mut self, name: &str) {

@@ -72,7 +72,7 @@ fn after_the_last_group_rows_are_gone_versions_go_on_and_older_requests_are_refu
     let begin = |it: &mut Cluster| {
         let mut ahead = it.request(0, 1, append("a"));
         ahead.header.issued_at_ms += 4_000;
-        assert_eq!(first(it.send(&ahead)).version, 3);
+        assert_eq!(first(it.send(&ahead)).number, 3);
         it.meta.begin("0", 2).unwrap();
         [ahead, it.request(0, 1, append("never sent"))]
     };
@@ -91,7 +91,7 @@ fn after_the_last_group_rows_are_gone_versions_go_on_and_older_requests_are_refu
         old.iter().for_each(|retry| assert_stale(&cluster.send(retry)));
         assert_eq!(cluster.get(0, 1, "a"), None);
         cluster.wait(4_001);
-        assert_eq!(cluster.write(0, 1, append("a")).1.version, 4);
+        assert_eq!(cluster.write(0, 1, append("a")).1.number, 4);
     });
 }
 
@@ -111,5 +111,5 @@ fn without_groups_collections_stay_and_a_drop_ends_at_once() {
     cluster.add();
     cluster.settle();
     cluster.wait(1);
-    assert_eq!(cluster.write(0, 1, append("a")).1.version, 3);
+    assert_eq!(cluster.write(0, 1, append("a")).1.number, 3);
 }

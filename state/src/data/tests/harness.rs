@@ -182,7 +182,7 @@ impl Harness {
     pub(super) fn put(&mut self, shard: u16, collection: u32, key: &[u8], value: &[u8]) -> u64 {
         let (key, value) = (key.to_vec().into(), value.to_vec().into());
         let condition = api::Condition::Always;
-        self.run(shard, collection, Operation::Put { key, value, condition }).version
+        self.run(shard, collection, Operation::Put { key, value, condition }).number
     }
 
     /// A view of what is committed.

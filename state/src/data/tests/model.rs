@@ -84,7 +84,7 @@ impl Model {
         let bare = |verdict| Outcome::bare(verdict, version);
         let carrying = |verdict| Outcome {
             verdict,
-            version,
+            number: version,
             value: held.clone().map_or(Value::None, Value::Bytes),
         };
         let met = |condition: &Condition| match condition {
@@ -134,7 +134,7 @@ impl Model {
                 let Ok(number) = text.parse::<i64>() else { return bare(Verdict::Conflict) };
                 let (version, value) = (next(), Bytes::from((number + by).to_string()));
                 self.rows.insert(place, (version, value.clone()));
-                Outcome { verdict: Verdict::Done, version, value: Value::Bytes(value) }
+                Outcome { verdict: Verdict::Done, number: version, value: Value::Bytes(value) }
             }
             Operation::Append { value, bytes_max, .. } => {
                 let whole = [held.as_deref().unwrap_or_default(), value].concat();
@@ -143,7 +143,7 @@ impl Model {
                 }
                 let (version, value) = (next(), Bytes::from(whole));
                 self.rows.insert(place, (version, value.clone()));
-                Outcome { verdict: Verdict::Done, version, value: Value::Bytes(value) }
+                Outcome { verdict: Verdict::Done, number: version, value: Value::Bytes(value) }
             }
         }
     }

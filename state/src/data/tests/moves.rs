@@ -126,11 +126,11 @@ fn t12_versions_rise_and_requests_are_remembered_over_quick_moves() {
         cluster.meta.commit(id);
     }
     cluster.settle();
-    assert_eq!(cluster.write(0, 1, append("k")).1.version, 13);
-    assert!(written.is_sorted_by(|one, next| one.1.version < next.1.version));
+    assert_eq!(cluster.write(0, 1, append("k")).1.number, 13);
+    assert!(written.is_sorted_by(|one, next| one.1.number < next.1.number));
     for write in &written {
         cluster.assert_replayed(write);
-        let condition = Condition::Version(write.1.version);
+        let condition = Condition::Version(write.1.number);
         let swap = Operation::Put { key: "k".into(), value: "old".into(), condition };
         assert_eq!(cluster.write(0, 1, swap).1.verdict, Mismatch);
     }
@@ -183,7 +183,7 @@ fn t16_what_the_source_has_expired_is_refused_by_a_target_whose_clock_is_behind(
     let mut ahead = cluster.request(0, 1, append("k"));
     ahead.header.issued_at_ms += HOUR_MS;
     assert!(matches!(cluster.send(&ahead), CommandResult::Rejected(ApplyError::FromFuture { .. })));
-    assert_eq!(cluster.write(0, 1, append("k")).1.version, 3);
+    assert_eq!(cluster.write(0, 1, append("k")).1.number, 3);
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl Run {
             version = *sequence;
             self.rows.insert(key, (version, length + 1));
         }
-        assert_eq!(outcome.version, version);
+        assert_eq!(outcome.number, version);
     }
 
     /// Whoever answers a read has the model's row.

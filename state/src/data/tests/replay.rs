@@ -48,7 +48,7 @@ fn a_request_is_remembered_until_no_retry_of_it_may_run() {
     harness.time_ms += KEPT_MS;
     let (outcome, replay) = executed(harness.command(header, append()));
     assert!(replay);
-    assert_eq!(outcome.version, 1);
+    assert_eq!(outcome.number, 1);
     harness.time_ms += 1;
     let group_time_ms = harness.time_ms;
     assert_eq!(harness.rejected(header, append()), ApplyError::Stale { group_time_ms });
@@ -90,7 +90,7 @@ fn the_same_id_twice_in_one_entry_runs_once() {
     let answers = harness.apply(&commands(&[command.clone(), command, other]));
     let done = Outcome {
         verdict: Verdict::Done,
-        version: 1,
+        number: 1,
         value: Value::Bytes(Bytes::from_static(b"x")),
     };
     let expected = [
@@ -116,7 +116,7 @@ fn a_long_result_is_left_out_of_replays_and_a_short_one_is_not() {
         assert!(matches!(first.value, Value::Bytes(_)));
         assert_eq!(again.value == first.value, kept);
         assert_eq!(again.value == Value::Omitted, !kept);
-        assert_eq!((again.verdict, again.version), (first.verdict, first.version));
+        assert_eq!((again.verdict, again.number), (first.verdict, first.number));
     }
 }
 
@@ -252,10 +252,10 @@ proptest! {
             sent.push(header);
             match harness.command(header, append()) {
                 CommandResult::Executed { outcome, replay: false } => {
-                    prop_assert_eq!(ran.insert(header.id, outcome.version), None, "ran twice");
+                    prop_assert_eq!(ran.insert(header.id, outcome.number), None, "ran twice");
                 }
                 CommandResult::Executed { outcome, replay: true } => {
-                    prop_assert_eq!(ran.get(&header.id), Some(&outcome.version));
+                    prop_assert_eq!(ran.get(&header.id), Some(&outcome.number));
                 }
                 CommandResult::Rejected(_) => {}
             }

@@ -218,7 +218,7 @@ fn show(answer: &CommandResult) -> String {
                 Value::Omitted => " value omitted".to_owned(),
                 Value::Bytes(bytes) => format!(" value {}", show_bytes(bytes)),
             };
-            format!("{replay}{:?} version {}{value}", outcome.verdict, outcome.version)
+            format!("{replay}{:?} version {}{value}", outcome.verdict, outcome.number)
         }
         CommandResult::Rejected(ApplyError::NotOwner { epoch }) => {
             format!("rejected: epoch {epoch}")

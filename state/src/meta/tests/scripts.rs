@@ -79,7 +79,7 @@ impl Run {
         match &answers[0].0[..] {
             [CommandResult::Executed { outcome, replay }] => {
                 let again = if *replay { " again" } else { "" };
-                let (verdict, version) = (outcome.verdict, outcome.version);
+                let (verdict, version) = (outcome.verdict, outcome.number);
                 let config = self.harness.state().config;
                 writeln!(answered, "{verdict:?} {version}{again}, config {config}").unwrap();
             }

@@ -25,7 +25,7 @@ fn applied_entries_are_visible_with_their_position() {
     let api::CommandResult::Executed { outcome, replay: false } = &answers[2].0[0] else {
         panic!()
     };
-    assert_eq!((outcome.verdict, outcome.version), (Verdict::Done, 1));
+    assert_eq!((outcome.verdict, outcome.number), (Verdict::Done, 1));
     assert_eq!(applied(&store), Some(9));
     let (last, stored) = store.position();
     assert_eq!(last, Some(entry(9).log_id));

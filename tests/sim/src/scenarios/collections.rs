@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api::service::{Bounds, Range, Service, Write};
+use api::service::{Bounds, Kv, Range, WriteResult};
 use api::shard::key_of_value;
-use api::{Condition, GroupId, Operation, Verdict};
+use api::{Condition, GroupId, Operation};
 use bytes::Bytes;
 
 use crate::scenario::Scenario;
@@ -32,8 +32,9 @@ pub const ALL: [Scenario; 5] = [
 fn one_value_from_all(scene: &mut Scene<'_, '_>) -> Held {
     let (key, value) = (key_of_value(OTHER, b"same"), Bytes::from("same"));
     let operation = Operation::PutValue { key: key.clone(), value: value.clone() };
-    let written = scene.write_all(vec![Write { collection: OTHER.into(), operation }; 5])?;
-    same("rows made", written.iter().filter(|it| it.outcome.verdict == Verdict::Done).count(), 1)?;
+    let written = scene.write_all(vec![crate::door::valid_write(OTHER, operation); 5])?;
+    let made = written.iter().filter(|it| matches!(it.result, WriteResult::Stored { .. }));
+    same("rows made", made.count(), 1)?;
     scene.trim()?;
     scene.crash(4);
     scene.stand.node(4).lose_power(scene.stand.plan.seed);

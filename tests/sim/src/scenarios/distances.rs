@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::service::{Call, Service};
+use api::service::{Admin, Call, Kv};
 use api::{Condition, GroupId};
 
 use crate::distance::DEFAULTS_UP_TO;
@@ -137,13 +137,13 @@ fn backup(scene: &mut Scene<'_, '_>) -> Held {
     for n in 0..scene.size() {
         scene.pass(Duration::from_secs(1))?;
         let call = client_call(scene);
-        let cut = scene.call(n, async move |it| it.cut(call).await)??;
+        let cut = scene.call(n, async move |it| it.start_backup(call).await)??;
         // A spool that was read to its end no longer counts as a running backup.
         for spool in cut.spools {
             let (id, mut offset) = (cut.manifest.id, 0);
             loop {
                 let frames =
-                    scene.call(n, async move |it| it.frames(id, spool, offset).await)??;
+                    scene.call(n, async move |it| it.read_backup(id, spool, offset).await)??;
                 offset += frames.len() as u64;
                 if frames.ends_with(&api::backup::LAST_FRAME) {
                     break;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::cluster::{AdminOp, Map, Setting};
-use api::service::{Bounds, Call, OutsideId, Range, RequestError, Service};
+use api::service::{Admin, Bounds, Call, OutsideId, Range, RequestError};
 use api::topology::GroupState;
 use api::{Condition, GroupId, RequestId, ShardSet};
 
@@ -66,7 +66,7 @@ fn last_group(scene: &mut Scene<'_, '_>) -> Held {
     let sent_at_ms = EPOCH_MS + millis(scene.stand.sim.elapsed());
     let request_id = Some(OutsideId::Dated { id: RequestId::from_proxy(b"old"), sent_at_ms });
     let (old, write) = (Call { request_id, ..PATIENT }, || put("c", "row", "x", Condition::Absent));
-    let first = scene.write(0, old.clone(), write())??.outcome;
+    let first = scene.write(0, old.clone(), write())??.result;
     for last in [None, Some("another cluster".to_owned())] {
         let said =
             scene.answer(scene.stand.node(0).order(AdminOp::RemoveGroup { gid: 1, last }))?;
@@ -81,8 +81,8 @@ fn last_group(scene: &mut Scene<'_, '_>) -> Held {
     scene.carry_out(ADD)?;
     same("the old request", scene.write(1, old, write())?, Err(RequestError::IdExpired))?;
     same("the row", scene.read(2, PATIENT, get("c", "row"))??, None)?;
-    let next = scene.write(1, PATIENT, write())??.outcome;
-    ensure(next.version > first.version, || format!("{next:?} follows {first:?}"))?;
+    let next = scene.write(1, PATIENT, write())??.result;
+    ensure(next.version() > first.version(), || format!("{next:?} follows {first:?}"))?;
     scene.commit(1)
 }
 
@@ -167,7 +167,7 @@ fn concurrent_join_leave(scene: &mut Scene<'_, '_>) -> Held {
 /// Every map stays what it was as the latest, while each node in turn dies as the leader.
 fn historical_maps(scene: &mut Scene<'_, '_>) -> Held {
     let map = |scene: &mut Scene<'_, '_>, n, number| -> Held<Map> {
-        Ok(scene.call(n, async move |it| Service::map(&*it, PATIENT, number).await)??)
+        Ok(scene.call(n, async move |it| Admin::map(&*it, PATIENT, number).await)??)
     };
     let (shards, mut maps) = (scene.pin_unused()?, Vec::new());
     for order in [ADD, ADD, AdminOp::Pin { shards, to: 2 }, remove(2)] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::cluster::WarningCode;
-use api::service::{Call, OutsideId, Service};
+use api::service::{Call, Kv, OutsideId};
 use api::{Condition, RequestId};
 
 use crate::door::COLLECTION;
@@ -59,7 +59,7 @@ fn lost_reply(scene: &mut Scene<'_, '_>) -> Held {
     scene.all_done(&[open], COMMIT_MAX)?;
     same("the row", scene.read(entry, PATIENT, get(COLLECTION, ROW))??, Some(row))?;
     let second = scene.write(target, call, write)??;
-    same("the retry", (second.outcome, second.replay), (first.outcome, true))
+    same("the retry", (second.result, second.replay), (first.result, true))
 }
 
 /// Moves are aborted while the target has no room. The shard serves, and moves when there is some.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::GroupId;
-use api::service::Service;
+use api::service::Kv;
 
 use crate::door::COLLECTION;
 use crate::scenario::Scenario;

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use api::service::{
-    Call, Consistency, Get, Range, RequestError, Row, Scan, Service, Write, Written,
-};
+use api::service::{Call, Consistency, Get, Kv, Range, RequestError, Row, Scan, Write, Written};
 use api::{Condition, Operation};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::sync::oneshot::Receiver;
@@ -28,7 +26,7 @@ pub type Said<T> = Held<Result<T, RequestError>>;
 #[must_use]
 pub fn put(collection: &str, key: &str, value: &str, condition: Condition) -> Write {
     let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    Write { collection: collection.to_owned(), operation: Operation::Put { key, value, condition } }
+    crate::door::valid_write(collection, Operation::Put { key, value, condition })
 }
 
 /// A linearizable get.

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::service::Service;
-use api::{Condition, Verdict};
+use api::Condition;
+use api::service::{Kv, WriteResult};
 use parking_lot::Mutex;
 use raft::Router;
 use tokio::sync::oneshot::Receiver;
@@ -76,9 +76,10 @@ impl Scene<'_, '_> {
                 return same("a version", read, written.or(read));
             };
             let write = put(COLLECTION, &row, &format!("{version}"), Condition::version(version));
-            let outcome = router.write(PATIENT, write).await?.outcome;
-            written = Some(outcome.version);
-            let is_next = outcome.verdict == Verdict::Done && outcome.version > version;
+            let outcome = router.write(PATIENT, write).await?.result;
+            written = Some(outcome.version());
+            let is_next =
+                matches!(outcome, WriteResult::Stored { .. }) && outcome.version() > version;
             ensure(is_next, || format!("{outcome:?} follows version {version}"))
         })
     }

@@ -1,0 +1,26 @@
+//! The access control role of a node: roles, tokens, certificates and the audit log.
+
+use std::sync::Arc;
+
+use super::{Call, Response};
+use crate::auth::audit::Record;
+use crate::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
+
+/// Stores who may do what. The server authorizes each request by it.
+pub trait Auth {
+    /// Commits a change in the meta group, and waits briefly until all nodes enforce it.
+    fn change_auth(&self, call: Call, change: Change) -> impl Response<Changed>;
+
+    /// Reads the roles, tokens and certificates linearizably.
+    fn auth_store(&self, call: Call) -> impl Response<Arc<AuthStore>>;
+
+    /// Returns a page of the audit records with numbers above `after`; an empty one at the end.
+    fn audit(&self, call: Call, after: u64) -> impl Response<Vec<Record>>;
+
+    /// Returns the rules that this node enforces now. It is called for every request, so it must
+    /// be cheap.
+    fn enforcement(&self) -> Enforcement;
+
+    /// Records that a token was used. The meta group learns of it in the background.
+    fn note_use(&self, token: TokenId);
+}
