@@ -18,7 +18,7 @@ RUN /all/deploy/sources.sh manifests /all /manifests \
 FROM rust:1.95-slim-bookworm AS dependencies
 # `dist` is the fastest, and optimizes the whole program again after any change.
 ARG PROFILE=dist
-ENV PROFILE=$PROFILE CARGO_PROFILE_RELEASE_DEBUG=false
+ENV PROFILE=$PROFILE
 WORKDIR /src
 COPY --from=sources /manifests .
 RUN cargo build --profile $PROFILE --locked -p rdb -p rdbctl
