@@ -23,6 +23,7 @@ use api::{GroupId, MetaOperation};
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
+use crate::node::control_loop::{ControlLoop, Step};
 use crate::placement::OWN_CALL;
 use crate::request::reader::ROUND_TRIPS;
 use crate::request::router::Router;
@@ -86,8 +87,7 @@ impl Node {
 /// Keeps in touch with the meta group while rights are on.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let (upkeep, started) = (&router.node.auth, Instant::now());
-    loop {
-        sleep(LOOK_EVERY).await;
+    let step = || async {
         let (asked, is_on) = (Instant::now(), cluster.topology().auth_enabled);
         let contact = *upkeep.contact.lock();
         let travel = ROUND_TRIPS * cluster.round_trip();
@@ -106,7 +106,10 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
                 *contact = Contact::Never;
             }
         }
-    }
+        Ok(Step::Idle)
+    };
+    sleep(LOOK_EVERY).await;
+    ControlLoop::every(LOOK_EVERY).run(step).await;
 }
 
 async fn report_use(router: &Router, cluster: &Cluster) {

@@ -243,7 +243,7 @@ pub(super) async fn take_step(
     let room = node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
     room.map_err(unavailable)?;
     group.take_step(step).await.map_err(unavailable)?;
-    let look = group.look(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
+    let look = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
     match look.map_err(unavailable)? {
         (Some(side), _) if side.stage == Stage::Failed => {
             Err(Status::data_loss("its rows do not add up to the digests in the backup"))

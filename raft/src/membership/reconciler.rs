@@ -34,7 +34,7 @@ use api::{CollectionId, Content, GroupId, MetaOperation};
 
 use crate::membership::identity::Adopted;
 use crate::membership::view::Cluster;
-use crate::node::duty;
+use crate::node::control_loop::{ControlLoop, Step, StepResult};
 use crate::node::group::Group;
 use crate::placement::OWN_CALL;
 use crate::request::router::Router;
@@ -67,28 +67,29 @@ impl Reconciler {
     /// Acts whenever this node leads the group.
     pub async fn run(&self) {
         let Self { group, cluster, .. } = self;
+        let on_leader = || ControlLoop::on_leader(cluster, group);
         if group.gid == GroupId::META {
-            return duty::perform(cluster, group, 0, || self.found()).await;
+            return on_leader().run(|| self.found()).await;
         }
         let (assigned, indexed) = (AtomicU64::new(0), AtomicU64::new(0));
-        let decide = || async { Ok(self.assign(&assigned).await? || self.fence().await?) };
+        let decide = || async { self.assign(&assigned).await?.or_else(self.fence()).await };
         tokio::join!(
             biased;
-            duty::perform(cluster, group, 0, decide),
+            on_leader().run(decide),
             // Nobody waits for it.
-            duty::perform(cluster, group, 400, || self.sweep()),
-            duty::perform(cluster, group, 100, || self.index(&indexed)),
+            on_leader().throttled(400).run(|| self.sweep()),
+            on_leader().throttled(100).run(|| self.index(&indexed)),
         );
     }
 
-    async fn found(&self) -> Result<bool, RequestError> {
+    async fn found(&self) -> StepResult {
         if self.cluster.meta()?.cluster().is_some() {
-            return Ok(false);
+            return Ok(Step::Idle);
         }
         // The state may only be behind its log, and settings must not be set a second time.
         self.router.catch_up_with_meta(&self.cluster, OWN_CALL).await?;
         if self.cluster.meta()?.cluster().is_some() {
-            return Ok(false);
+            return Ok(Step::Idle);
         }
         // Restores and clusters without groups need the newest level, so every founder's answer.
         let restoring = self.cluster.topology().restoring;
@@ -112,7 +113,7 @@ impl Reconciler {
         self.tell_meta(operation).await?;
         CrashPoint::ClusterRegistered.reached();
         tracing::info!(cluster = %self.adopted.cluster_id, "the cluster is founded");
-        Ok(true)
+        Ok(Step::Again)
     }
 
     /// Unless a founder may run an older release. One that just missed a hello does not.
@@ -137,52 +138,52 @@ impl Reconciler {
 
     /// Starts to own the shards that the map gives this group from no other. `assigned` is the
     /// config as of which none was left.
-    async fn assign(&self, assigned: &AtomicU64) -> Result<bool, RequestError> {
+    async fn assign(&self, assigned: &AtomicU64) -> StepResult {
         let (view, gid) = (self.cluster.meta()?, self.group.gid);
         if view.config.0 == assigned.load(Relaxed)
             || view.topology.group_state(gid) == Some(GroupState::Closing)
         {
-            return Ok(false);
+            return Ok(Step::Idle);
         }
-        let known = self.group.look(state::View::known_shards)?;
+        let known = self.group.read(state::View::known_shards)?;
         let mut missing = view.shards_of(gid);
         missing.retain(|(shard, _)| !known.contains(*shard));
         let Some(&(_, epoch)) = missing.first() else {
             assigned.store(view.config.0, Relaxed);
-            return Ok(false);
+            return Ok(Step::Idle);
         };
         // One that has moved here may only not be visible yet.
         self.group.catch_up(OWN_CALL.timeout).await?;
-        if self.group.look(state::View::known_shards)? != known {
-            return Ok(true);
+        if self.group.read(state::View::known_shards)? != known {
+            return Ok(Step::Again);
         }
         lifecycle::prepare(&self.group, &view).await?;
         let shards = Vec::from_iter(missing.iter().filter(|it| it.1 == epoch).map(|it| it.0));
         tracing::info!(group = %self.group.gid, shards = shards.len(), "taking over shards");
         self.group.take_step(Content::Assign { epoch, shards }).await?;
         CrashPoint::ShardsTaken.reached();
-        Ok(true)
+        Ok(Step::Again)
     }
 
     /// Fences the next dropping collections, and reports them.
-    async fn fence(&self) -> Result<bool, RequestError> {
+    async fn fence(&self) -> StepResult {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unfenced = view.unfenced(group);
         unfenced.truncate(FENCES_AT_ONCE);
         let mut missing = Vec::new();
         for &(collection, config) in &unfenced {
-            if self.group.look(|state| state.fence(collection))?.is_none() {
+            if self.group.read(|state| state.fence(collection))?.is_none() {
                 missing.push(Content::Fence { collection, config });
             }
         }
         self.propose_all(missing).await?;
         let fenced = |(collection, _)| MetaOperation::AckFence { collection, group };
-        self.report(unfenced.into_iter().map(fenced).collect()).await
+        self.report(unfenced.into_iter().map(fenced).collect()).await.map(Step::after)
     }
 
     /// Deletes some rows of the next dropped collections, and reports those that have none.
-    async fn sweep(&self) -> Result<bool, RequestError> {
+    async fn sweep(&self) -> StepResult {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unswept = view.unswept(group);
@@ -193,7 +194,7 @@ impl Reconciler {
         self.propose_all(left.iter().map(sweep).collect()).await?;
         let swept = self.fenced(&unswept, true)?.into_iter();
         let swept = swept.map(|collection| MetaOperation::AckSwept { collection, group });
-        Ok(self.report(swept.collect()).await? || !left.is_empty())
+        Ok(Step::after(self.report(swept.collect()).await? || !left.is_empty()))
     }
 
     /// Those of the collections that are fenced here, and whose rows are gone or not.
@@ -204,7 +205,7 @@ impl Reconciler {
     ) -> Result<Vec<CollectionId>, RequestError> {
         let mut found = Vec::new();
         for &collection in collections {
-            let fence = self.group.look(|state| state.fence(collection))?;
+            let fence = self.group.read(|state| state.fence(collection))?;
             if fence.is_some_and(|fence| fence.swept == swept) {
                 found.push(collection);
             }
@@ -214,20 +215,20 @@ impl Reconciler {
 
     /// Indexes some rows of the next collection that is searched by value. `indexed` is
     /// the config as of which none was left: there may be thousands to look at.
-    async fn index(&self, indexed: &AtomicU64) -> Result<bool, RequestError> {
+    async fn index(&self, indexed: &AtomicU64) -> StepResult {
         let view = self.cluster.meta()?;
         if view.config.0 == indexed.load(Relaxed) {
-            return Ok(false);
+            return Ok(Step::Idle);
         }
-        let next = self.group.look(|state| Self::first_unindexed(state, view.indexed()))?;
+        let next = self.group.read(|state| Self::first_unindexed(state, view.indexed()))?;
         let Some(collection) = next else {
             indexed.store(view.config.0, Relaxed);
-            return Ok(false);
+            return Ok(Step::Idle);
         };
         // What it writes is little beside the room that maps have beyond their bound.
         self.group.admit_bytes(0)?;
         self.group.take_step(Content::Index { collection, rows_max: ROWS_PER_STEP }).await?;
-        Ok(true)
+        Ok(Step::Again)
     }
 
     fn first_unindexed(

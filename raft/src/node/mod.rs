@@ -8,8 +8,8 @@ pub mod binding;
 pub mod claim;
 pub mod clock;
 pub mod codec;
+pub(crate) mod control_loop;
 pub mod disks;
-pub(crate) mod duty;
 pub mod group;
 pub mod handle;
 pub mod maps;
@@ -20,6 +20,7 @@ pub mod scrubber;
 pub mod sizes;
 pub mod space;
 pub mod status;
+mod steps;
 pub mod storage;
 mod tasks;
 

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use failpoints::CrashPoint;
 
-use api::service::RequestError;
 use api::topology::{Change, Phase, Placement, Topology};
 use api::{NodeId, majority};
 
@@ -22,6 +21,7 @@ use super::OWN_CALL;
 use crate::campaign::handover;
 use crate::membership::view::Cluster;
 use crate::node::binding::Membership;
+use crate::node::control_loop::{ControlLoop, Step, StepResult};
 use crate::node::group::Group;
 use crate::request::router::Router;
 
@@ -48,29 +48,34 @@ pub(super) enum Next {
 impl Driver<'_> {
     /// Acts whenever this node leads the group.
     pub(crate) async fn run(self) {
-        let rests = |it: &Placement| {
+        let is_settled = |it: &Placement| {
             it.settled
                 && it.voters.contains(&self.cluster.me)
                 && it.nodes(|phase| phase == Phase::Waiting).next().is_none()
         };
-        let rests = || self.cluster.topology().groups.get(&self.group.gid).is_none_or(rests);
-        super::repeat(self.cluster, rests, || self.step()).await;
+        let is_settled =
+            || self.cluster.topology().groups.get(&self.group.gid).is_none_or(is_settled);
+        let step = || async {
+            let step = self.step().await?;
+            Ok(if step == Step::Idle && is_settled() { Step::Parked } else { step })
+        };
+        ControlLoop::on_view(self.cluster).run(step).await;
     }
 
-    async fn step(&self) -> Result<bool, RequestError> {
+    async fn step(&self) -> StepResult {
         let Self { router, cluster, group } = *self;
         let topology = cluster.topology();
         let placement = topology.groups.get(&group.gid);
         let Some(placement) = placement.filter(|_| group.leader() == Some(cluster.me)) else {
-            return Ok(false);
+            return Ok(Step::Idle);
         };
         if let Some(turn) = self.next_turn(&topology, placement) {
             // A group without a majority must not take the node's turn from others.
             group.reader.read_index(false, OWN_CALL.timeout).await?;
-            return router.change(cluster, turn).await;
+            return router.change(cluster, turn).await.map(Step::after);
         }
         let is_done = placement.settled && placement.voters.contains(&cluster.me);
-        if is_done { Ok(false) } else { self.settle().await }
+        if is_done { Ok(Step::Idle) } else { self.settle().await }
     }
 
     /// Lets a waiting replica begin, if its node is free (M7).
@@ -84,13 +89,13 @@ impl Driver<'_> {
         Some(Change::Advance { group, node, id: replica.id, to })
     }
 
-    async fn settle(&self) -> Result<bool, RequestError> {
+    async fn settle(&self) -> StepResult {
         let Self { router, cluster, group } = *self;
         let Some((leader, now)) = group.handle.committed_membership(cluster.me).await else {
-            return Ok(false);
+            return Ok(Step::Idle);
         };
         let topology = router.topology(cluster, OWN_CALL).await?;
-        let Some(placement) = topology.groups.get(&group.gid) else { return Ok(false) };
+        let Some(placement) = topology.groups.get(&group.gid) else { return Ok(Step::Idle) };
         let members = now.nodes().map(|(id, _)| *id).collect();
         let near = handover::near(
             group,
@@ -108,17 +113,18 @@ impl Driver<'_> {
                 let (voters, members) = (names.join(" and "), cluster.names(&members));
                 tracing::info!(group = %group.gid, voters, members, "changed the membership");
                 point.reached();
-                Ok(true)
+                Ok(Step::Again)
             }
             Next::HandOver(candidates) => {
                 handover::to_one_of(group, cluster, &candidates).await;
-                Ok(false)
+                Ok(Step::Idle)
             }
-            Next::Wait => Ok(false),
+            Next::Wait => Ok(Step::Idle),
             Next::Report => {
                 let confirmed = group.reader.read_index(false, OWN_CALL.timeout).await?;
                 let report = Change::Settled { group: group.gid, version: placement.version };
-                Ok(confirmed.leader == Some(leader) && router.change(cluster, report).await?)
+                let still_leads = confirmed.leader == Some(leader);
+                Ok(Step::after(still_leads && router.change(cluster, report).await?))
             }
         }
     }

@@ -13,12 +13,12 @@ use failpoints::CrashPoint;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use api::service::RequestError;
 use api::topology::{Change, Phase, Replica};
 use api::{GroupId, Unavailable};
 
-use super::{LOOK_EVERY, OWN_CALL};
+use super::OWN_CALL;
 use crate::membership::view::Cluster;
+use crate::node::control_loop::{ControlLoop, NODE_POLL_INTERVAL, Step, StepResult};
 use crate::node::group::Group;
 use crate::node::opening::OpenError;
 use crate::request::reader::ROUND_TRIPS;
@@ -42,19 +42,18 @@ impl Keeper<'_> {
     /// Acts whenever the replica's phase changes, until the group has ended and is deleted.
     pub(crate) async fn run(self) {
         let ended = Notify::new();
-        let rests = || self.replica().is_none_or(|replica| replica.phase == Phase::Ready);
         // Between two steps, so that none is cut short.
         let step = || async {
             if !self.cluster.topology().has_ended(self.gid) {
                 return self.step().await;
             }
             ended.notify_one();
-            Ok(false)
+            Ok(Step::Idle)
         };
         tokio::select! {
             biased;
             () = ended.notified() => {}
-            () = super::repeat(self.cluster, rests, step) => {}
+            () = ControlLoop::on_view(self.cluster).run(step) => {}
         }
         let node = &self.router.node;
         node.close_group(self.gid).await;
@@ -65,35 +64,38 @@ impl Keeper<'_> {
         self.cluster.topology().replica(self.gid, self.cluster.me)
     }
 
-    async fn step(&self) -> Result<bool, RequestError> {
+    async fn step(&self) -> StepResult {
         let (node, replica) = (&self.router.node, self.replica());
         if replica.is_some_and(|replica| replica.phase.is_member()) {
             node.open_group(self.gid).await.map_err(|error| self.broken(error))?;
         } else if self.gid != GroupId::META {
             node.close_group(self.gid).await;
         }
-        let Some(replica) = replica else { return Ok(false) };
+        let Some(replica) = replica else { return Ok(Step::Parked) };
         let to = match replica.phase {
             Phase::Copying => Some(self.copy(&*self.cluster.group(self.gid)?, replica).await),
             Phase::Ready => {
                 self.cluster.group(self.gid)?.set_caught_up();
-                return Ok(false);
+                return Ok(Step::Parked);
             }
             Phase::Left => {
                 self.router.topology(self.cluster, OWN_CALL).await?;
                 if self.replica() != Some(replica) {
-                    return Ok(true);
+                    return Ok(Step::Again);
                 }
                 node.delete_group(self.gid).await.map_err(|error| self.broken(error))?;
                 None
             }
-            Phase::Waiting | Phase::Leaving => return Ok(false),
+            Phase::Waiting | Phase::Leaving => return Ok(Step::Idle),
         };
         if self.replica() != Some(replica) {
-            return Ok(true);
+            return Ok(Step::Again);
         }
         let (group, node, id) = (self.gid, self.cluster.me, replica.id);
-        self.router.change(self.cluster, Change::Advance { group, node, id, to }).await
+        self.router
+            .change(self.cluster, Change::Advance { group, node, id, to })
+            .await
+            .map(Step::after)
     }
 
     /// Waits while the replica copies. Returns its next phase.
@@ -118,7 +120,7 @@ impl Keeper<'_> {
             tokio::select! {
                 biased;
                 Ok(()) = leadership.changed() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(NODE_POLL_INTERVAL) => {}
             }
         }
         Phase::Waiting

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use api::cluster::Handover;
 use api::topology::{State, Topology};
@@ -19,6 +19,8 @@ use super::health::Health;
 use crate::campaign::handover;
 use crate::membership::view::Cluster;
 use crate::node::Node;
+use crate::node::control_loop::{ControlLoop, Step};
+use parking_lot::Mutex;
 
 /// A handover stops a group for a moment, so leaders must have been uneven for so long.
 const WORTH_AFTER: Duration = Duration::from_secs(30);
@@ -82,16 +84,17 @@ pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeI
 
 /// Does that when it is worth it, while this node leads the meta group.
 pub(crate) async fn run(node: &Node, cluster: &Cluster) {
-    let mut even_at = Instant::now();
-    loop {
-        sleep(LOOK_EVERY).await;
+    let even_at = Mutex::new(Instant::now());
+    let step = || async {
         let (topology, leads) =
             (cluster.topology(), cluster.leader(GroupId::META) == Some(cluster.me));
         let wanted = leads.then(|| wanted(cluster, &topology, &node.health(cluster, &topology)));
         let wanted = wanted.unwrap_or_default();
-        if wanted.is_empty() || even_at.elapsed() >= WORTH_AFTER {
+        if wanted.is_empty() || even_at.lock().elapsed() >= WORTH_AFTER {
             balance(cluster, &wanted).await;
-            even_at = Instant::now();
+            *even_at.lock() = Instant::now();
         }
-    }
+        Ok(Step::Idle)
+    };
+    ControlLoop::every(LOOK_EVERY).run(step).await;
 }

@@ -35,34 +35,8 @@ use api::{GroupId, Unavailable, Verdict};
 use crate::membership::view::Cluster;
 use crate::request::router::Router;
 
-/// How often a loop looks although the view is the same: leaders change, nodes fall silent.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-
 /// A call of the node's own.
 pub(crate) const OWN_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
-
-/// Takes steps for ever. A step returns whether there may be another. While the loop `rests`,
-/// only a new view can bring one.
-async fn repeat<F: Future<Output = Result<bool, RequestError>>>(
-    cluster: &Cluster,
-    rests: impl Fn() -> bool,
-    step: impl Fn() -> F,
-) {
-    let mut views = cluster.subscribe();
-    loop {
-        views.mark_unchanged();
-        match step().await {
-            Ok(true) => continue,
-            Ok(false) if rests() => {
-                let _news = views.changed().await;
-                continue;
-            }
-            Ok(false) => {}
-            Err(failure) => tracing::debug!(%failure, "a step has to wait"),
-        }
-        let _news = tokio::time::timeout(LOOK_EVERY, views.changed()).await;
-    }
-}
 
 impl Router {
     /// The topology with all that was decided before the call. It is in the view, too.

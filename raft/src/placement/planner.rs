@@ -5,13 +5,13 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 
 use api::GroupId;
-use api::service::RequestError;
 use api::topology::{Change, Topology};
 use api::version;
 
 use super::health::Health;
 use super::policy;
 use crate::membership::view::Cluster;
+use crate::node::control_loop::{ControlLoop, Step, StepResult};
 use crate::node::{Node, disks};
 use crate::request::router::Router;
 
@@ -20,24 +20,24 @@ const AWAY_AFTER: Duration = Duration::from_secs(15);
 
 /// Acts whenever this node leads the meta group.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    super::repeat(cluster, || false, || step(router, cluster)).await;
+    ControlLoop::on_view(cluster).run(|| step(router, cluster)).await;
 }
 
-async fn step(router: &Router, cluster: &Cluster) -> Result<bool, RequestError> {
+async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     let leads = cluster.group(GroupId::META)?.leader() == Some(cluster.me);
     if !leads || cluster.meta()?.cluster().is_none() {
-        return Ok(false);
+        return Ok(Step::Idle);
     }
     let topology = cluster.topology();
     let mut higher = (topology.cluster_version + 1..=version::LATEST).rev();
     if let Some(version) = higher.find(|version| cluster.outdated(*version).is_empty()) {
-        return router.change(cluster, Change::RaiseTo(version)).await;
+        return router.change(cluster, Change::RaiseTo(version)).await.map(Step::after);
     }
     if topology.cluster_version < version::NODE_CHANGES {
-        return Ok(false);
+        return Ok(Step::Idle);
     }
     let health = router.node.health(cluster, &topology);
-    let Some(step) = policy::next(&topology, &health) else { return Ok(false) };
+    let Some(step) = policy::next(&topology, &health) else { return Ok(Step::Idle) };
     let [voters, add, drop] = [&step.voters, &step.add, &step.drop].map(|ids| cluster.names(ids));
     let group = step.group;
     let placed = router.change(cluster, Change::Place(step)).await?;
@@ -45,7 +45,7 @@ async fn step(router: &Router, cluster: &Cluster) -> Result<bool, RequestError> 
         tracing::info!(%group, voters, add, drop, "changed where a group shall be");
         CrashPoint::PlacementChanged.reached();
     }
-    Ok(placed)
+    Ok(Step::after(placed))
 }
 
 impl Node {

@@ -8,16 +8,16 @@ use failpoints::CrashPoint;
 use api::limits::ROWS_PER_STEP;
 use api::payload::Prepare;
 use api::reshard::Reshard;
-use api::service::RequestError;
 use api::topology::GroupState;
 use api::{CollectionId, Content, Unavailable};
 use state::MetaState;
 
 use super::Mover;
+use crate::node::control_loop::{Step, StepResult};
 use crate::node::group::Group;
 
 impl Mover<'_> {
-    pub(super) async fn open_or_close(&self) -> Result<bool, RequestError> {
+    pub(super) async fn open_or_close(&self) -> StepResult {
         let group = self.group.gid;
         match self.cluster.meta()?.topology.group_state(group) {
             Some(GroupState::Forming) => {
@@ -29,10 +29,10 @@ impl Mover<'_> {
                 self.group.take_step(Content::Close).await?;
                 tracing::warn!(%group, "closed one of the last groups: its rows are deleted");
                 CrashPoint::GroupClosed.reached();
-                let watermark = Some(self.group.look(state::View::watermark)?);
+                let watermark = Some(self.group.read(state::View::watermark)?);
                 self.tell_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded).await
             }
-            Some(GroupState::Active | GroupState::Leaving) | None => Ok(false),
+            Some(GroupState::Active | GroupState::Leaving) | None => Ok(Step::Idle),
         }
     }
 }
@@ -40,7 +40,7 @@ impl Mover<'_> {
 /// Must come before a group takes shards that `meta` has for it (O6).
 pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unavailable> {
     let is_added = meta.founding.is_some_and(|founding| group.gid.0 > founding.groups);
-    if !is_added || !group.look(state::View::known_shards)?.is_empty() {
+    if !is_added || !group.read(state::View::known_shards)?.is_empty() {
         return Ok(());
     }
     for prepare in preparations(meta) {

@@ -29,17 +29,16 @@ use std::sync::atomic::AtomicU64;
 use failpoints::CrashPoint;
 
 use api::reshard::Reshard;
-use api::service::RequestError;
 use api::{CommandResult, CommandResults, GroupId, MoveId, Verdict};
 
 use crate::membership::view::Cluster;
-use crate::node::duty;
+use crate::node::control_loop::{ControlLoop, Step, StepResult};
 use crate::node::group::Group;
 use crate::placement::OWN_CALL;
 use crate::request::router::Router;
 
 /// Copying and deleting rest for so many percent of each step's time, which clients get.
-const REST_PERCENT: u32 = 120;
+const THROTTLE_PERCENT: u32 = 120;
 
 /// The move that this node last had a source freeze, and when.
 type Pause = parking_lot::Mutex<Option<(MoveId, tokio::time::Instant)>>;
@@ -56,24 +55,25 @@ impl Mover<'_> {
     /// Acts whenever this node leads the group.
     pub(crate) async fn run(self) {
         let Self { cluster, group, .. } = self;
+        let on_leader = || ControlLoop::on_leader(cluster, group);
         if group.gid == GroupId::META {
             let backoff = planner::Backoff::default();
-            return duty::perform(cluster, group, 0, || self.plan(&backoff)).await;
+            return on_leader().run(|| self.plan(&backoff)).await;
         }
         let (term, pause) = (AtomicU64::new(0), Pause::default());
         let decide =
-            || async { Ok(self.open_or_close().await? || self.conclude(&term, &pause).await?) };
+            || async { self.open_or_close().await?.or_else(self.conclude(&term, &pause)).await };
         tokio::join!(
             biased;
-            duty::perform(cluster, group, 0, decide),
-            duty::perform(cluster, group, 0, || self.receive(&pause)),
-            duty::perform(cluster, group, REST_PERCENT, || self.clear()),
+            on_leader().run(decide),
+            on_leader().run(|| self.receive(&pause)),
+            on_leader().throttled(THROTTLE_PERCENT).run(|| self.clear()),
         );
     }
 
     /// Proposes a change to the meta group, and waits until the view shows what came of it.
-    /// Returns whether it was made, in which case `point` is reached.
-    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> Result<bool, RequestError> {
+    /// If it was made, `point` is reached and the loop continues.
+    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
         let Self { router, cluster, .. } = *self;
         let (outcome, _) = router.meta_write(cluster, OWN_CALL, change).await?;
         let is_made = outcome.verdict == Verdict::Done;
@@ -81,10 +81,10 @@ impl Mover<'_> {
             point.reached();
         }
         cluster.meta_from(outcome.config.0, OWN_CALL.timeout).await?;
-        Ok(is_made)
+        Ok(Step::after(is_made))
     }
 
-    async fn abort(&self, id: MoveId, why: String) -> Result<bool, RequestError> {
+    async fn abort(&self, id: MoveId, why: String) -> StepResult {
         tracing::warn!(group = %self.group.gid, %id, why, "aborting a move");
         self.tell_meta(Reshard::Abort { id, why }, CrashPoint::MoveAborted).await
     }

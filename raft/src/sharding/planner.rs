@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::reshard::Reshard;
-use api::service::RequestError;
 use api::topology::GroupState;
 use api::version;
 use api::{GroupId, MoveId};
 use state::meta::sharding::Sharding;
 
 use super::{Mover, policy};
+use crate::node::control_loop::{Step, StepResult};
 use crate::placement::policy as placement;
 
 /// The pause after an aborted move. It doubles with each one in a row.
@@ -42,11 +42,11 @@ impl Backoff {
 }
 
 impl Mover<'_> {
-    pub(super) async fn plan(&self, backoff: &Backoff) -> Result<bool, RequestError> {
+    pub(super) async fn plan(&self, backoff: &Backoff) -> StepResult {
         let meta = self.cluster.meta()?;
         let topology = &*meta.topology;
         if topology.cluster_version < version::RESHARDING {
-            return Ok(false);
+            return Ok(Step::Idle);
         }
         let health = self.router.node.health(self.cluster, topology);
         for (group, it) in topology.data_groups() {
@@ -70,7 +70,7 @@ impl Mover<'_> {
             !paused.contains(&(from, to))
                 && [from, to].iter().all(|gid| health.serves(topology, *gid))
         };
-        let Some(begin) = policy::next(&meta, &health.bytes, can) else { return Ok(false) };
+        let Some(begin) = policy::next(&meta, &health.bytes, can) else { return Ok(Step::Idle) };
         self.tell_meta(begin, CrashPoint::MoveBegun).await
     }
 }

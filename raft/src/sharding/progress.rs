@@ -146,6 +146,6 @@ async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
 pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Unavailable> {
     group.fresh().await;
     let each = ShardSet::ALL.iter().map(|shard| ShardSet::from_iter([shard]));
-    let read = move || group.look(|state| each.map(|shard| state.size(shard)).collect());
+    let read = move || group.read(|state| each.map(|shard| state.size(shard)).collect());
     disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?
 }

@@ -77,7 +77,7 @@ impl Pull {
         let found = meta.sharding.undecided().find(|(its, it)| *its == id && it.from == group.gid);
         let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
         group.outbound.progress(id, self.cursor.parts);
-        let stage = group.look(|state| state.side(id))?.map(|side| side.stage);
+        let stage = group.read(|state| state.side(id))?.map(|side| side.stage);
         if stage.is_none() {
             let answers = group.take_step(Content::Move(id, Step::Send(shards))).await?;
             is_taken(&answers, CrashPoint::MoveSending);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 use tokio::time::{Instant, sleep, timeout};
 
-use api::moves::{Part, Step};
+use api::moves::{Part, Step as MoveStep};
 use api::reshard::{Reshard, Size};
 use api::service::RequestError;
 use api::wire::peer::pull_request::Mode;
@@ -18,8 +18,8 @@ use state::data::export::Export;
 use state::data::moves::{Side, Stage};
 
 use super::source::Pull;
-use super::{Mover, Pause, REST_PERCENT, is_taken, lifecycle};
-use crate::node::duty;
+use super::{Mover, Pause, THROTTLE_PERCENT, is_taken, lifecycle};
+use crate::node::control_loop::{Step, StepResult, throttle};
 use crate::placement::OWN_CALL;
 
 /// The round trips of one part: the pull, and the entry that imports it. The limits below are
@@ -55,17 +55,17 @@ enum Copied {
 
 impl Mover<'_> {
     /// Brings the oldest undecided move to this group to a decision.
-    pub(super) async fn receive(&self, pause: &Pause) -> Result<bool, RequestError> {
+    pub(super) async fn receive(&self, pause: &Pause) -> StepResult {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
-            return Ok(false);
+            return Ok(Step::Idle);
         };
         group.catch_up(OWN_CALL.timeout).await?;
-        let Some(Side { stage, shards, cursor }) = group.look(|state| state.side(id))? else {
+        let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
             // It is not taken while an aborted move of these shards is being cleared.
-            let answers = group.take_step(Content::Move(id, Step::Receive(it.shards))).await?;
-            return Ok(is_taken(&answers, CrashPoint::MoveReceiving));
+            let answers = group.take_step(Content::Move(id, MoveStep::Receive(it.shards))).await?;
+            return Ok(Step::after(is_taken(&answers, CrashPoint::MoveReceiving)));
         };
         let mut views = self.cluster.watch_meta()?;
         let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(its, _)| its != id);
@@ -76,16 +76,16 @@ impl Mover<'_> {
                 _ = views.wait_for(|meta| is_decided(meta)) => Copied::Overtaken,
                 copied = self.copy(it.from, pull, pause) => copied?,
             },
-            Stage::Complete => Copied::Whole(group.look(|state| state.size(shards))?),
+            Stage::Complete => Copied::Whole(group.read(|state| state.size(shards))?),
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
-            Stage::Sending | Stage::Frozen | Stage::Clearing => return Ok(false),
+            Stage::Sending | Stage::Frozen | Stage::Clearing => return Ok(Step::Idle),
         };
         match copied {
             Copied::Whole(size) => {
                 self.tell_meta(Reshard::Commit { id, size }, CrashPoint::MoveCommitted).await
             }
             Copied::Failed(why) => self.abort(id, why).await,
-            Copied::Overtaken => Ok(true),
+            Copied::Overtaken => Ok(Step::Again),
         }
     }
 
@@ -117,7 +117,7 @@ impl Mover<'_> {
                 _ if pull.mode == Mode::Freeze => {}
                 // One pass over the remembered requests takes far less.
                 None if closest_at.elapsed() < SOURCE_PATIENCE + 20 * travel => {
-                    duty::rest(begun, REST_PERCENT).await
+                    throttle(begun, THROTTLE_PERCENT).await
                 }
                 Some(0)
                     if begun.elapsed() > QUICK + travel
@@ -165,7 +165,7 @@ impl Mover<'_> {
         let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());
         let point =
             if size.is_some() { CrashPoint::MoveComplete } else { CrashPoint::MoveImported };
-        let answers = group.propose(Content::Move(id, Step::Import(Box::new(part)))).await?;
+        let answers = group.propose(Content::Move(id, MoveStep::Import(Box::new(part)))).await?;
         Ok(if is_taken(&answers, point) {
             size.map(Copied::Whole)
         } else {

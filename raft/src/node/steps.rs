@@ -1,0 +1,49 @@
+//! The reads and proposals that a group's leader makes on its own behalf.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use api::{CommandResults, Content, Payload, Unavailable};
+use disk::Fault;
+
+use crate::node::group::Group;
+
+impl Group {
+    /// Reads the state. After a fault the step ends; the scrubber or a reader ends the process.
+    pub(crate) fn read<T>(
+        &self,
+        read: impl FnOnce(&state::View) -> Result<T, Fault>,
+    ) -> Result<T, Unavailable> {
+        self.store.view().and_then(|state| read(&state)).map_err(|fault| self.broken(&fault))
+    }
+
+    /// Puts a step into the log, and waits until it is applied.
+    pub(crate) async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
+        let _under_way = self.proposals.read().await;
+        let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
+        drop(content);
+        self.handle.propose(self.gid, payload, Arc::clone(&self.commits)).await
+    }
+
+    /// The same, and until the next look finds what it came to.
+    pub(crate) async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
+        let answers = self.propose(content).await?;
+        self.store.settle().await.map_err(|fault| self.broken(&fault))?;
+        Ok(answers)
+    }
+
+    /// Waits until a look finds all that the group committed before the call.
+    pub(crate) async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
+        let read = self.reader.read_index(false, patience).await?;
+        self.wait_applied(read, Instant::now() + patience).await
+    }
+
+    fn broken(&self, fault: &Fault) -> Unavailable {
+        if !self.is_closed() {
+            tracing::error!(group = %self.gid, %fault, "cannot read the group's state");
+        }
+        Unavailable::Stopping
+    }
+}
