@@ -20,21 +20,20 @@
 //! * U7: a write that is replayed, or reported as not applied, has created no collection.
 
 mod calls;
+mod execute;
 mod write;
 
 use std::sync::Arc;
 
-use api::meta::MetaRequest;
 use api::service::{Call, Consistency, Found, Get, RequestError, Route};
-use api::{CollectionId, GroupId, MetaCommand, MetaOperation, Outcome, ShardId, Verdict};
+use api::{CollectionId, GroupId, MetaOperation, ShardId, Verdict};
 use state::MetaView;
 use state::read::ReadError;
 
 use crate::membership::view::Cluster;
 use crate::node::Node;
 use crate::request::access::Access;
-use crate::request::attempts::{AttemptResult, Attempts, RequestIds, attempt, header};
-use crate::request::group_time::UNKNOWN_MS;
+use crate::request::attempts::{Attempts, RequestIds};
 use crate::request::query::{Query, Rows};
 
 /// Serves requests on one node.
@@ -44,7 +43,7 @@ pub struct Router {
 }
 
 /// Where a row lives now.
-struct Owner {
+pub(super) struct Owner {
     group: Access,
     shard: ShardId,
 }
@@ -182,49 +181,6 @@ impl Router {
                 None => return Ok(None),
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
-        }
-    }
-
-    /// Runs a meta command to its outcome, and says whether it was a replay.
-    pub async fn meta_write<R: MetaRequest>(
-        &self,
-        cluster: &Cluster,
-        call: Call,
-        request: R,
-    ) -> Result<(R::Result, bool), RequestError> {
-        let (outcome, replay) = self.meta_command(cluster, call, request.into()).await?;
-        Ok((outcome.into(), replay))
-    }
-
-    async fn meta_command(
-        &self,
-        cluster: &Cluster,
-        call: Call,
-        operation: MetaOperation,
-    ) -> Result<(Outcome, bool), RequestError> {
-        let meta = &cluster.access(GroupId::META)?;
-        let mut attempts = self.attempts(call);
-        let fingerprint = operation.fingerprint();
-        let mut issued = attempts.issue_time(meta.time().now_ms(), self.node.wall_ms());
-        loop {
-            let wall_ms = self.node.wall_ms();
-            let command = MetaCommand {
-                header: header(&attempts, issued, fingerprint, ShardId(0), CollectionId(0)),
-                operation: operation.clone(),
-                actor: attempts.actor.as_deref().cloned(),
-            };
-            match attempt(meta, command.encode(), (issued, wall_ms), &mut attempts).await? {
-                AttemptResult::Executed { outcome, replay } => return Ok((outcome, replay)),
-                AttemptResult::New => continue,
-                AttemptResult::Restamp(now_ms) => {
-                    let restamped = attempts.issue_time(now_ms, self.node.wall_ms());
-                    if std::mem::replace(&mut issued, restamped) == UNKNOWN_MS {
-                        continue;
-                    }
-                }
-                AttemptResult::Again | AttemptResult::Elsewhere | AttemptResult::Dropping => {}
-            }
-            attempts.pause(meta).await?;
         }
     }
 

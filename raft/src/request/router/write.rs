@@ -9,15 +9,16 @@
 //! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
 //!   and never runs the probe. The collection is created only for a new id (U7).
 
-use api::Outcome;
-use api::meta::CreateCollection;
-use api::service::{Call, RequestError, Route, Write, WriteResult, Written};
-use api::{Applied, CollectionId, Command, GroupId, Verdict};
+use bytes::Bytes;
 
+use api::meta::CreateCollection;
+use api::service::{Call, RequestError, Write, WriteResult, Written};
+use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Verdict};
+
+use super::execute::{Destination, Executed, Proposal};
 use super::{Router, too_many_collections};
 use crate::membership::view::Cluster;
-use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
-use crate::request::group_time::UNKNOWN_MS;
+use crate::request::attempts::Attempts;
 
 /// How far a write has come with creating its collection.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,117 +31,93 @@ enum Creation {
     Done,
 }
 
+/// A write on its way to the group of its shard.
+struct RowWrite<'a> {
+    write: &'a Write,
+    creation: Creation,
+    /// The collection of the last attempt that could run.
+    sent_to: Option<CollectionId>,
+}
+
 impl Router {
-    /// Runs a write until it has an outcome or fails.
+    /// Runs a write until it has a result or fails.
     pub(super) async fn run(
         &self,
         cluster: &Cluster,
         write: &Write,
         attempts: &mut Attempts,
     ) -> Result<Written, RequestError> {
-        let mut creation = Creation::Unprobed;
-        let result = self.send_write(cluster, write, attempts, &mut creation).await;
-        let (outcome, replay, route) =
-            result.map_err(|failure| match (creation, failure.applied()) {
+        let mut proposal = RowWrite { write, creation: Creation::Unprobed, sent_to: None };
+        let executed = self.execute(cluster, &mut proposal, attempts).await;
+        let Executed { outcome, replay, route } =
+            executed.map_err(|error| match (proposal.creation, error.applied()) {
                 // The row is unchanged, but the collection stays (U7).
                 (Creation::Done, Applied::No) => attempts.unknown(GroupId::META),
-                _ => failure,
+                _ => error,
             })?;
         let result = WriteResult::decode(write.operation(), outcome)?;
         Ok(Written { result, replay, route: Some(route) })
     }
+}
 
-    async fn send_write(
-        &self,
-        cluster: &Cluster,
-        write: &Write,
-        attempts: &mut Attempts,
-        creation: &mut Creation,
-    ) -> Result<(Outcome, bool, Route), RequestError> {
-        let fingerprint = write.operation().fingerprint(write.collection());
-        let mut issued_at_ms = None;
-        let mut sent_to = None;
-        loop {
-            // Once an attempt may have run, the lookup must neither fail the request nor send it
-            // to another incarnation of the collection (U2).
-            let collection = match sent_to {
-                Some(collection) if attempts.ambiguous => collection,
-                _ => self.target_collection(cluster, write, attempts, creation).await?,
-            };
-            let is_probe = collection == CollectionId::NONE && write.operation().creates_row();
-            sent_to = (!is_probe).then_some(collection);
-            let key = write.operation().key();
-            let place = self.place(cluster, write.collection(), key, false, attempts).await?;
-            let place =
-                place.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
-            let issued = if is_probe {
-                UNKNOWN_MS
-            } else {
-                *issued_at_ms.get_or_insert_with(|| {
-                    attempts.issue_time(place.group.time().now_ms(), self.node.wall_ms())
-                })
-            };
-            let wall_ms = self.node.wall_ms();
-            let command = Command {
-                header: header(attempts, issued, fingerprint, place.shard, collection),
-                operation: write.operation().clone(),
-            };
-            match attempt(&place.group, command.encode(), (issued, wall_ms), attempts).await? {
-                AttemptResult::Executed { outcome, replay } => {
-                    let route = place.route(cluster);
-                    return Ok((outcome, replay, route));
-                }
-                AttemptResult::Again => {}
-                AttemptResult::Elsewhere => {
-                    place.wait(cluster, attempts).await?;
-                    continue;
-                }
-                AttemptResult::New => continue,
-                AttemptResult::Restamp(_) if is_probe => {
-                    *creation = Creation::Allowed;
-                    continue;
-                }
-                AttemptResult::Restamp(now_ms) => {
-                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
-                    if issued == UNKNOWN_MS {
-                        continue;
-                    }
-                }
-                AttemptResult::Dropping if attempts.ambiguous => {
-                    return Err(attempts.unknown(place.group.gid()));
-                }
-                AttemptResult::Dropping => {}
-            }
-            attempts.pause(&place.group).await?;
-        }
+impl Proposal for RowWrite<'_> {
+    fn fingerprint(&self) -> Fingerprint {
+        self.write.operation().fingerprint(self.write.collection())
     }
 
-    /// The collection that the next attempt is sent to.
-    async fn target_collection(
-        &self,
+    async fn route(
+        &mut self,
+        router: &Router,
         cluster: &Cluster,
-        write: &Write,
         attempts: &mut Attempts,
-        creation: &mut Creation,
+    ) -> Result<Destination, RequestError> {
+        // Once an attempt may have run, the lookup must neither fail the request nor send it to
+        // another incarnation of the collection (U2).
+        let collection = match self.sent_to {
+            Some(collection) if attempts.ambiguous => collection,
+            _ => self.collection(router, cluster, attempts).await?,
+        };
+        let (name, operation) = (self.write.collection(), self.write.operation());
+        let is_probe = collection == CollectionId::NONE && operation.creates_row();
+        self.sent_to = (!is_probe).then_some(collection);
+        let owner = router.place(cluster, name, operation.key(), false, attempts).await?;
+        let owner = owner.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
+        Ok(Destination { owner, collection, is_probe })
+    }
+
+    fn encode(&self, header: Header, _: &Attempts) -> Bytes {
+        Command { header, operation: self.write.operation().clone() }.encode()
+    }
+
+    fn probe_passed(&mut self) {
+        self.creation = Creation::Allowed;
+    }
+}
+
+impl RowWrite<'_> {
+    /// Looks up the collection for the next attempt, and creates it if that is allowed.
+    async fn collection(
+        &mut self,
+        router: &Router,
+        cluster: &Cluster,
+        attempts: &mut Attempts,
     ) -> Result<CollectionId, RequestError> {
-        let name = write.collection();
-        if !write.operation().creates_row() {
-            return Ok(self
-                .collection(cluster, name, attempts)
-                .await?
-                .unwrap_or(CollectionId::NONE));
+        let name = self.write.collection();
+        if !self.write.operation().creates_row() {
+            let found = router.collection(cluster, name, attempts).await?;
+            return Ok(found.unwrap_or(CollectionId::NONE));
         }
         let known = cluster.meta()?.active(name);
-        if known.is_some() || *creation == Creation::Unprobed {
+        if known.is_some() || self.creation == Creation::Unprobed {
             return Ok(known.unwrap_or(CollectionId::NONE));
         }
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
-        let (created, _) =
-            self.meta_write(cluster, call, CreateCollection(name.to_owned())).await?;
+        let create = router.meta_write(cluster, call, CreateCollection(name.to_owned()));
+        let (created, _) = Box::pin(create).await?;
         match created.verdict {
             Verdict::TooLarge => return Err(too_many_collections()),
-            Verdict::Done => *creation = Creation::Done,
+            Verdict::Done => self.creation = Creation::Done,
             _ => {}
         }
         Ok(created.collection)

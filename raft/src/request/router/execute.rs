@@ -1,0 +1,139 @@
+//! The retry loop that takes a command, for rows or for the meta group, to its outcome.
+
+use bytes::Bytes;
+
+use api::meta::MetaRequest;
+use api::service::{Call, RequestError, Route};
+use api::{
+    CollectionId, Fingerprint, GroupId, Header, MetaCommand, MetaOperation, Outcome, ShardId,
+};
+
+use super::{Owner, Router};
+use crate::membership::view::Cluster;
+use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
+use crate::request::group_time::UNKNOWN_MS;
+
+/// A command that can be routed and encoded anew for each attempt.
+pub(super) trait Proposal {
+    /// Identifies the request, to detect a reused request id.
+    fn fingerprint(&self) -> Fingerprint;
+
+    /// Finds the destination of the next attempt.
+    async fn route(
+        &mut self,
+        router: &Router,
+        cluster: &Cluster,
+        attempts: &mut Attempts,
+    ) -> Result<Destination, RequestError>;
+
+    /// Encodes the command.
+    fn encode(&self, header: Header, attempts: &Attempts) -> Bytes;
+
+    /// Called when a probe has shown that the group does not know the request's id.
+    fn probe_passed(&mut self) {}
+}
+
+/// Where one attempt goes.
+pub(super) struct Destination {
+    pub(super) owner: Owner,
+    pub(super) collection: CollectionId,
+    /// The attempt only asks whether the request has run before, and cannot run itself.
+    pub(super) is_probe: bool,
+}
+
+/// A command that has run.
+pub(super) struct Executed {
+    pub(super) outcome: Outcome,
+    pub(super) replay: bool,
+    pub(super) route: Route,
+}
+
+impl Router {
+    /// Runs a meta operation. Returns its result, and whether that is a replay.
+    pub async fn meta_write<R: MetaRequest>(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+        request: R,
+    ) -> Result<(R::Result, bool), RequestError> {
+        let (mut operation, mut attempts) = (request.into(), self.attempts(call));
+        let executed =
+            self.execute::<MetaOperation>(cluster, &mut operation, &mut attempts).await?;
+        Ok((executed.outcome.into(), executed.replay))
+    }
+
+    /// Retries a command until it has run, has failed for good, or is out of time.
+    pub(super) async fn execute<P: Proposal>(
+        &self,
+        cluster: &Cluster,
+        proposal: &mut P,
+        attempts: &mut Attempts,
+    ) -> Result<Executed, RequestError> {
+        let (fingerprint, mut issued_at_ms) = (proposal.fingerprint(), None);
+        loop {
+            let Destination { owner, collection, is_probe } =
+                proposal.route(self, cluster, attempts).await?;
+            let issued = if is_probe {
+                UNKNOWN_MS
+            } else {
+                *issued_at_ms.get_or_insert_with(|| {
+                    attempts.issue_time(owner.group.time().now_ms(), self.node.wall_ms())
+                })
+            };
+            let wall_ms = self.node.wall_ms();
+            let header = header(attempts, issued, fingerprint, owner.shard, collection);
+            let command = proposal.encode(header, attempts);
+            match attempt(&owner.group, command, (issued, wall_ms), attempts).await? {
+                AttemptResult::Executed { outcome, replay } => {
+                    return Ok(Executed { outcome, replay, route: owner.route(cluster) });
+                }
+                AttemptResult::Again => {}
+                AttemptResult::Elsewhere => {
+                    owner.wait(cluster, attempts).await?;
+                    continue;
+                }
+                AttemptResult::New => continue,
+                AttemptResult::Restamp(_) if is_probe => {
+                    proposal.probe_passed();
+                    continue;
+                }
+                AttemptResult::Restamp(now_ms) => {
+                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
+                    if issued == UNKNOWN_MS {
+                        continue;
+                    }
+                }
+                // A write that may have run must not reach a re-created collection (U2). In the
+                // meta group, this only means that a drop has to finish first.
+                AttemptResult::Dropping
+                    if attempts.ambiguous && owner.group.gid() != GroupId::META =>
+                {
+                    return Err(attempts.unknown(owner.group.gid()));
+                }
+                AttemptResult::Dropping => {}
+            }
+            attempts.pause(&owner.group).await?;
+        }
+    }
+}
+
+impl Proposal for MetaOperation {
+    fn fingerprint(&self) -> Fingerprint {
+        self.fingerprint()
+    }
+
+    async fn route(
+        &mut self,
+        _: &Router,
+        cluster: &Cluster,
+        _: &mut Attempts,
+    ) -> Result<Destination, RequestError> {
+        let owner = Owner { group: cluster.access(GroupId::META)?, shard: ShardId(0) };
+        Ok(Destination { owner, collection: CollectionId(0), is_probe: false })
+    }
+
+    fn encode(&self, header: Header, attempts: &Attempts) -> Bytes {
+        let actor = attempts.actor.as_deref().cloned();
+        MetaCommand { header, operation: self.clone(), actor }.encode()
+    }
+}
