@@ -14,8 +14,8 @@ use api::service::RequestError;
 use api::{GroupId, NodeId};
 use state::MetaView;
 
-use crate::membership::view::{Cluster, View};
-use crate::node::group::{Group, Leadership};
+use raft::group::view::{Cluster, View};
+use raft::group::{Group, Leadership};
 
 /// How often a leader's loop runs without an event, because some steps become due with time.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(500);

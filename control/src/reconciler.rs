@@ -2,7 +2,7 @@
 //!
 //! Its leader has three duties here, and none waits for another:
 //!
-//! * To decide: the meta group writes the first state of the cluster; data groups start to
+//! * To decide: data groups start to
 //!   own the shards that the map gives them, fence collections that are being dropped, and
 //!   report that. Clients wait for it.
 //! * To sweep the rows of dropped collections, and report when none is left.
@@ -17,29 +17,23 @@
 //! `FENCES_AT_ONCE` fences; `SWEPT_ROWS` rows of `SWEPT_AT_ONCE` collections are
 //! swept, [`ROWS_PER_STEP`] indexed.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use failpoints::CrashPoint;
 use futures::future::join_all;
 
-use api::backup::Restore;
-use api::cluster::{Setting, Settings};
-use api::limits::{ROWS_PER_STEP, SHARDS};
+use api::limits::ROWS_PER_STEP;
 use api::service::RequestError;
-use api::topology::{Change, GroupState};
-use api::version;
-use api::{CollectionId, Content, GroupId, MetaOperation};
+use api::topology::GroupState;
+use api::{CollectionId, Content, MetaOperation};
 
-use crate::membership::identity::Adopted;
-use crate::membership::view::Cluster;
-use crate::node::control_loop::{ControlLoop, Step, StepResult};
-use crate::node::group::Group;
-use crate::placement::OWN_CALL;
-use crate::request::router::Router;
+use crate::control_loop::{ControlLoop, Step, StepResult};
 use crate::sharding::lifecycle;
-use crate::transport::peers::Peer;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::request::INTERNAL_CALL;
+use raft::request::router::Router;
 
 /// Collections that are fenced together: their entries share syncs, and so do the reports.
 const FENCES_AT_ONCE: usize = 64;
@@ -51,26 +45,17 @@ const SWEPT_ROWS: u32 = 250;
 /// Collections that are swept together: most are small.
 const SWEPT_AT_ONCE: usize = 8;
 
-/// One group's reconciler on one node.
-pub struct Reconciler {
-    /// The group.
-    pub group: Arc<Group>,
-    /// For what the meta group has decided.
-    pub cluster: Arc<Cluster>,
-    /// The way to the meta group.
-    pub router: Arc<Router>,
-    /// What the cluster was founded with.
-    pub adopted: Adopted,
+/// The reconciler of one data group on one node.
+pub(crate) struct Reconciler<'a> {
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) group: &'a Group,
 }
 
-impl Reconciler {
+impl Reconciler<'_> {
     /// Acts whenever this node leads the group.
-    pub async fn run(&self) {
-        let Self { group, cluster, .. } = self;
-        let on_leader = || ControlLoop::on_leader(cluster, group);
-        if group.gid == GroupId::META {
-            return on_leader().run(|| self.found()).await;
-        }
+    pub(crate) async fn run(self) {
+        let on_leader = || ControlLoop::on_leader(self.cluster, self.group);
         let (assigned, indexed) = (AtomicU64::new(0), AtomicU64::new(0));
         let decide = || async { self.assign(&assigned).await?.or_else(self.fence()).await };
         tokio::join!(
@@ -80,60 +65,6 @@ impl Reconciler {
             on_leader().throttled(400).run(|| self.sweep()),
             on_leader().throttled(100).run(|| self.index(&indexed)),
         );
-    }
-
-    async fn found(&self) -> StepResult {
-        if self.cluster.meta()?.cluster().is_some() {
-            return Ok(Step::Idle);
-        }
-        // The state may only be behind its log, and settings must not be set a second time.
-        self.router.catch_up_with_meta(&self.cluster, OWN_CALL).await?;
-        if self.cluster.meta()?.cluster().is_some() {
-            return Ok(Step::Idle);
-        }
-        // Restores and clusters without groups need the newest level, so every founder's answer.
-        let restoring = self.cluster.topology().restoring;
-        if restoring.is_some() || self.adopted.groups == 0 {
-            // A backup may hold anything that this build can store.
-            self.cluster.check_supported(version::LATEST)?;
-        }
-        // First, or a crash in between would leave a cluster that looks like an older release's.
-        self.set_first_settings().await?;
-        if let Some(backup) = restoring {
-            self.tell_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
-        }
-        let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
-        let operation = MetaOperation::Found {
-            cluster: self.adopted.cluster_id,
-            shards: SHARDS,
-            groups: self.adopted.groups,
-            members,
-        };
-        CrashPoint::ClusterRegistering.reached();
-        self.tell_meta(operation).await?;
-        CrashPoint::ClusterRegistered.reached();
-        tracing::info!(cluster = %self.adopted.cluster_id, "the cluster is founded");
-        Ok(Step::Again)
-    }
-
-    /// Unless a founder may run an older release. One that just missed a hello does not.
-    async fn set_first_settings(&self) -> Result<(), RequestError> {
-        let peers = self.cluster.view().peers.clone();
-        let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
-        if let Some(peer) = peers.values().find(|peer| level(peer) < version::NODE_CHANGES) {
-            tracing::warn!(
-                "{} may run an older release, so cluster.replicas and cluster.replace_after are \
-                 not taken from the settings; give them with `rdbctl cluster set`",
-                peer.name
-            );
-            return Ok(());
-        }
-        let supported = peers.values().map(|peer| level(peer)).fold(version::LATEST, u32::min);
-        self.tell_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
-        let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
-        let settings = replicas.map(Setting::Replicas).into_iter();
-        let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
-        self.tell_meta(MetaOperation::Change(Change::Set(settings))).await
     }
 
     /// Starts to own the shards that the map gives this group from no other. `assigned` is the
@@ -153,11 +84,11 @@ impl Reconciler {
             return Ok(Step::Idle);
         };
         // One that has moved here may only not be visible yet.
-        self.group.catch_up(OWN_CALL.timeout).await?;
+        self.group.catch_up(INTERNAL_CALL.timeout).await?;
         if self.group.read(state::View::known_shards)? != known {
             return Ok(Step::Again);
         }
-        lifecycle::prepare(&self.group, &view).await?;
+        lifecycle::prepare(self.group, &view).await?;
         let shards = Vec::from_iter(missing.iter().filter(|it| it.1 == epoch).map(|it| it.0));
         tracing::info!(group = %self.group.gid, shards = shards.len(), "taking over shards");
         self.group.take_step(Content::Assign { epoch, shards }).await?;
@@ -258,12 +189,12 @@ impl Reconciler {
         let told = join_all(done.into_iter().map(|operation| self.tell_meta(operation)));
         told.await.into_iter().collect::<Result<(), _>>()?;
         // The next look must find it, or it is reported again and again.
-        self.router.catch_up_with_meta(&self.cluster, OWN_CALL).await?;
+        self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
         Ok(true)
     }
 
     async fn tell_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
-        self.router.meta_write(&self.cluster, OWN_CALL, operation).await?;
+        self.router.meta_write(self.cluster, INTERNAL_CALL, operation).await?;
         Ok(())
     }
 }

@@ -28,13 +28,13 @@ use state::membership::log_id;
 use state::scan::{Position, ScanPart};
 use wal::Codec as _;
 
+use crate::consensus::codec::Codec;
+use crate::consensus::message;
+use crate::consensus::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
+use crate::identity::{Adopted, Founder, Identity};
 use crate::membership::founding;
-use crate::membership::identity::{Adopted, Founder, Identity};
-use crate::node::binding::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
-use crate::node::codec::Codec;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{self, Query};
-use crate::transport::message;
 
 /// The smallest entry of a message is two bytes, and a vector doubles. What a
 /// node with a certificate of ours may cost us is bounded by this and by

@@ -1,41 +1,39 @@
-//! Raft: the groups on a node, and what its nodes say to each other.
+//! Runs a node's Raft groups, and all traffic between nodes.
 //!
-//! openraft runs the algorithm; this crate gives it a network, a log and a state, and puts
-//! clients' requests through it. Five folders are the conversations between nodes, each with
-//! its sender, receiver and limits:
+//! openraft implements the algorithm. This crate gives it a network, a log and a state machine, and
+//! routes clients' requests through it. What the cluster should look like is decided above it, in
+//! the `control` crate.
 //!
-//! * [`campaign`]: elections, failover, leadership transfer.
-//! * [`replication`]: entries and heartbeats.
-//! * [`snapshot`]: whole states: when they are taken, and how they travel.
-//! * [`request`]: clients' writes and reads.
-//! * `sharding`: which group owns a shard, and how shards get there.
-//! * [`backup`]: the whole cluster as of one instant, out and in.
+//! Each module imports only those in the layers before it:
 //!
-//! Five carry them:
-//!
-//! * [`membership`]: who this node is, and the live view of the cluster.
-//! * `placement`: which nodes hold a group, and how replicas get there.
-//! * `auth`: what this node judges requests by, and how that changes.
-//! * [`transport`]: authenticated connections, and which group a message is for.
-//! * [`node`]: one process: its groups, its disk, its clock, its status.
-//!
-//! # Not here
-//!
-//! HTTP, files of configuration, signals: crate `server` and the binaries.
+//! 1. [`consensus`] binds openraft's types, [`host`] is the machine's clock and disk, and
+//!    [`transport`] has the authenticated connections to other nodes.
+//! 2. [`identity`] is what a data directory knows about itself.
+//! 3. [`group`] is one group's replica, and this node's view of all groups and nodes.
+//! 4. [`node`] is the state that all tasks of one process share.
+//! 5. [`campaign`], [`replication`], [`snapshot`] and [`request`] are the protocols between nodes,
+//!    each with its sender, its receiver and its limits.
+//! 6. [`membership`] bootstraps or joins a cluster, and keeps in touch with its nodes.
+//! 7. [`supervisor`] starts and stops all of these.
 
-mod auth;
-pub mod backup;
 pub mod campaign;
+pub mod consensus;
+#[cfg(test)]
+mod fuzz;
+pub mod group;
+pub mod host;
+pub mod identity;
 pub mod membership;
 pub mod node;
-mod placement;
 pub mod replication;
 pub mod request;
-mod sharding;
 pub mod snapshot;
+pub mod supervisor;
 pub mod transport;
 
+pub use consensus::Timers;
+pub use host::storage::{SnapshotTrigger, StorageOptions};
+pub use node::Node;
 pub use node::claim::{Claim, StartError};
-pub use node::storage::{SnapshotTrigger, StorageOptions};
-pub use node::{Fatal, Node, Options, Timers, World};
+pub use node::options::{Fatal, Options, World};
 pub use request::router::Router;

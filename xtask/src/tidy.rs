@@ -32,6 +32,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Finding>, String> {
     let mut findings = Vec::new();
     for text in &texts {
         layout::check_file(&text.path, &mut findings);
+        layout::check_imports(text, &mut findings);
         source::check(text, &mut findings);
         if text.is("md") {
             markdown::check(root, text, &mut findings);

@@ -10,13 +10,14 @@ use std::process;
 use std::sync::Arc;
 
 use certificates::{CertificateError, Reloading};
+use control::Control;
 use disk::lock::LockError;
 use futures::future::{join_all, try_join_all};
-use raft::membership::identity::IdentityError;
-use raft::node::clock::{Entropy, SystemClock, SystemEntropy};
-use raft::node::storage::MachineStorage;
+use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
+use raft::host::storage::MachineStorage;
+use raft::identity::IdentityError;
 use raft::transport::tls::{PeerTls, TlsTransport};
-use raft::{Claim, Fatal, Router, StartError, World};
+use raft::{Claim, Fatal, StartError, World};
 use server::{Server, Tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -86,7 +87,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
         on_fatal: Arc::new(move |fatal| end_the_process(fatal, stays)),
     };
     let node = raft::Node::open(claim, world)?;
-    let router = Arc::new(Router::new(Arc::clone(&node), SystemEntropy.number()));
+    let control = Control::new(Arc::clone(&node), SystemEntropy.number());
     let mut options = config.server;
     options.connections_max = descriptors::connections(options.connections_max)?;
     // Behind a proxy, all clients come from one address.
@@ -94,9 +95,9 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     if config.https.tls.as_ref().is_none_or(|tls| tls.authorities.is_none()) {
         options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
     }
-    let server = Server::new(Arc::clone(&router), options)
+    let server = Server::new(Arc::clone(&control), options)
         .map_err(|error| Failure::usage(format!("setting not possible: {error}")))?;
-    node.start(Arc::clone(&router));
+    control.start();
     tracing::info!(
         node = config.node.name,
         https = %config.https.listen,
@@ -115,7 +116,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let (drained, removed, restored) = tokio::join!(
         doors,
         stop_if_removed(&node, &stop, stays),
-        stop_after(restore, &router, &stop)
+        stop_after(restore, &control, &stop)
     );
     for drained in drained.iter().filter(|it| it.cut > 0 || it.abandoned > 0) {
         tracing::warn!(?drained, "some clients were cut off");
@@ -131,11 +132,11 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
 /// Carries a restore out, if there is one, and stops the node then.
 async fn stop_after(
     restore: Option<Restore>,
-    router: &Router,
+    control: &Control,
     stop: &CancellationToken,
 ) -> Result<(), Failure> {
     let Some(restore) = restore else { return Ok(()) };
-    let done = stop.run_until_cancelled(Box::pin(restore.carry_out(router))).await;
+    let done = stop.run_until_cancelled(Box::pin(restore.carry_out(control))).await;
     stop.cancel();
     done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }

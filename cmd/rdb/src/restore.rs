@@ -8,8 +8,8 @@ use api::moves::Part;
 use api::rights::audit::time_text;
 use api::rights::{ADMIN, Token, TokenHash};
 use backup::{Reader, Summary};
-use raft::Router;
-use raft::node::clock::{Clock, SystemClock};
+use control::Control;
+use raft::host::clock::{Clock, SystemClock};
 use tokio::sync::mpsc;
 
 use crate::config::Config;
@@ -62,7 +62,7 @@ fn refused(file: &Path, error: &backup::Error) -> Failure {
 
 impl Restore {
     /// Gives the file to the cluster of this node.
-    pub(crate) async fn carry_out(self, router: &Router) -> Result<(), Failure> {
+    pub(crate) async fn carry_out(self, control: &Control) -> Result<(), Failure> {
         let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
         let reader = Reader::open(open(&file)?).map_err(|error| refused(&file, &error))?;
         let mut manifest = reader.manifest.clone();
@@ -74,8 +74,8 @@ impl Restore {
         manifest.tokens.extend(secret.as_deref().map(admin_token));
         let (sender, parts) = mpsc::channel(2);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
-        router.restore(&manifest, parts).await.map_err(Failure::cannot("restore"))?;
-        let cluster = api::service::Monitor::status(router).cluster_id;
+        control.restore(&manifest, parts).await.map_err(Failure::cannot("restore"))?;
+        let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {
             output::progress("rights are on; this administrator's token is shown only once:");

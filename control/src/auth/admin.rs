@@ -11,8 +11,8 @@ use api::auth::{AuthStore, Change, Changed};
 use api::service::{Call, RequestError};
 use api::{NodeId, Verdict};
 
-use crate::membership::view::Cluster;
-use crate::request::router::Router;
+use raft::group::view::Cluster;
+use raft::request::router::Router;
 
 /// How long a change waits for the nodes to say that they have it, plus three round trips.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
@@ -20,61 +20,59 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// Between two questions to a node that lacks it.
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
-impl Router {
-    /// See `change_auth` of the service.
-    pub(crate) async fn order_rights(
-        &self,
-        call: Call,
-        change: Change,
-    ) -> Result<Changed, RequestError> {
-        let (cluster, end) = (self.node.cluster()?, Instant::now() + call.timeout);
-        self.require_version(&cluster, api::version::AUTH, call.timeout).await?;
-        let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
-        let (outcome, _) = self.meta_write(&cluster, call, change.clone()).await?;
-        if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
-            return Err(change.refusal(outcome.verdict));
-        }
-        let spread = SPREAD_MAX + 3 * cluster.round_trip();
-        let (version, end) = (outcome.auth_version, end.min(Instant::now() + spread));
-        let nodes = cluster.view().nodes.clone();
-        let asked =
-            nodes.keys().map(|id| timeout_at(end, self.has_auth_version(&cluster, *id, version)));
-        let answers = nodes.values().zip(join_all(asked).await);
-        let unconfirmed = answers.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
-        Ok(Changed { version, unconfirmed: unconfirmed.collect() })
+pub(crate) async fn change(
+    router: &Router,
+    call: Call,
+    change: Change,
+) -> Result<Changed, RequestError> {
+    let (cluster, end) = (router.node.cluster()?, Instant::now() + call.timeout);
+    router.require_version(&cluster, api::version::AUTH, call.timeout).await?;
+    let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
+    let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
+    if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
+        return Err(change.refusal(outcome.verdict));
     }
+    let spread = SPREAD_MAX + 3 * cluster.round_trip();
+    let (version, end) = (outcome.auth_version, end.min(Instant::now() + spread));
+    let nodes = cluster.view().nodes.clone();
+    let asked =
+        nodes.keys().map(|id| timeout_at(end, has_auth_version(router, &cluster, *id, version)));
+    let answers = nodes.values().zip(join_all(asked).await);
+    let unconfirmed = answers.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
+    Ok(Changed { version, unconfirmed: unconfirmed.collect() })
+}
 
-    /// Waits until the node judges by this version. False if it does not answer.
-    async fn has_auth_version(&self, cluster: &Cluster, node: NodeId, version: u64) -> bool {
-        loop {
-            let has = match cluster.peer(node) {
-                Some(peer) => self.node.greet(&peer).await.map(|hello| hello.rights_version),
-                None => cluster.meta().ok().map(|meta| meta.auth.version()),
-            };
-            match has {
-                Some(has) if has < version => sleep(SPREAD_PAUSE).await,
-                has => return has.is_some(),
-            }
+/// Waits until the node judges by this version. False if it does not answer.
+async fn has_auth_version(router: &Router, cluster: &Cluster, node: NodeId, version: u64) -> bool {
+    loop {
+        let has = match cluster.peer(node) {
+            Some(peer) => router.node.greet(&peer).await.map(|hello| hello.rights_version),
+            None => cluster.meta().ok().map(|meta| meta.auth.version()),
+        };
+        match has {
+            Some(has) if has < version => sleep(SPREAD_PAUSE).await,
+            has => return has.is_some(),
         }
     }
+}
 
-    /// See `auth_store` of the service.
-    pub(crate) async fn read_rights(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
-        let cluster = self.node.cluster()?;
-        self.catch_up_with_meta(&cluster, call).await?;
-        let auth = Arc::clone(&cluster.meta()?.auth);
-        if auth.switch.is_some() { Ok(auth) } else { Err(RequestError::AuthDisabled) }
-    }
+pub(crate) async fn read_store(
+    router: &Router,
+    call: Call,
+) -> Result<Arc<AuthStore>, RequestError> {
+    let cluster = router.node.cluster()?;
+    router.catch_up_with_meta(&cluster, call).await?;
+    let auth = Arc::clone(&cluster.meta()?.auth);
+    if auth.switch.is_some() { Ok(auth) } else { Err(RequestError::AuthDisabled) }
+}
 
-    /// See `audit` of the service.
-    pub(crate) async fn read_audit(
-        &self,
-        call: Call,
-        after: u64,
-    ) -> Result<Vec<Record>, RequestError> {
-        self.read_rights(call).await?;
-        let cluster = self.node.cluster()?;
-        let meta = cluster.meta()?;
-        Ok(self.scan_meta(&cluster, move |state| state.audit(after, &meta.topology)).await?)
-    }
+pub(crate) async fn read_audit(
+    router: &Router,
+    call: Call,
+    after: u64,
+) -> Result<Vec<Record>, RequestError> {
+    read_store(router, call).await?;
+    let cluster = router.node.cluster()?;
+    let meta = cluster.meta()?;
+    Ok(router.scan_meta(&cluster, move |state| state.audit(after, &meta.topology)).await?)
 }

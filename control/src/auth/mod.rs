@@ -1,7 +1,7 @@
 //! Rights: what does this node judge requests by, and how fresh is that?
 //!
 //! The meta group keeps the rights, and every node applies its log. No request asks another node,
-//! so a meta group without a majority stops no data group. `orders` are what administrators ask
+//! so a meta group without a majority stops no data group. `admin` are what administrators ask
 //! for. The judging itself is the `server` crate's.
 //!
 //! # Invariants
@@ -9,7 +9,7 @@
 //! * Z1: a node that knows that rights are on never acts as if they were off, whatever its copy
 //!   of the meta group's state lacks.
 
-mod orders;
+pub(crate) mod admin;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,12 +21,12 @@ use api::auth::{Change, Enforcement, TokenId};
 use api::limits::AUTH_STALE_AFTER;
 use api::{GroupId, MetaOperation};
 
-use crate::membership::view::Cluster;
-use crate::node::Node;
-use crate::node::control_loop::{ControlLoop, Step};
-use crate::placement::OWN_CALL;
-use crate::request::reader::ROUND_TRIPS;
-use crate::request::router::Router;
+use crate::Control;
+use crate::control_loop::{ControlLoop, Step};
+use raft::group::reader::ROUND_TRIPS;
+use raft::group::view::Cluster;
+use raft::node::Node;
+use raft::request::INTERNAL_CALL;
 
 /// How often a node makes sure of the meta group, and reports the tokens that it has seen.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ const START_PATIENCE: Duration = Duration::from_secs(3);
 
 /// What a node keeps in memory about rights. Each lock is held for a look-up only.
 #[derive(Default)]
-pub(crate) struct Upkeep {
+pub(crate) struct AuthState {
     contact: Mutex<Contact>,
     /// The tokens whose use is not reported yet.
     used: Mutex<BTreeSet<TokenId>>,
@@ -53,7 +53,25 @@ enum Contact {
     Since(Instant),
 }
 
-impl Upkeep {
+impl AuthState {
+    /// The rules that this node enforces now.
+    pub(crate) fn enforcement(&self, node: &Node) -> Enforcement {
+        let Some(cluster) = node.member.get() else { return Enforcement::Unknown };
+        let auth = cluster.meta().ok().map(|meta| meta.auth.clone());
+        let Some(auth) = auth.filter(|auth| auth.switch.is_some()) else {
+            let is_on = cluster.topology().auth_enabled;
+            return if is_on { Enforcement::Pending } else { Enforcement::Off };
+        };
+        // A new replica passes through all earlier rights.
+        let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
+        let may_be_old = match *self.contact.lock() {
+            Contact::Since(at) => at.elapsed() >= AUTH_STALE_AFTER,
+            Contact::Never if !is_copy => true,
+            Contact::Never | Contact::Starting => return Enforcement::Pending,
+        };
+        Enforcement::On { auth, may_be_old }
+    }
+
     pub(crate) fn note_use(&self, token: TokenId) {
         self.used.lock().insert(token);
     }
@@ -64,29 +82,9 @@ impl Upkeep {
     }
 }
 
-impl Node {
-    /// See `enforcement` of the service.
-    pub(crate) fn enforcement(&self) -> Enforcement {
-        let Some(cluster) = self.member.get() else { return Enforcement::Unknown };
-        let auth = cluster.meta().ok().map(|meta| meta.auth.clone());
-        let Some(auth) = auth.filter(|auth| auth.switch.is_some()) else {
-            let is_on = cluster.topology().auth_enabled;
-            return if is_on { Enforcement::Pending } else { Enforcement::Off };
-        };
-        // A new replica passes through all earlier rights.
-        let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
-        let may_be_old = match *self.auth.contact.lock() {
-            Contact::Since(at) => at.elapsed() >= AUTH_STALE_AFTER,
-            Contact::Never if !is_copy => true,
-            Contact::Never | Contact::Starting => return Enforcement::Pending,
-        };
-        Enforcement::On { auth, may_be_old }
-    }
-}
-
 /// Keeps in touch with the meta group while rights are on.
-pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    let (upkeep, started) = (&router.node.auth, Instant::now());
+pub(crate) async fn run(control: &Control, cluster: &Cluster) {
+    let (upkeep, started) = (&control.auth, Instant::now());
     let step = || async {
         let (asked, is_on) = (Instant::now(), cluster.topology().auth_enabled);
         let contact = *upkeep.contact.lock();
@@ -99,7 +97,7 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
         };
         if is_fresh {
             upkeep.caught_up(asked);
-            report_use(router, cluster).await;
+            report_use(control, cluster).await;
         } else if started.elapsed() >= START_PATIENCE + travel {
             let mut contact = upkeep.contact.lock();
             if matches!(*contact, Contact::Starting) {
@@ -112,14 +110,14 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     ControlLoop::every(LOOK_EVERY).run(step).await;
 }
 
-async fn report_use(router: &Router, cluster: &Cluster) {
-    let used = &router.node.auth.used;
+async fn report_use(control: &Control, cluster: &Cluster) {
+    let used = &control.auth.used;
     let tokens = std::mem::take(&mut *used.lock());
     if tokens.is_empty() {
         return;
     }
     let report = MetaOperation::Auth(Change::Used(tokens.clone()));
-    if router.meta_write(cluster, OWN_CALL, report).await.is_err() {
+    if control.router.meta_write(cluster, INTERNAL_CALL, report).await.is_err() {
         used.lock().extend(tokens);
     }
 }

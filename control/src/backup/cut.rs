@@ -27,9 +27,9 @@ use api::wire::peer::cut_request::Step;
 use api::{GroupId, NodeId, ShardSet};
 
 use super::{client, leader, spool, unavailable};
-use crate::membership::view::Cluster;
-use crate::node::Node;
-use crate::request::router::Router;
+use crate::Control;
+use raft::group::view::Cluster;
+use raft::node::Node;
 
 /// The round trips for which a leader may have to hold its proposals: two until all leaders hold,
 /// up to seven to read the meta group behind other rounds, and three to confirm. Six are usual.
@@ -66,18 +66,17 @@ impl Timeouts {
 
 /// One attempt.
 struct Attempt<'a> {
-    router: &'a Router,
+    control: &'a Control,
     cluster: &'a Cluster,
     id: BackupId,
     leaders: BTreeMap<GroupId, NodeId>,
 }
 
-impl Router {
-    /// See `cut` of the service.
+impl Control {
     pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, RequestError> {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
         cluster.check_supported(api::version::BACKUPS)?;
-        self.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
+        self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
         let mut failure = again("it took too long");
         while Instant::now() < deadline {
             match tokio::time::timeout_at(deadline, self.try_cut(&cluster)).await {
@@ -104,14 +103,14 @@ impl Router {
         let led = |&gid| Ok((gid, leader(cluster, gid).map_err(|it| of_group(gid, &it))?));
         let leaders = groups.iter().map(led).collect::<Result<_, RequestError>>()?;
         let id = BackupId(self.node.world.entropy.id());
-        let attempt = Attempt { router: self, cluster, id, leaders };
+        let attempt = Attempt { control: self, cluster, id, leaders };
         let bare = |_| peer::CutRequest::default();
         // Nothing is held back for a group that cannot answer.
         attempt.all(Step::CatchUp, bare).await?;
         let read = async {
             attempt.all(Step::Hold, bare).await?;
             let call = Call::within(Timeouts::of(&self.node).response);
-            self.catch_up_with_meta(cluster, call).await?;
+            self.router.catch_up_with_meta(cluster, call).await?;
             Ok::<_, RequestError>(cluster.meta()?)
         };
         let read = read.await;
@@ -131,14 +130,13 @@ impl Router {
             ..peer::CutRequest::default()
         };
         if let Err(failure) = attempt.all(Step::Copy, selection).await {
-            self.release_spools(id).await;
+            super::release(&self.spools, id).await;
             return Err(failure);
         }
         let spools = attempt.leaders.iter().map(|(gid, node)| Spool { group: gid.0, node: node.0 });
         Ok(Cut { manifest: meta.manifest(id, self.node.wall_ms()), spools: spools.collect() })
     }
 
-    /// See `frames` of the service.
     pub(crate) async fn fetch_frames(
         &self,
         id: BackupId,
@@ -151,7 +149,7 @@ impl Router {
         let request = peer::FetchRequest { route, id: id.0.to_vec().into(), group, offset };
         let fetch = async {
             if node == cluster.me {
-                return spool::read(&self.node, &request).await;
+                return spool::read(&self.spools, &request).await;
             }
             let mut client = client(&cluster, node, |peer| &peer.bulk)?;
             Ok(client.fetch(request).await?.into_inner().frames)
@@ -170,18 +168,18 @@ impl Attempt<'_> {
         step: Step,
         request: impl Fn(GroupId) -> peer::CutRequest,
     ) -> Result<(), RequestError> {
-        let Self { router, cluster, id, leaders } = self;
+        let Self { control, cluster, id, leaders } = self;
         let take = |(&gid, &leader): (&GroupId, &NodeId)| {
             let (route, id) = (Some(cluster.route(gid, leader)), id.0.to_vec().into());
             let request = peer::CutRequest { route, id, step: step.into(), ..request(gid) };
             let taken = async move {
                 if leader == cluster.me {
                     let group = cluster.group(gid).map_err(unavailable)?;
-                    return spool::take_step(&router.node, group, request).await;
+                    return spool::take_step(&control.spools, group, request).await;
                 }
                 client(cluster, leader, |peer| &peer.read)?.cut(request).await.map(drop)
             };
-            async move { in_time(&router.node, taken).await.map_err(|why| of_group(gid, &why)) }
+            async move { in_time(&control.node, taken).await.map_err(|why| of_group(gid, &why)) }
         };
         let steps = Vec::from_iter(leaders.iter().map(take));
         join_all(steps).await.into_iter().collect()

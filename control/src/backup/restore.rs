@@ -26,12 +26,12 @@ use state::MetaState;
 use state::data::moves::Stage;
 
 use super::{client, leader, unavailable};
-use crate::membership::view::Cluster;
-use crate::node::Node;
-use crate::node::group::Group;
-use crate::placement::OWN_CALL;
-use crate::request::router::Router;
+use crate::Control;
 use crate::sharding::lifecycle;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::node::Node;
+use raft::request::INTERNAL_CALL;
 
 /// Every real move has a higher id: the founding is config 1.
 const MOVE: MoveId = MoveId(1);
@@ -58,7 +58,7 @@ struct Load {
     counts: BTreeMap<CollectionId, (Size, u128)>,
 }
 
-impl Router {
+impl Control {
     /// Fills the cluster that this node founds, and opens it. `parts` are those of the file,
     /// and end early with an error. Waits for as long as nodes are missing or have no room.
     pub async fn restore(
@@ -122,8 +122,8 @@ impl Router {
     async fn restore_meta(&self, cluster: &Cluster, step: Restore) -> Result<(), String> {
         let write = async || {
             let step = MetaOperation::Restore(step.clone());
-            self.meta_write(cluster, OWN_CALL, step).await.map_err(unavailable)?;
-            self.catch_up_with_meta(cluster, OWN_CALL).await.map_err(unavailable)
+            self.router.meta_write(cluster, INTERNAL_CALL, step).await.map_err(unavailable)?;
+            self.router.catch_up_with_meta(cluster, INTERNAL_CALL).await.map_err(unavailable)
         };
         insist(GroupId::META, write).await
     }
@@ -149,7 +149,7 @@ impl Router {
 async fn insist<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Result<T, String> {
     let mut reported = Instant::now();
     loop {
-        let status = match timeout(2 * OWN_CALL.timeout, call()).await {
+        let status = match timeout(2 * INTERNAL_CALL.timeout, call()).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) => status,
             Err(_) => unavailable("it did not answer"),

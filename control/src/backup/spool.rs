@@ -29,8 +29,9 @@ use state::data::backup::Selection;
 
 use super::cut::Timeouts;
 use super::unavailable;
-use crate::node::group::Group;
-use crate::node::{Node, disks};
+use raft::group::Group;
+use raft::host::disks;
+use raft::node::Node;
 
 /// How long a read waits for frames that are not written yet.
 const READ_PATIENCE: Duration = Duration::from_secs(1);
@@ -46,10 +47,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 type Key = (BackupId, GroupId);
 
 /// What a node keeps of backups.
-#[derive(Default)]
 pub(crate) struct Spools {
+    pub(super) node: Arc<Node>,
     views: Mutex<BTreeMap<Key, Held>>,
     files: Mutex<BTreeMap<Key, Arc<Spool>>>,
+}
+
+impl Spools {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, views: Mutex::default(), files: Mutex::default() }
+    }
 }
 
 /// A view that waits for its next step.
@@ -69,26 +76,26 @@ struct Spool {
 
 /// Takes a step of a cut, as the group's leader.
 pub(super) async fn take_step(
-    node: &Arc<Node>,
+    spools: &Arc<Spools>,
     group: Arc<Group>,
     request: peer::CutRequest,
 ) -> Result<(), Status> {
-    let (key, views) = ((id(&request.id)?, group.gid), &node.spools.views);
+    let (key, views) = ((id(&request.id)?, group.gid), &spools.views);
     let too_late = || unavailable("it has waited too long for the other groups");
-    let timeouts = Timeouts::of(node);
+    let timeouts = Timeouts::of(&spools.node);
     match request.step() {
         _ if group.gid == GroupId::META => Err(Status::invalid_argument("it has no shards")),
         Step::CatchUp => {
-            admit(node, &group)?;
+            admit(spools, &group)?;
             group.catch_up(timeouts.step).await.map_err(unavailable)
         }
         Step::Hold => {
             let held = hold(&group, &timeouts).await?;
             views.lock().insert(key, held);
-            let node = Arc::clone(node);
+            let spools = Arc::clone(spools);
             tokio::spawn(async move {
                 sleep(timeouts.step).await;
-                node.spools.views.lock().remove(&key);
+                spools.views.lock().remove(&key);
             });
             Ok(())
         }
@@ -108,14 +115,14 @@ pub(super) async fn take_step(
                 next_collection: CollectionId(request.next_collection),
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
-            start(node, group, key, held.view, selection).await
+            start(spools, group, key, held.view, selection).await
         }
     }
 }
 
 /// Refuses a spool that would be one too many, or leave too little of the disk.
-fn admit(node: &Node, group: &Group) -> Result<(), Status> {
-    let mut files = node.spools.files.lock();
+fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
+    let mut files = spools.files.lock();
     files.retain(|key, it| key.1 != group.gid || !it.is_read.load(Ordering::Relaxed));
     let others = files.iter().filter(|(key, _)| key.1 == group.gid);
     let others = Vec::from_iter(others.map(|(key, it)| (it.read_at.lock().elapsed(), key.0)));
@@ -124,27 +131,27 @@ fn admit(node: &Node, group: &Group) -> Result<(), Status> {
         let abandoned = others.iter().max().filter(|(idle, _)| *idle > ABANDONED_AFTER);
         if let Some(&(_, id)) = abandoned {
             tracing::warn!(backup = %id, why = "another one needs its slot", "ended a backup");
-            release(node, id);
+            release(spools, id);
         }
         if others.len() - usize::from(abandoned.is_some()) >= BACKUPS_MAX {
             return Err(unavailable(format!("{BACKUPS_MAX} other backups are running")));
         }
     }
     let bytes = group.store.used_bytes().map_err(unavailable)?;
-    let disk = disks::with_margin(node.space.metrics());
+    let disk = disks::with_margin(spools.node.space.metrics());
     if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
-        let name = &node.options.name;
+        let name = &spools.node.options.name;
         return Err(unavailable(format!("{name} needs {bytes} bytes of disk above its reserve")));
     }
     Ok(())
 }
 
 /// Drops this node's spools of a backup, which stops their copies and frees their slots.
-pub(super) fn release(node: &Node, id: BackupId) {
-    let spools = Vec::from_iter(node.spools.files.lock().extract_if(.., |key, _| key.0 == id));
-    if !spools.is_empty() {
+pub(super) fn release(spools: &Spools, id: BackupId) {
+    let files = Vec::from_iter(spools.files.lock().extract_if(.., |key, _| key.0 == id));
+    if !files.is_empty() {
         // Closing a large file takes long.
-        tokio::spawn(disk::blocking::run(move || drop(spools)));
+        tokio::spawn(disk::blocking::run(move || drop(files)));
     }
 }
 
@@ -163,13 +170,13 @@ async fn hold(group: &Group, timeouts: &Timeouts) -> Result<Held, Status> {
 }
 
 async fn start(
-    node: &Arc<Node>,
+    spools: &Arc<Spools>,
     group: Arc<Group>,
     key: Key,
     view: View,
     selection: Selection,
 ) -> Result<(), Status> {
-    let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
+    let path = spools.node.options.data.join(format!("spool-{}-{}", key.0, key.1));
     let create = move || {
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
         file.and_then(|file| fs::remove_file(&path).map(|()| file))
@@ -179,8 +186,8 @@ async fn start(
     let (read_at, is_read) = (Mutex::new(Instant::now()), AtomicBool::new(false));
     let spool = Arc::new(Spool { file, written, read_at, is_read });
     let (weak, store) = (Arc::downgrade(&spool), group.store.clone());
-    node.spools.files.lock().insert(key, spool);
-    tokio::spawn(expire(Arc::clone(node), key, weak.clone()));
+    spools.files.lock().insert(key, spool);
+    tokio::spawn(expire(Arc::clone(spools), key, weak.clone()));
     let copy = move || {
         let write = |frame: &[u8]| -> Result<(), Box<dyn std::error::Error>> {
             let spool = weak.upgrade().filter(|_| !store.waits_for_views());
@@ -198,7 +205,7 @@ async fn start(
 }
 
 /// Drops the spool when it is of no use, or in the way.
-async fn expire(node: Arc<Node>, key: Key, spool: Weak<Spool>) {
+async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
     let why = loop {
         sleep(LOOK_EVERY).await;
         let Some(spool) = spool.upgrade() else { return };
@@ -208,22 +215,22 @@ async fn expire(node: Arc<Node>, key: Key, spool: Weak<Spool>) {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
             break Some("nobody reads it");
-        } else if disks::with_margin(node.space.metrics()).is_short() {
+        } else if disks::with_margin(spools.node.space.metrics()).is_short() {
             break Some("the disk is nearly full");
         }
     };
     if let Some(why) = why {
         tracing::warn!(backup = %key.0, group = %key.1, why, "ended a backup");
     }
-    let spool = node.spools.files.lock().remove(&key);
+    let spool = spools.files.lock().remove(&key);
     // Closing a large file takes long.
     let _closed = disk::blocking::run(move || drop(spool)).await;
 }
 
 /// The next whole frames; none if they are not written yet. `NotFound`: they never will be.
-pub(super) async fn read(node: &Node, request: &peer::FetchRequest) -> Result<Bytes, Status> {
+pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Result<Bytes, Status> {
     let (key, offset) = ((id(&request.id)?, GroupId(request.group)), request.offset);
-    let spool = node.spools.files.lock().get(&key).cloned().ok_or_else(|| {
+    let spool = spools.files.lock().get(&key).cloned().ok_or_else(|| {
         Status::not_found(format!(
             "its share is gone: it was released, it was not read for {BACKUP_IDLE_MAX:?} (for \
              {ABANDONED_AFTER:?} while another backup waited), or the node restarted or ran \
@@ -231,7 +238,7 @@ pub(super) async fn read(node: &Node, request: &peer::FetchRequest) -> Result<By
         ))
     })?;
     // A client reads one spool at a time, and still needs the unfinished others.
-    for (other, it) in node.spools.files.lock().iter().filter(|(other, _)| other.0 == key.0) {
+    for (other, it) in spools.files.lock().iter().filter(|(other, _)| other.0 == key.0) {
         if *other == key || !it.is_read.load(Ordering::Relaxed) {
             *it.read_at.lock() = Instant::now();
         }
@@ -252,7 +259,7 @@ impl Spool {
             self.file.read_exact_at(&mut length, offset)?;
             self.is_read.fetch_or(length == LAST_FRAME, Ordering::Relaxed);
             let bytes = length.len() + u32::from_be_bytes(length) as usize;
-            if bytes > crate::transport::peers::MESSAGE_BYTES_MAX {
+            if bytes > raft::transport::peers::MESSAGE_BYTES_MAX {
                 return Err(io::Error::other("no frame begins at this offset"));
             }
             frames.resize(at + bytes, 0);

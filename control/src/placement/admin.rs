@@ -15,63 +15,65 @@ use api::{NodeId, Verdict};
 use super::health::Health;
 use super::policy;
 use super::{leaders, overview};
-use crate::membership::view::Cluster;
-use crate::request::router::Router;
+use crate::sharding;
+use raft::group::view::Cluster;
+use raft::request::router::Router;
 
-impl Router {
-    /// See [`api::service::Admin::administer`].
-    pub(crate) async fn take_order(
-        &self,
-        call: Call,
-        order: &AdminOp,
-        dry_run: bool,
-    ) -> Result<Plan, RequestError> {
-        let (cluster, begun) = (self.node.cluster()?, Instant::now());
-        let mut topology = Topology::clone(&*self.topology(&cluster, call.clone()).await?);
-        // A node that was killed a moment ago counts as dead.
-        self.node.greet_all().await;
-        let health = self.node.health(&cluster, &topology);
-        let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
-        let (change, node) = match order {
-            AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
-            AdminOp::Shrink(name) => {
-                let node = named(&topology, name)?;
-                (Change::Shrink(node), Some(node))
-            }
-            AdminOp::Undrain(name) => mark(&topology, name, State::Active)?,
-            AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
-            AdminOp::Set(settings) => {
-                settings.iter().try_for_each(|setting| check(*setting))?;
-                (Change::Set(settings.clone()), None)
-            }
-            AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
-            _ => return Box::pin(self.reshard(&cluster, call, order, dry_run)).await,
-        };
-        let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-        let is_shrink = matches!(order, AdminOp::Shrink(_));
-        let required = if is_shrink { version::NODE_ROLES } else { version::NODE_CHANGES };
-        let mut nodes = cluster.outdated(required);
-        if matches!(order, AdminOp::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
-            nodes.retain(|other| *other != name);
+/// Executes an administrative operation, or only plans it.
+pub(crate) async fn execute(
+    router: &Router,
+    call: Call,
+    order: &AdminOp,
+    dry_run: bool,
+) -> Result<Plan, RequestError> {
+    let (cluster, begun) = (router.node.cluster()?, Instant::now());
+    let mut topology = Topology::clone(&*router.topology(&cluster, call.clone()).await?);
+    // A node that was killed a moment ago counts as dead.
+    router.node.greet_all().await;
+    let health = Health::observe(&router.node, &cluster, &topology);
+    let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
+    let (change, node) = match order {
+        AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
+        AdminOp::Shrink(name) => {
+            let node = named(&topology, name)?;
+            (Change::Shrink(node), Some(node))
         }
-        if !nodes.is_empty() {
-            return Err(RequestError::UpgradePending { nodes });
+        AdminOp::Undrain(name) => mark(&topology, name, State::Active)?,
+        AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
+        AdminOp::Set(settings) => {
+            settings.iter().try_for_each(|setting| check(*setting))?;
+            (Change::Set(settings.clone()), None)
         }
-        let future = try_out(&mut topology, &health, &change, &name)?;
-        let steps = overview::steps(&topology, &future);
-        let mut version = topology.version;
-        if !dry_run {
-            if is_shrink {
-                self.require_version(&cluster, required, call.timeout).await?;
-            }
-            let (outcome, _) = self.meta_write(&cluster, call, change).await?;
-            judge(outcome.verdict, &name)?;
-            tracing::info!(?order, "took an operator's order");
-            CrashPoint::OrderTaken.reached();
-            version = outcome.topology_version;
+        AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
+        _ => {
+            return Box::pin(sharding::admin::execute(router, &cluster, call, order, dry_run))
+                .await;
         }
-        Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })
+    };
+    let name = node.map(|id| cluster.name(id)).unwrap_or_default();
+    let is_shrink = matches!(order, AdminOp::Shrink(_));
+    let required = if is_shrink { version::NODE_ROLES } else { version::NODE_CHANGES };
+    let mut nodes = cluster.outdated(required);
+    if matches!(order, AdminOp::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
+        nodes.retain(|other| *other != name);
     }
+    if !nodes.is_empty() {
+        return Err(RequestError::UpgradePending { nodes });
+    }
+    let future = try_out(&mut topology, &health, &change, &name)?;
+    let steps = overview::steps(&topology, &future);
+    let mut version = topology.version;
+    if !dry_run {
+        if is_shrink {
+            router.require_version(&cluster, required, call.timeout).await?;
+        }
+        let (outcome, _) = router.meta_write(&cluster, call, change).await?;
+        judge(outcome.verdict, &name)?;
+        tracing::info!(?order, "took an operator's order");
+        CrashPoint::OrderTaken.reached();
+        version = outcome.topology_version;
+    }
+    Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })
 }
 
 async fn balance(

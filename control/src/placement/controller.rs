@@ -6,8 +6,8 @@ use api::limits::{CONTROLLERS_MAX, NODES_MAX};
 use api::topology::Change;
 use api::version;
 
-use crate::membership::view::Cluster;
-use crate::request::router::Router;
+use raft::group::view::Cluster;
+use raft::request::router::Router;
 
 /// After a refusal, which lasts until nodes are added.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

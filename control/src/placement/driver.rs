@@ -17,13 +17,13 @@ use failpoints::CrashPoint;
 use api::topology::{Change, Phase, Placement, Topology};
 use api::{NodeId, majority};
 
-use super::OWN_CALL;
-use crate::campaign::handover;
-use crate::membership::view::Cluster;
-use crate::node::binding::Membership;
-use crate::node::control_loop::{ControlLoop, Step, StepResult};
-use crate::node::group::Group;
-use crate::request::router::Router;
+use crate::control_loop::{ControlLoop, Step, StepResult};
+use raft::campaign::handover;
+use raft::consensus::Membership;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::request::INTERNAL_CALL;
+use raft::request::router::Router;
 
 /// One group's driver on one node.
 pub(crate) struct Driver<'a> {
@@ -71,7 +71,7 @@ impl Driver<'_> {
         };
         if let Some(turn) = self.next_turn(&topology, placement) {
             // A group without a majority must not take the node's turn from others.
-            group.reader.read_index(false, OWN_CALL.timeout).await?;
+            group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
             return router.change(cluster, turn).await.map(Step::after);
         }
         let is_done = placement.settled && placement.voters.contains(&cluster.me);
@@ -94,7 +94,7 @@ impl Driver<'_> {
         let Some((leader, now)) = group.handle.committed_membership(cluster.me).await else {
             return Ok(Step::Idle);
         };
-        let topology = router.topology(cluster, OWN_CALL).await?;
+        let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let Some(placement) = topology.groups.get(&group.gid) else { return Ok(Step::Idle) };
         let members = now.nodes().map(|(id, _)| *id).collect();
         let near = handover::near(
@@ -121,7 +121,7 @@ impl Driver<'_> {
             }
             Next::Wait => Ok(Step::Idle),
             Next::Report => {
-                let confirmed = group.reader.read_index(false, OWN_CALL.timeout).await?;
+                let confirmed = group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
                 let report = Change::Settled { group: group.gid, version: placement.version };
                 let still_leads = confirmed.leader == Some(leader);
                 Ok(Step::after(still_leads && router.change(cluster, report).await?))

@@ -1,9 +1,16 @@
-//! Health: which nodes answer, have room, and share a machine? Pure.
+//! Health: which nodes answer, have room, and share a machine?
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use api::topology::{State, Topology};
 use api::{GroupId, NodeId, majority};
+use raft::Node;
+use raft::group::view::Cluster;
+use raft::host::disks;
+
+/// How long a copy waits for a silent node if another one could take it.
+const AWAY_AFTER: Duration = Duration::from_secs(15);
 
 /// What one node has heard of the others. It is in no log.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +30,35 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// What this node has heard of the nodes and groups of `topology`.
+    pub(crate) fn observe(node: &Node, cluster: &Cluster, topology: &Topology) -> Self {
+        let view = cluster.view();
+        let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
+        let mut health = Self { bytes: bytes.collect(), ..Self::default() };
+        health.bytes.extend(node.sizes.lock().states.clone());
+        let own = node.space.metrics();
+        health.room.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
+        health.machines.insert(cluster.me, node.machine.clone());
+        let is_fit = !node.has_slow_disk() && !disks::with_margin(own).is_short();
+        health.fit_to_lead.extend(is_fit.then_some(cluster.me));
+        let patience = topology.settings.replace_after_ms.map(Duration::from_millis);
+        for (id, member) in topology.members() {
+            let Some(peer) = view.peers.get(&id) else { continue };
+            let machine = peer.contact.last_answer().map(|hello| hello.machine.clone());
+            health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
+            if let Some(hello) = view.answer(id) {
+                let is_fit = !hello.slow_disk && node.space.disks.has_plenty(id);
+                health.fit_to_lead.extend(is_fit.then_some(id));
+                health.room.insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
+                continue;
+            }
+            let silence = peer.contact.silence(member.incarnation);
+            health.away.extend((silence >= AWAY_AFTER).then_some(id));
+            health.dead.extend(patience.is_some_and(|it| silence >= it).then_some(id));
+        }
+        health
+    }
+
     pub(super) fn answers(&self, node: NodeId) -> bool {
         self.room.contains_key(&node)
     }

@@ -16,11 +16,11 @@ use api::version;
 use api::{GroupId, NodeId};
 
 use super::health::Health;
-use crate::campaign::handover;
-use crate::membership::view::Cluster;
-use crate::node::Node;
-use crate::node::control_loop::{ControlLoop, Step};
+use crate::control_loop::{ControlLoop, Step};
 use parking_lot::Mutex;
+use raft::campaign::handover;
+use raft::group::view::Cluster;
+use raft::node::Node;
 
 /// A handover stops a group for a moment, so leaders must have been uneven for so long.
 const WORTH_AFTER: Duration = Duration::from_secs(30);
@@ -88,7 +88,8 @@ pub(crate) async fn run(node: &Node, cluster: &Cluster) {
     let step = || async {
         let (topology, leads) =
             (cluster.topology(), cluster.leader(GroupId::META) == Some(cluster.me));
-        let wanted = leads.then(|| wanted(cluster, &topology, &node.health(cluster, &topology)));
+        let wanted =
+            leads.then(|| wanted(cluster, &topology, &Health::observe(node, cluster, &topology)));
         let wanted = wanted.unwrap_or_default();
         if wanted.is_empty() || even_at.lock().elapsed() >= WORTH_AFTER {
             balance(cluster, &wanted).await;

@@ -12,16 +12,16 @@ use state::MetaState;
 use super::health::Health;
 use super::leaders;
 use super::policy;
-use crate::membership::view::Cluster;
-use crate::node::Node;
 use crate::sharding::progress;
+use raft::group::view::Cluster;
+use raft::node::Node;
 
 /// Asks nobody, and does not touch the disk.
 pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     let (meta, known) = (&*cluster.meta().unwrap_or_default(), cluster.topology());
     let is_newer = meta.founding.is_some() && meta.topology.version > known.version;
     let topology = if is_newer { &*meta.topology } else { &*known };
-    let health = node.health(cluster, topology);
+    let health = Health::observe(node, cluster, topology);
     let future = policy::forecast(topology, &health);
     let (transfers, owners) = (progress::transfers(meta, &health), meta.owners());
     let handovers = leaders::named(cluster, &leaders::wanted(cluster, topology, &health));

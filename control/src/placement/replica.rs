@@ -16,13 +16,13 @@ use tokio::time::Instant;
 use api::topology::{Change, Phase, Replica};
 use api::{GroupId, Unavailable};
 
-use super::OWN_CALL;
-use crate::membership::view::Cluster;
-use crate::node::control_loop::{ControlLoop, NODE_POLL_INTERVAL, Step, StepResult};
-use crate::node::group::Group;
-use crate::node::opening::OpenError;
-use crate::request::reader::ROUND_TRIPS;
-use crate::request::router::Router;
+use crate::control_loop::{ControlLoop, NODE_POLL_INTERVAL, Step, StepResult};
+use raft::group::Group;
+use raft::group::reader::ROUND_TRIPS;
+use raft::group::view::Cluster;
+use raft::request::INTERNAL_CALL;
+use raft::request::router::Router;
+use raft::supervisor::opening::OpenError;
 
 /// A replica has caught up when it gets within this time, plus the round trips of a read, what
 /// was committed before.
@@ -32,13 +32,13 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 const TURN_KEPT: Duration = Duration::from_secs(10);
 
 /// The keeper of one group on one node.
-pub(crate) struct Keeper<'a> {
+pub(crate) struct ReplicaReconciler<'a> {
     pub(crate) router: &'a Router,
     pub(crate) cluster: &'a Cluster,
     pub(crate) gid: GroupId,
 }
 
-impl Keeper<'_> {
+impl ReplicaReconciler<'_> {
     /// Acts whenever the replica's phase changes, until the group has ended and is deleted.
     pub(crate) async fn run(self) {
         let ended = Notify::new();
@@ -79,7 +79,7 @@ impl Keeper<'_> {
                 return Ok(Step::Parked);
             }
             Phase::Left => {
-                self.router.topology(self.cluster, OWN_CALL).await?;
+                self.router.topology(self.cluster, INTERNAL_CALL).await?;
                 if self.replica() != Some(replica) {
                     return Ok(Step::Again);
                 }

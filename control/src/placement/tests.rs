@@ -11,9 +11,9 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::admin::try_out;
 use super::driver::{self, Next};
 use super::health::Health;
-use super::orders::try_out;
 use super::overview::steps;
 use super::policy;
 

@@ -18,108 +18,103 @@ use api::{GroupId, MetaOperation, Verdict};
 use state::MetaState;
 
 use super::progress;
-use crate::membership::view::Cluster;
-use crate::node::maps;
 use crate::placement::health::Health;
 use crate::placement::policy;
-use crate::request::router::Router;
+use raft::group::view::Cluster;
+use raft::host::maps;
+use raft::request::router::Router;
 
-impl Router {
-    /// Takes an order about groups or shards. The view is no older than the call.
-    pub(crate) async fn reshard(
-        &self,
-        cluster: &Cluster,
-        call: Call,
-        order: &AdminOp,
-        dry_run: bool,
-    ) -> Result<Plan, RequestError> {
-        cluster.check_supported(version::RESHARDING)?;
-        let begun = Instant::now();
-        let left = || call.timeout.saturating_sub(begun.elapsed());
-        let mut meta = MetaState::clone(&*cluster.meta()?);
-        let health = self.node.health(cluster, &meta.topology);
-        let (change, named) = self.change_of(cluster, &meta.topology, &health, order)?;
-        let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseTo(version::RESHARDING));
-        let mut outcome = meta.reshard(&change, 0);
-        if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
-            can_close(&meta.topology, &health)?;
-        }
-        // A group that this view does not have is not worth an entry.
-        let is_void = matches!(order, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
-        if !dry_run && !is_void {
-            if raise == Verdict::Done {
-                let call = Call::within(left());
-                self.meta_write(
+/// Takes an order about groups or shards. The view is no older than the call.
+pub(crate) async fn execute(
+    router: &Router,
+    cluster: &Cluster,
+    call: Call,
+    order: &AdminOp,
+    dry_run: bool,
+) -> Result<Plan, RequestError> {
+    cluster.check_supported(version::RESHARDING)?;
+    let begun = Instant::now();
+    let left = || call.timeout.saturating_sub(begun.elapsed());
+    let mut meta = MetaState::clone(&*cluster.meta()?);
+    let health = Health::observe(&router.node, cluster, &meta.topology);
+    let (change, named) = change_of(router, cluster, &meta.topology, &health, order)?;
+    let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseTo(version::RESHARDING));
+    let mut outcome = meta.reshard(&change, 0);
+    if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
+        can_close(&meta.topology, &health)?;
+    }
+    // A group that this view does not have is not worth an entry.
+    let is_void = matches!(order, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
+    if !dry_run && !is_void {
+        if raise == Verdict::Done {
+            let call = Call::within(left());
+            router
+                .meta_write(
                     cluster,
                     call,
                     MetaOperation::Change(Change::RaiseTo(version::RESHARDING)),
                 )
                 .await?;
-            }
-            let call = Call { timeout: left(), ..call };
-            (outcome, _) = self.meta_write(cluster, call, change).await?;
-            // If this node lags, the copy is a fair guess of what is left to do.
-            let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
-            meta = applied.map_or(meta, Arc::unwrap_or_clone);
         }
-        if named.is_none() && outcome.verdict == Verdict::Mismatch && !self.can_map(&meta.topology)
-        {
-            let why = "a node has no addresses for another map; lower storage.map_size";
-            return Err(RequestError::ChangeRefused(why.to_owned()));
-        }
-        let group = judge(&meta.topology, order, named, &outcome)?;
-        if !dry_run {
-            tracing::info!(?order, group, "took an operator's order");
-            CrashPoint::OrderTaken.reached();
-        }
-        let (version, transfers) =
-            (cluster.topology().version, progress::transfers(&meta, &health));
-        Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })
+        let call = Call { timeout: left(), ..call };
+        (outcome, _) = router.meta_write(cluster, call, change).await?;
+        // If this node lags, the copy is a fair guess of what is left to do.
+        let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
+        meta = applied.map_or(meta, Arc::unwrap_or_clone);
     }
-
-    /// Whether this process has addresses for the maps of all groups, one more, and the log.
-    fn can_map(&self, topology: &Topology) -> bool {
-        let bound = self.node.options.storage.map_bytes;
-        maps::fit(bound, topology.groups.len() + 2, disk::machine::addresses())
+    if named.is_none() && outcome.verdict == Verdict::Mismatch && !can_map(router, &meta.topology) {
+        let why = "a node has no addresses for another map; lower storage.map_size";
+        return Err(RequestError::ChangeRefused(why.to_owned()));
     }
+    let group = judge(&meta.topology, order, named, &outcome)?;
+    if !dry_run {
+        tracing::info!(?order, group, "took an operator's order");
+        CrashPoint::OrderTaken.reached();
+    }
+    let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
+    Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })
+}
 
-    /// The change that an order asks for, and the group that it names.
-    fn change_of(
-        &self,
-        cluster: &Cluster,
-        topology: &Topology,
-        health: &Health,
-        order: &AdminOp,
-    ) -> Result<(Reshard, Option<u32>), RequestError> {
-        let refuse = |why| Err(RequestError::ChangeRefused(why));
-        match *order {
-            AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
-                refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
-            }
-            AdminOp::AddGroup { replicas: size } => {
-                // Without voters the meta group refuses it, or replays an attempt that had some.
-                let voters =
-                    policy::founders(topology, health, size).filter(|_| self.can_map(topology));
-                Ok((
-                    Reshard::AddGroup { voters: voters.unwrap_or_default(), size, replaces: None },
-                    None,
-                ))
-            }
-            AdminOp::RemoveGroup { last: Some(ref id), .. }
-                if id.trim().parse() != Ok(cluster.id) =>
-            {
-                refuse(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
-            }
-            AdminOp::RemoveGroup { gid, ref last } => {
-                Ok((Reshard::RemoveGroup { group: GroupId(gid), last: last.is_some() }, Some(gid)))
-            }
-            AdminOp::KeepGroup(gid) => Ok((Reshard::KeepGroup(GroupId(gid)), Some(gid))),
-            AdminOp::Pin { shards, to } => {
-                Ok((Reshard::Pin { shards, to: Some(GroupId(to)) }, Some(to)))
-            }
-            AdminOp::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
-            _ => unreachable!("`take_order` keeps orders about nodes"),
+/// Whether this process has addresses for the maps of all groups, one more, and the log.
+fn can_map(router: &Router, topology: &Topology) -> bool {
+    let bound = router.node.options.storage.map_bytes;
+    maps::fit(bound, topology.groups.len() + 2, disk::machine::addresses())
+}
+
+/// The change that an order asks for, and the group that it names.
+fn change_of(
+    router: &Router,
+    cluster: &Cluster,
+    topology: &Topology,
+    health: &Health,
+    order: &AdminOp,
+) -> Result<(Reshard, Option<u32>), RequestError> {
+    let refuse = |why| Err(RequestError::ChangeRefused(why));
+    match *order {
+        AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
+            refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
         }
+        AdminOp::AddGroup { replicas: size } => {
+            // Without voters the meta group refuses it, or replays an attempt that had some.
+            let voters =
+                policy::founders(topology, health, size).filter(|_| can_map(router, topology));
+            Ok((
+                Reshard::AddGroup { voters: voters.unwrap_or_default(), size, replaces: None },
+                None,
+            ))
+        }
+        AdminOp::RemoveGroup { last: Some(ref id), .. } if id.trim().parse() != Ok(cluster.id) => {
+            refuse(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
+        }
+        AdminOp::RemoveGroup { gid, ref last } => {
+            Ok((Reshard::RemoveGroup { group: GroupId(gid), last: last.is_some() }, Some(gid)))
+        }
+        AdminOp::KeepGroup(gid) => Ok((Reshard::KeepGroup(GroupId(gid)), Some(gid))),
+        AdminOp::Pin { shards, to } => {
+            Ok((Reshard::Pin { shards, to: Some(GroupId(to)) }, Some(to)))
+        }
+        AdminOp::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
+        _ => unreachable!("placement handles the operations on nodes"),
     }
 }
 

@@ -20,10 +20,10 @@ use state::MetaState;
 use state::data::moves::{Side, Stage};
 use state::meta::sharding::Move;
 
-use super::outbound::FROZEN_FOR;
 use super::{Mover, Pause, is_taken};
-use crate::node::control_loop::{Step, StepResult};
-use crate::placement::OWN_CALL;
+use crate::control_loop::{Step, StepResult};
+use raft::group::outbound::FROZEN_FOR;
+use raft::request::INTERNAL_CALL;
 
 /// How long frozen shards wait for their target: an election, and less than a request waits.
 const FROZEN_PATIENCE: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ impl Mover<'_> {
         }
         let term = group.leadership.borrow().term;
         if caught_up.load(Ordering::Relaxed) != term {
-            group.catch_up(OWN_CALL.timeout).await?;
+            group.catch_up(INTERNAL_CALL.timeout).await?;
             group.outbound.reset();
             caught_up.store(term, Ordering::Relaxed);
         }

@@ -13,8 +13,8 @@ use api::{CollectionId, Content, Unavailable};
 use state::MetaState;
 
 use super::Mover;
-use crate::node::control_loop::{Step, StepResult};
-use crate::node::group::Group;
+use crate::control_loop::{Step, StepResult};
+use raft::group::Group;
 
 impl Mover<'_> {
     pub(super) async fn open_or_close(&self) -> StepResult {
@@ -22,7 +22,7 @@ impl Mover<'_> {
         match self.cluster.meta()?.topology.group_state(group) {
             Some(GroupState::Forming) => {
                 // Its first membership must be committed: from now on nobody writes that again.
-                self.group.catch_up(super::OWN_CALL.timeout).await?;
+                self.group.catch_up(raft::request::INTERNAL_CALL.timeout).await?;
                 self.tell_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
             }
             Some(GroupState::Closing) => {

@@ -9,12 +9,11 @@
 //! * `conclusion`: both groups act on the decision, and delete what they do not need.
 //! * `lifecycle`: the first and the last steps of a group.
 //!
-//! `orders` are what operators ask for, and `progress` is what they see.
+//! `admin` are what operators ask for, and `progress` is what they see.
 
+pub(crate) mod admin;
 mod conclusion;
 pub(crate) mod lifecycle;
-mod orders;
-pub(crate) mod outbound;
 mod planner;
 mod policy;
 pub(crate) mod progress;
@@ -31,11 +30,11 @@ use failpoints::CrashPoint;
 use api::reshard::Reshard;
 use api::{CommandResult, CommandResults, GroupId, MoveId, Verdict};
 
-use crate::membership::view::Cluster;
-use crate::node::control_loop::{ControlLoop, Step, StepResult};
-use crate::node::group::Group;
-use crate::placement::OWN_CALL;
-use crate::request::router::Router;
+use crate::control_loop::{ControlLoop, Step, StepResult};
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::request::INTERNAL_CALL;
+use raft::request::router::Router;
 
 /// Copying and deleting rest for so many percent of each step's time, which clients get.
 const THROTTLE_PERCENT: u32 = 120;
@@ -75,12 +74,12 @@ impl Mover<'_> {
     /// If it was made, `point` is reached and the loop continues.
     async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
         let Self { router, cluster, .. } = *self;
-        let (outcome, _) = router.meta_write(cluster, OWN_CALL, change).await?;
+        let (outcome, _) = router.meta_write(cluster, INTERNAL_CALL, change).await?;
         let is_made = outcome.verdict == Verdict::Done;
         if is_made {
             point.reached();
         }
-        cluster.meta_from(outcome.config.0, OWN_CALL.timeout).await?;
+        cluster.meta_from(outcome.config.0, INTERNAL_CALL.timeout).await?;
         Ok(Step::after(is_made))
     }
 

@@ -15,7 +15,8 @@ use api::{GroupId, MoveId};
 use state::meta::sharding::Sharding;
 
 use super::{Mover, policy};
-use crate::node::control_loop::{Step, StepResult};
+use crate::control_loop::{Step, StepResult};
+use crate::placement::health::Health;
 use crate::placement::policy as placement;
 
 /// The pause after an aborted move. It doubles with each one in a row.
@@ -48,7 +49,7 @@ impl Mover<'_> {
         if topology.cluster_version < version::RESHARDING {
             return Ok(Step::Idle);
         }
-        let health = self.router.node.health(self.cluster, topology);
+        let health = Health::observe(&self.router.node, self.cluster, topology);
         for (group, it) in topology.data_groups() {
             let change = match it.state {
                 GroupState::Leaving if meta.owned_by(group).is_empty() => {

@@ -16,11 +16,11 @@ use api::{GroupId, ShardSet, Unavailable};
 use state::MetaState;
 
 use super::policy;
-use crate::membership::view::Cluster;
-use crate::node::group::Group;
 use crate::placement::health::Health;
-use crate::request::access::Access;
-use crate::request::router::Router;
+use raft::group::Group;
+use raft::group::access::Access;
+use raft::group::view::Cluster;
+use raft::request::router::Router;
 
 /// How long a group may take to tell its sizes, plus the round trips of connecting and asking.
 const SIZES_PATIENCE: Duration = Duration::from_secs(2);
@@ -52,40 +52,38 @@ pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Opt
     meta.sharding.abort(from, to).filter(|it| it.times >= ABORTS_TOLERATED).map(|it| &*it.why)
 }
 
-impl Router {
-    /// See `map` of the service.
-    pub(crate) async fn read_map(
-        &self,
-        call: Call,
-        number: Option<u64>,
-    ) -> Result<Map, RequestError> {
-        let cluster = self.node.cluster()?;
-        let known = cluster.meta()?.config.0;
-        if number.is_none_or(|number| number > known) {
-            self.catch_up_with_meta(&cluster, call).await?;
-        }
-        self.scan_meta(&cluster, move |state| state.map(number)).await?
+/// Reads a shard map.
+pub(crate) async fn read_map(
+    router: &Router,
+    call: Call,
+    number: Option<u64>,
+) -> Result<Map, RequestError> {
+    let cluster = router.node.cluster()?;
+    let known = cluster.meta()?.config.0;
+    if number.is_none_or(|number| number > known) {
+        router.catch_up_with_meta(&cluster, call).await?;
     }
+    router.scan_meta(&cluster, move |state| state.map(number)).await?
+}
 
-    /// See `moves` of the service.
-    pub(crate) async fn read_moves(&self, call: Call) -> Result<Moves, RequestError> {
-        let cluster = &*self.node.cluster()?;
-        let meta = cluster.meta()?;
-        let transfers = transfers(&meta, &self.node.health(cluster, &meta.topology));
-        if transfers.is_empty() {
-            return Ok(Moves::default());
-        }
-        let permit = self.node.scans.try_acquire();
-        let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
-        let patience = (SIZES_PATIENCE + 3 * cluster.round_trip()).min(call.timeout / 2);
-        let ask = |gid| async move {
-            Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
-        };
-        let groups = BTreeSet::from_iter(transfers.iter().flat_map(|it| [it.from, it.to]));
-        let sizes = join_all(groups.into_iter().map(ask)).await.into_iter().flatten().collect();
-        let moves = transfers.into_iter().map(|it| progress(cluster, &meta, &sizes, it)).collect();
-        Ok(totals(moves, &meta, self.node.wall_ms()))
+/// Reports the progress of all moves.
+pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, RequestError> {
+    let cluster = &*router.node.cluster()?;
+    let meta = cluster.meta()?;
+    let transfers = transfers(&meta, &Health::observe(&router.node, cluster, &meta.topology));
+    if transfers.is_empty() {
+        return Ok(Moves::default());
     }
+    let permit = router.node.scans.try_acquire();
+    let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
+    let patience = (SIZES_PATIENCE + 3 * cluster.round_trip()).min(call.timeout / 2);
+    let ask = |gid| async move {
+        Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
+    };
+    let groups = BTreeSet::from_iter(transfers.iter().flat_map(|it| [it.from, it.to]));
+    let sizes = join_all(groups.into_iter().map(ask)).await.into_iter().flatten().collect();
+    let moves = transfers.into_iter().map(|it| progress(cluster, &meta, &sizes, it)).collect();
+    Ok(totals(moves, &meta, router.node.wall_ms()))
 }
 
 fn progress(

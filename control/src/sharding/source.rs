@@ -18,10 +18,10 @@ use state::data::export::Export;
 use state::data::moves::Stage;
 
 use super::{is_taken, progress};
-use crate::membership::view::Cluster;
-use crate::node::Node;
-use crate::node::group::Group;
-use crate::transport::peers::MESSAGE_BYTES_MAX;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::node::Node;
+use raft::transport::peers::MESSAGE_BYTES_MAX;
 
 /// The size of a part. Clients of the target wait while one is applied.
 const PART_BYTES: usize = 256 << 10;
@@ -104,10 +104,10 @@ impl Pull {
 }
 
 /// Answers other nodes about shards.
-pub(crate) struct Exporting(pub(crate) Arc<Node>);
+pub(crate) struct ShardingService(pub(crate) Arc<Node>);
 
 #[tonic::async_trait]
-impl Sharding for Exporting {
+impl Sharding for ShardingService {
     async fn pull(
         &self,
         request: Request<peer::PullRequest>,

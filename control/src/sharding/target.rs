@@ -19,12 +19,12 @@ use state::data::moves::{Side, Stage};
 
 use super::source::Pull;
 use super::{Mover, Pause, THROTTLE_PERCENT, is_taken, lifecycle};
-use crate::node::control_loop::{Step, StepResult, throttle};
-use crate::placement::OWN_CALL;
+use crate::control_loop::{Step, StepResult, throttle};
+use raft::group::outbound::PART_TRIPS;
+use raft::request::INTERNAL_CALL;
 
-/// The round trips of one part: the pull, and the entry that imports it. The limits below are
-/// for a local network, and grow by the round trips of the parts that they must leave time for.
-pub(super) const PART_TRIPS: u32 = 2;
+// These limits are for a local network. They grow by the round trips of the parts that they must
+// leave time for.
 
 /// How long the source may give no part: several elections.
 const SOURCE_PATIENCE: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ impl Mover<'_> {
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
             return Ok(Step::Idle);
         };
-        group.catch_up(OWN_CALL.timeout).await?;
+        group.catch_up(INTERNAL_CALL.timeout).await?;
         let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
             // It is not taken while an aborted move of these shards is being cleared.
@@ -130,7 +130,7 @@ impl Mover<'_> {
                 // Nothing is frozen that the meta group could not decide. One more part follows,
                 // with what changes meanwhile.
                 Some(0) => {
-                    self.router.catch_up_with_meta(self.cluster, OWN_CALL).await?;
+                    self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
                     meta_at = Some(Instant::now());
                 }
                 _ if closest_at.elapsed() > OUTRUN_AFTER + 200 * travel => {

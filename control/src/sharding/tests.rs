@@ -1,27 +1,20 @@
-//! Tests: the policy against the meta group's own rules, and what a source refuses early.
+//! Tests: the policy against the meta group's own rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
-use tokio::time::advance;
 
 use api::limits::SHARDS;
 use api::reshard::{Reshard, Size};
 use api::topology::{GroupState, Topology};
 use api::version;
-use api::{
-    ApplyError, ClusterId, CollectionId, CommandResult, Epoch, Fingerprint, GroupId, Header,
-    Member, MoveId, NodeId, RequestClass, RequestId, ShardId, ShardSet, Verdict,
-};
+use api::{ClusterId, Epoch, GroupId, Member, NodeId, ShardId, ShardSet, Verdict};
 use state::MetaState;
 use state::meta::{Founding, ShardOwner};
 
-use super::outbound::Outbound;
 use super::policy::{self, MOVES_MAX, SHARDS_MAX};
 
 fn shards(text: &str) -> ShardSet {
@@ -305,78 +298,5 @@ fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
         assert!(dead == 1 || sends_to_dead || model.meta.owned_by(GroupId(1)).is_empty());
         model.dead = None;
         model.rest();
-    }
-}
-
-fn command(shard: u16) -> Bytes {
-    let header = Header {
-        id: RequestId([1; 16]),
-        class: RequestClass::Client,
-        issued_at_ms: 1,
-        fingerprint: Fingerprint(1),
-        shard: ShardId(shard),
-        collection: CollectionId(1),
-    };
-    let mut form = BytesMut::new();
-    header.encode(&mut form);
-    form.freeze()
-}
-
-#[tokio::test(start_paused = true)]
-async fn commands_for_frozen_shards_are_not_proposed_and_answers_keep_their_places() {
-    let outbound = Outbound::default();
-    outbound.set_frozen(shards("0"));
-    let answer = |tag: u64| CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(tag) });
-    for (answered, known) in [(3, 7), (1, 4), (0, 1)] {
-        let mut batch = Vec::from([0, 1, 0, 0, 2, 0].map(command));
-        batch.insert(5, "malformed".into());
-        let refused = outbound.filter(&mut batch);
-        assert_eq!(batch, [command(1), command(2), "malformed".into()]);
-        let answers = refused.among((1..=answered).map(answer).collect());
-        assert_eq!(answers, [0, 1, 0, 0, 2, 3, 0].map(answer)[..known]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time() {
-    let outbound = Outbound::default();
-    let proposed = || {
-        let mut batch = vec![command(0)];
-        outbound.filter(&mut batch);
-        batch.len()
-    };
-    outbound.set_frozen(ShardSet::ALL);
-    assert_eq!(proposed(), 0);
-    advance(Duration::from_secs(2)).await;
-    assert_eq!(proposed(), 1);
-    let mut served = 0;
-    for _ in 0..500 {
-        outbound.throttle(ShardSet::ALL, Duration::ZERO);
-        served += proposed();
-        advance(Duration::from_millis(1)).await;
-    }
-    assert_eq!(served, 110, "100 ms, and the batch that begins each of ten refusals");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_throttle_slows_down_writers_whose_batches_take_a_round_trip() {
-    let (outbound, round_trip) = (Outbound::default(), Duration::from_millis(150));
-    let mut served = 0;
-    for _ in 0..100 {
-        outbound.throttle(ShardSet::ALL, round_trip);
-        let mut batch = vec![command(0)];
-        outbound.filter(&mut batch);
-        served += batch.len();
-        advance(round_trip).await;
-    }
-    assert!((20..40).contains(&served), "{served} of 100 batches were served");
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_a_further_part_or_a_later_move_is_progress() {
-    let outbound = Outbound::default();
-    for (id, parts, seconds) in [(5, 1, 0), (5, 1, 1), (5, 0, 2), (5, 2, 0), (6, 0, 0)] {
-        assert_eq!(outbound.progress(MoveId(id), parts).as_secs(), seconds);
-        advance(Duration::from_secs(1)).await;
     }
 }

@@ -22,9 +22,9 @@ use tokio::time::Instant;
 
 use api::{GroupId, NodeId, majority};
 
-use crate::membership::view::Cluster;
-use crate::node::group::{Group, Leadership};
-use crate::node::space::Space;
+use crate::group::view::Cluster;
+use crate::group::{Group, Leadership};
+use crate::host::space::Space;
 use crate::transport::peers::Peer;
 
 /// How long a peer that hung up may take to let this node in again, plus the round trips of TCP

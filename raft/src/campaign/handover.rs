@@ -12,11 +12,11 @@ use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId, majority};
 
-use crate::membership::view::Cluster;
+use crate::consensus::Types;
+use crate::group::Group;
+use crate::group::view::Cluster;
+use crate::host::space::Space;
 use crate::node::Node;
-use crate::node::binding::Types;
-use crate::node::group::Group;
-use crate::node::space::Space;
 
 /// How long a node waits for another to take over a group, on a local network.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
@@ -41,16 +41,13 @@ const SLOW: Duration = Duration::from_millis(200);
 /// At so many of the last eight looks.
 const SLOW_LOOKS: u32 = 3;
 
-/// For so long after that, the node is given no group to lead.
-const SLOW_KEPT: Duration = Duration::from_secs(600);
-
 /// The transfer, the vote and the first heartbeat take two round trips, and so may asking for them.
 fn handover_timeout(cluster: &Cluster) -> Duration {
     HANDOVER_PATIENCE + 4 * cluster.round_trip()
 }
 
 /// Asks a group's `leader` to hand over, and waits for that, but not for long.
-pub(crate) async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
+pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
     let asked = async {
         if let Some(peer) = cluster.peer(leader) {
             let request =
@@ -72,7 +69,7 @@ pub(super) async fn to_voter(group: &Group, cluster: &Cluster, node: NodeId) {
 }
 
 /// Those of the other `members` that keep up with this leader.
-pub(crate) async fn near(
+pub async fn near(
     group: &Group,
     cluster: &Cluster,
     mut members: BTreeSet<NodeId>,
@@ -92,7 +89,7 @@ pub(crate) async fn near(
 }
 
 /// Has one of these voters lead the group, if it will.
-pub(crate) async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<NodeId>) {
+pub async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<NodeId>) {
     // Not all groups to one of them.
     let turn = group.gid.0 as usize % candidates.len().max(1);
     if let Some(candidate) = candidates.iter().nth(turn) {
@@ -160,13 +157,6 @@ async fn lags(cluster: &Cluster) -> bool {
         tokio::time::sleep(SLOW).await;
     }
     led.iter().any(lags)
-}
-
-impl Node {
-    /// Whether its disk was lately much slower than those of the others.
-    pub(crate) fn has_slow_disk(&self) -> bool {
-        self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
-    }
 }
 
 /// Returns whether somebody was told to take over.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use tokio::task::unconstrained;
 
-use crate::Timers;
-use crate::membership::view::Cluster;
+use crate::consensus::Timers;
+use crate::group::view::Cluster;
 
 /// A group is idle if its log has not grown for so many turns.
 const IDLE_TURNS: u32 = 5;

@@ -2,7 +2,7 @@
 //!
 //! openraft decides when to stand and whether a ballot wins. This module
 //! carries votes, pre-votes and transfers between nodes: [`ask_vote`] and
-//! [`tell_transfer`] send, [`Campaigning`] answers. It also answers leaders who want to
+//! [`tell_transfer`] send, [`CampaignService`] answers. It also answers leaders who want to
 //! know whether they still are ([`crate::request::confirmations`]).
 //!
 //! # Invariants
@@ -15,9 +15,8 @@
 //!
 //! Timers are openraft configuration; whose log is newer is the log's to say.
 
-pub(crate) mod changes;
 pub(crate) mod failover;
-pub(crate) mod handover;
+pub mod handover;
 pub(crate) mod idle;
 
 use std::sync::Arc;
@@ -34,11 +33,11 @@ use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::wire::peer::campaign_server::Campaign;
 
-use crate::node::binding::Types;
-use crate::node::group::Group;
-use crate::transport::message;
-use crate::transport::network::{Link, unreachable};
-use crate::transport::registry::{GroupRegistry, peer_name, refuse};
+use crate::consensus::Types;
+use crate::consensus::message;
+use crate::group::Group;
+use crate::group::link::{Link, unreachable};
+use crate::group::registry::{GroupRegistry, peer_name, refuse};
 
 /// Asks a member for its vote, or whether it would give it.
 pub async fn ask_vote(
@@ -68,10 +67,10 @@ pub async fn tell_transfer(
 }
 
 /// Handles votes, transfers and checks of leadership.
-pub struct Campaigning(pub Arc<GroupRegistry>);
+pub struct CampaignService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
-impl Campaign for Campaigning {
+impl Campaign for CampaignService {
     type ConfirmStream = BoxStream<'static, Result<peer::ConfirmResponse, Status>>;
 
     async fn vote(

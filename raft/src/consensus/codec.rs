@@ -10,8 +10,8 @@ use api::codec::Malformed;
 use api::wire::peer;
 use state::membership;
 
-use crate::node::binding::{Entry, EntryContent, LogId, Types, Vote};
-use crate::transport::message;
+use crate::consensus::message;
+use crate::consensus::{Entry, EntryContent, LogId, Types, Vote};
 
 /// Bytes of an entry beside its payload: ids, tags, lengths.
 const ENTRY_FRAME_BYTES: usize = 48;

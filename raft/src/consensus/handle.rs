@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use api::meter::DurationHistogram;
 use api::{CommandResults, GroupId, Member, NodeId, Payload, Unavailable};
 
-use crate::node::binding::{
+use crate::consensus::{
     AppendResult, Callback, EntryContent, LeaderId, LogId, Membership, ProposalResult, Snapshot,
     StoredMembership, Types, Vote,
 };

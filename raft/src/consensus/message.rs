@@ -13,7 +13,7 @@ use api::wire::{BadMessage, peer};
 use api::{NodeId, Payload};
 use state::membership::{self, encode_log_id as log_id};
 
-use crate::node::binding::{AppendResult, Entry, EntryContent, LogId, Types, Vote};
+use crate::consensus::{AppendResult, Entry, EntryContent, LogId, Types, Vote};
 
 fn read_log_id(id: peer::LogId) -> LogId {
     membership::decode_log_id(&id)
@@ -222,7 +222,7 @@ mod tests {
     use api::Member;
 
     use super::*;
-    use crate::node::binding::Membership;
+    use crate::consensus::Membership;
 
     fn id(index: u64) -> LogId {
         membership::log_id(3, NodeId(2), index)

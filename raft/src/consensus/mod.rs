@@ -3,6 +3,13 @@
 //! Everything generic over `RaftTypeConfig` elsewhere becomes concrete here;
 //! no other file of this crate spells openraft's generics.
 
+pub mod codec;
+pub mod handle;
+pub mod message;
+pub mod runtime;
+
+use std::time::Duration;
+
 use openraft::alias::{EntryOf, SnapshotMetaOf, SnapshotOf, VoteOf};
 use openraft::raft::responder::Responder;
 use openraft::raft::{ClientWriteResult, StreamAppendResult};
@@ -10,7 +17,7 @@ use openraft::{EntryPayload, OptionalSend};
 
 use api::{CommandResults, Member, NodeId, Payload};
 
-use crate::node::runtime::Runtime;
+use crate::consensus::runtime::Runtime;
 
 /// openraft's view of this system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,4 +91,15 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Callback<T> {
     fn on_complete(self, result: T) {
         (self.done)(result);
     }
+}
+
+/// Timers of elections and heartbeats.
+#[derive(Clone, Copy, Debug)]
+pub struct Timers {
+    /// A leader is heard at least this often.
+    pub heartbeat: Duration,
+    /// The shortest silence before a follower stands.
+    pub election_min: Duration,
+    /// The longest.
+    pub election_max: Duration,
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 /// A round lingers for at most half the time that the last one took, within these bounds.
 /// Clients behind a proxy need two milliseconds to come back.
-pub(super) const LINGER_MIN: Duration = Duration::from_millis(2);
+pub(crate) const LINGER_MIN: Duration = Duration::from_millis(2);
 const LINGER_MAX: Duration = Duration::from_millis(5);
 
 /// The rule, for one queue.
@@ -32,12 +32,12 @@ struct Counts {
 }
 
 impl GroupCommit {
-    pub(super) fn new(requests_min: usize) -> Self {
+    pub(crate) fn new(requests_min: usize) -> Self {
         Self { requests_min, ..Self::default() }
     }
 
     /// The queue holds so many requests.
-    pub(super) fn set_queued(&self, queued: usize) {
+    pub(crate) fn set_queued(&self, queued: usize) {
         let mut counts = self.counts.lock();
         counts.queued = queued;
         if counts.wanted.take_if(|wanted| queued >= *wanted).is_some() {

@@ -12,10 +12,11 @@ use tokio::time::Instant;
 use api::codec::Reader;
 use api::{ApplyError, CommandResult, Epoch, Header, MoveId, ShardSet};
 
-use super::target::PART_TRIPS;
+/// The round trips of one part of a move: the pull, and the entry that imports it.
+pub const PART_TRIPS: u32 = 2;
 
 /// A refusal ends by itself, so that a node that leads again does not go by an old one.
-pub(super) const FROZEN_FOR: Duration = Duration::from_secs(1);
+pub const FROZEN_FOR: Duration = Duration::from_secs(1);
 
 /// Writers that outrun a copy are served for so long plus a round trip, which a batch takes.
 const SERVED_FOR: Duration = Duration::from_millis(10);
@@ -28,7 +29,7 @@ const THROTTLED_FOR: Duration = Duration::from_secs(2);
 
 /// The policy has a group send one move at a time.
 #[derive(Default)]
-pub(crate) struct Outbound {
+pub struct Outbound {
     refused: Mutex<Option<(ShardSet, Instant)>>,
     /// Until when the refusal is repeated, and for how long writers are served in between.
     throttled: Mutex<Option<(Instant, Duration)>>,
@@ -41,33 +42,33 @@ pub(crate) struct Refused(Vec<usize>);
 
 impl Outbound {
     /// These shards are frozen, and no others.
-    pub(super) fn set_frozen(&self, shards: ShardSet) {
+    pub fn set_frozen(&self, shards: ShardSet) {
         *self.refused.lock() = Some((shards, Instant::now() + FROZEN_FOR));
     }
 
     /// Slows the writers of these shards down, for as long as it is called.
-    pub(super) fn throttle(&self, shards: ShardSet, round_trip: Duration) {
+    pub fn throttle(&self, shards: ShardSet, round_trip: Duration) {
         self.refused.lock().get_or_insert((shards, Instant::now())).0 = shards;
         let end = Instant::now() + THROTTLED_FOR + PART_TRIPS * round_trip;
         *self.throttled.lock() = Some((end, SERVED_FOR + round_trip));
     }
 
     /// Notes that the target has at least so many parts. Returns for how long it has had no more.
-    pub(super) fn progress(&self, id: MoveId, parts: u64) -> Duration {
+    pub fn progress(&self, id: MoveId, parts: u64) -> Duration {
         let mut progress = self.progress.lock();
         progress.take_if(|(known, had, _)| (id, parts) > (*known, *had));
         progress.get_or_insert((id, parts, Instant::now())).2.elapsed()
     }
 
     /// The group has heard the decision of a move, which need not be the one that it sends.
-    pub(super) fn concluded(&self, id: MoveId) {
+    pub fn concluded(&self, id: MoveId) {
         if self.progress.lock().take_if(|(sent, ..)| *sent == id).is_some() {
             self.reset();
         }
     }
 
     /// Forgets everything.
-    pub(super) fn reset(&self) {
+    pub fn reset(&self) {
         self.refused.lock().take();
         self.throttled.lock().take();
         self.progress.lock().take();
@@ -117,3 +118,6 @@ impl Refused {
         answers
     }
 }
+
+#[cfg(test)]
+mod tests;

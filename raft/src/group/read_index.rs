@@ -13,7 +13,7 @@
 
 use state::Applied;
 
-use crate::node::binding::{LeaderId, LogId};
+use crate::consensus::{LeaderId, LogId};
 
 /// The entry that a read waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,7 +28,7 @@ use api::limits::READERS_MAX;
 use api::meter::DurationHistogram;
 use api::{GroupId, Unavailable};
 
-use super::group_commit::GroupCommit;
+use super::batching::GroupCommit;
 use super::read_index::ReadIndex;
 use crate::transport::BoxFuture;
 
@@ -40,7 +40,7 @@ const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// The round trips that a follower's round may take: one to the leader, and two each for the
 /// leader's round in flight and its next, which may wait for a heartbeat in flight.
-pub(crate) const ROUND_TRIPS: u32 = 5;
+pub const ROUND_TRIPS: u32 = 5;
 
 /// What a round asks.
 pub trait Confirm: Send + Sync + 'static {

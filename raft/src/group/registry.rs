@@ -11,12 +11,9 @@ use tonic::{Request, Status};
 use api::wire::{BadMessage, peer};
 use api::{GroupId, Member, NodeId};
 
-use crate::membership::view::Cluster;
-use crate::node::group::Group;
-
-/// The name that the peer's certificate showed.
-#[derive(Clone, Debug)]
-pub struct PeerName(pub String);
+use crate::group::Group;
+use crate::group::view::Cluster;
+use crate::transport::PeerName;
 
 /// Finds groups for incoming messages. It has the cluster from when the node's groups are open
 /// until the node stops.

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use api::{CommandResults, Content, Payload, Unavailable};
 use disk::Fault;
 
-use crate::node::group::Group;
+use crate::group::Group;
 
 impl Group {
     /// Reads the state. After a fault the step ends; the scrubber or a reader ends the process.
-    pub(crate) fn read<T>(
+    pub fn read<T>(
         &self,
         read: impl FnOnce(&state::View) -> Result<T, Fault>,
     ) -> Result<T, Unavailable> {
@@ -20,7 +20,7 @@ impl Group {
     }
 
     /// Puts a step into the log, and waits until it is applied.
-    pub(crate) async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
+    pub async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let _under_way = self.proposals.read().await;
         let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
         drop(content);
@@ -28,14 +28,14 @@ impl Group {
     }
 
     /// The same, and until the next look finds what it came to.
-    pub(crate) async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
+    pub async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let answers = self.propose(content).await?;
         self.store.settle().await.map_err(|fault| self.broken(&fault))?;
         Ok(answers)
     }
 
     /// Waits until a look finds all that the group committed before the call.
-    pub(crate) async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
+    pub async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
         let read = self.reader.read_index(false, patience).await?;
         self.wait_applied(read, Instant::now() + patience).await
     }

@@ -79,7 +79,7 @@ impl GroupTime {
     }
 
     /// An entry stamped `stamp_ms`, some time ago, is applied.
-    pub(super) fn applied(&self, stamp_ms: u64) {
+    pub(crate) fn applied(&self, stamp_ms: u64) {
         self.last.lock().applied = Some((stamp_ms, Instant::now()));
         let mut heard = self.heard.lock();
         if heard.is_some_and(|heard| stamp_ms > since(heard)) {

@@ -20,12 +20,12 @@ use api::wire::peer;
 use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable};
 use state::MetaView;
 
-use crate::membership::identity::Adopted;
-use crate::membership::registry::is_same_life;
-use crate::node::binding::StoredMembership;
-use crate::node::group::Group;
-use crate::request::access::Access;
-use crate::request::remote::Remote;
+use crate::consensus::StoredMembership;
+use crate::group::Group;
+use crate::group::access::Access;
+use crate::group::access::Remote;
+use crate::identity::Adopted;
+use crate::identity::registry::is_same_life;
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
 
@@ -47,7 +47,7 @@ pub struct View {
     /// What the meta group has decided of nodes and replicas.
     pub topology: Arc<Topology>,
     /// The ways to data groups that do not depend on a replica here.
-    pub(crate) remotes: BTreeMap<GroupId, Arc<Remote>>,
+    pub remotes: BTreeMap<GroupId, Arc<Remote>>,
     /// The groups that are open here.
     pub groups: BTreeMap<GroupId, Arc<Group>>,
     /// Their effective memberships.
@@ -104,6 +104,19 @@ impl Cluster {
         });
     }
 
+    /// Calls `start` once for each of the `initial` groups, and then once for each other group that
+    /// appears in the topology. It runs as long as the cluster is open.
+    pub async fn for_each_group(&self, initial: BTreeSet<GroupId>, start: impl Fn(GroupId)) {
+        let (mut started, mut views) = (initial, self.subscribe());
+        started.iter().copied().for_each(&start);
+        views.mark_changed();
+        while views.changed().await.is_ok() {
+            let topology = self.topology();
+            started.retain(|gid| !topology.has_ended(*gid));
+            topology.groups.keys().copied().filter(|gid| started.insert(*gid)).for_each(&start);
+        }
+    }
+
     /// The newest topology.
     #[must_use]
     pub fn topology(&self) -> Arc<Topology> {
@@ -125,13 +138,13 @@ impl Cluster {
 
     /// The longest round trip between reachable nodes; zero on a local network. A timeout adds it
     /// once for each round trip that its operation may take.
-    pub(crate) fn round_trip(&self) -> Duration {
+    pub fn round_trip(&self) -> Duration {
         self.peers.round_trips().cluster
     }
 
     /// The nodes that keep the cluster below this level: whoever answers under their names has not
     /// said that it reads it.
-    pub(crate) fn outdated(&self, level: u32) -> Vec<String> {
+    pub fn outdated(&self, level: u32) -> Vec<String> {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
             view.topology.cluster_version < level
@@ -141,19 +154,19 @@ impl Cluster {
     }
 
     /// Fails unless every node supports this cluster version.
-    pub(crate) fn check_supported(&self, version: u32) -> Result<(), RequestError> {
+    pub fn check_supported(&self, version: u32) -> Result<(), RequestError> {
         let nodes = self.outdated(version);
         if nodes.is_empty() { Ok(()) } else { Err(RequestError::UpgradePending { nodes }) }
     }
 
     /// Whether there are other nodes, and this one's seeds name none of them.
-    pub(crate) fn has_lone_seeds(&self) -> bool {
+    pub fn has_lone_seeds(&self) -> bool {
         let (view, seeds) = (self.view(), self.peers.seeds());
         !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
     }
 
     /// The way to a group for one attempt of a request.
-    pub(crate) fn access(&self, group: GroupId) -> Result<Access, Unavailable> {
+    pub fn access(&self, group: GroupId) -> Result<Access, Unavailable> {
         let view = self.view.borrow();
         let remote = || view.remotes.get(&group).cloned().map(Access::Remote);
         view.serving(group)
@@ -188,11 +201,7 @@ impl Cluster {
     }
 
     /// The same as soon as it has reached this config.
-    pub(crate) async fn meta_from(
-        &self,
-        config: u64,
-        waited: Duration,
-    ) -> Result<MetaView, Unavailable> {
+    pub async fn meta_from(&self, config: u64, waited: Duration) -> Result<MetaView, Unavailable> {
         let mut views = self.watch_meta()?;
         let reached = tokio::time::timeout(waited, views.wait_for(|meta| meta.config.0 >= config));
         let reached =
@@ -201,7 +210,7 @@ impl Cluster {
     }
 
     /// Who leads a group, as far as this node knows.
-    pub(crate) fn leader(&self, group: GroupId) -> Option<NodeId> {
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.access(group).ok()?.leader()
     }
 
@@ -220,7 +229,7 @@ impl Cluster {
     }
 
     /// The names of several, for people.
-    pub(crate) fn names(&self, ids: &BTreeSet<NodeId>) -> String {
+    pub fn names(&self, ids: &BTreeSet<NodeId>) -> String {
         ids.iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(", ")
     }
 
@@ -232,6 +241,12 @@ impl Cluster {
 }
 
 impl View {
+    /// The groups that are open on this node.
+    #[must_use]
+    pub fn open_groups(&self) -> Vec<Arc<Group>> {
+        self.groups.values().cloned().collect()
+    }
+
     /// A group's voters; none before it has a membership here.
     #[must_use]
     pub fn voters(&self, group: GroupId) -> &Voters {
@@ -239,7 +254,7 @@ impl View {
     }
 
     /// What another node answered to its last hello, if that came from its own directory.
-    pub(crate) fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
+    pub fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
         let hello = self.peers.get(&id)?.contact.answer()?;
         let life = Incarnation::try_from(&*hello.incarnation).ok()?;
         is_same_life(life, self.nodes.get(&id)?.incarnation).then_some(hello)
@@ -251,7 +266,7 @@ impl View {
     }
 
     /// The nodes that have the group's data.
-    pub(crate) fn holders(&self, group: GroupId) -> BTreeSet<NodeId> {
+    pub fn holders(&self, group: GroupId) -> BTreeSet<NodeId> {
         let placement = self.topology.groups.get(&group).into_iter();
         placement.flat_map(|it| it.nodes(|phase| phase == Phase::Ready)).collect()
     }
@@ -271,7 +286,7 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::node::binding::Membership;
+    use crate::consensus::Membership;
     use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 
     /// Notes the address that was dialled last.

@@ -34,7 +34,7 @@ use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, QUEUE_BYTES_MAX, QUEUE_CO
 use api::meter::{Counter, DurationHistogram};
 use api::{CommandResult, GroupId, Unavailable};
 
-use super::group_commit::GroupCommit;
+use super::batching::GroupCommit;
 use crate::transport::BoxFuture;
 
 /// How long a batch without an answer keeps the next one waiting. Long enough

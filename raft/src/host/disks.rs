@@ -46,7 +46,7 @@ impl Word {
 }
 
 /// The same disk with a reserve that only one with plenty has.
-pub(crate) fn with_margin(disk: DiskSpace) -> DiskSpace {
+pub fn with_margin(disk: DiskSpace) -> DiskSpace {
     let reserve_bytes = disk.reserve_bytes.saturating_add(disk.reserve_bytes / MARGIN_PARTS);
     DiskSpace { reserve_bytes, ..disk }
 }

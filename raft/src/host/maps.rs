@@ -1,6 +1,6 @@
 //! Maps: is there room for another write in the environments of log and states?
 //!
-//! `storage.map_size` bounds what clients may fill them with. [`sizes`](crate::node::sizes)
+//! `storage.map_size` bounds what clients may fill them with. The node
 //! measures them now and then, and the fullest decides, with what was admitted meanwhile on
 //! top.
 //!

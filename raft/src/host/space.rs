@@ -2,11 +2,11 @@
 //!
 //! On the disk, three bands, measured once a second. Above the reserve there is room.
 //! Between floor and reserve the node leads no group if it can help it, and new writes go on
-//! while a majority of the voters has room: see [`disks`](crate::node::disks).
+//! while a majority of the voters has room: see [`disks`](crate::host::disks).
 //! Below the floor the process stops before LMDB meets the end of the disk,
 //! because a storage error in the middle of a commit is a fault.
 //!
-//! In the maps, see [`maps`](crate::node::maps).
+//! In the maps, see [`maps`](crate::host::maps).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use api::metrics::DiskSpace;
 use api::{NodeId, Unavailable};
 use disk::Fault;
 
-use crate::node::disks::Disks;
-use crate::node::maps::Maps;
-use crate::node::storage::Storage;
+use crate::host::disks::Disks;
+use crate::host::maps::Maps;
+use crate::host::storage::Storage;
 
 /// Free space where the data lies.
 pub struct Space {
@@ -105,7 +105,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::node::storage::MachineStorage;
+    use crate::host::storage::MachineStorage;
 
     fn measure(data: &Path, limits: (u64, u64)) -> Space {
         Space::measure(Arc::new(MachineStorage), data.to_owned(), limits, Maps::of(1 << 30))

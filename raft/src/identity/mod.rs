@@ -14,6 +14,9 @@
 //!   one, before others are asked for anything; of any other that is not there, by
 //!   `wal` when it opens.
 
+pub mod generations;
+pub mod registry;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use disk::sealed;
 
-use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
 /// Without a topology, as release 0.1.0 reads it.
 const FORMAT: u32 = 1;

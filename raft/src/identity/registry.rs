@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use api::Incarnation;
 use disk::Fault;
 
-use crate::membership::generations::{Generation, Generations, Judgement};
-use crate::membership::identity::{Adopted, Identity};
+use crate::identity::generations::{Generation, Generations, Judgement};
+use crate::identity::{Adopted, Identity};
 
 /// This node's identity and generations.
 pub struct Registry {

@@ -33,8 +33,8 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::hello_response::State;
 use api::{ClusterId, Incarnation, Member, NodeId, majority};
 
+use crate::identity::{Adopted, Founder, Identity};
 use crate::membership::hello::{Answers, hello_timeout};
-use crate::membership::identity::{Adopted, Founder, Identity};
 use crate::membership::joining;
 use crate::node::Node;
 use crate::transport::peers::Peer;

@@ -9,22 +9,20 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failpoints::CrashPoint;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use api::metrics::DiskSpace;
 use api::topology::{self, State, Topology};
 use api::wire::peer::{HelloResponse, hello_response};
-use api::{ClusterId, NodeId, Unavailable, majority};
-use state::MetaView;
+use api::{ClusterId, NodeId, majority};
 
+use crate::group::view::Cluster;
+use crate::identity::Adopted;
+use crate::identity::generations::RAISE_EVERY;
+use crate::identity::registry::Registry;
 use crate::membership::founding::{self, SEARCH_EVERY};
-use crate::membership::generations::RAISE_EVERY;
 use crate::membership::hello::Answers;
-use crate::membership::identity::Adopted;
-use crate::membership::registry::Registry;
-use crate::membership::view::Cluster;
 use crate::node::Node;
 
 /// How often members greet each other.
@@ -85,45 +83,6 @@ pub(crate) async fn run(
         let pause = if *may_start.borrow() { HELLO_EVERY } else { SEARCH_EVERY };
         let others = views.wait_for(|view| view.nodes != nodes);
         drop(tokio::time::timeout_at(begun + pause, others).await);
-    }
-}
-
-impl Node {
-    /// Takes the topology of the meta group's state, once that has nodes.
-    pub(crate) async fn learn_from(
-        &self,
-        cluster: &Cluster,
-        meta: &MetaView,
-    ) -> Result<(), Unavailable> {
-        if meta.cluster().is_none() {
-            return Err(Unavailable::NotReady {
-                reason: "the cluster is being founded".to_owned(),
-            });
-        }
-        self.learn(cluster, Arc::clone(&meta.topology)).await
-    }
-
-    /// Takes a committed topology, if it is news.
-    async fn learn(&self, cluster: &Cluster, topology: Arc<Topology>) -> Result<(), Unavailable> {
-        if topology.version <= cluster.topology().version {
-            return Ok(());
-        }
-        let new = Topology::clone(&topology);
-        let keep = move |adopted: &mut Adopted| {
-            adopted.topology.take_if(|old| old.version < new.version);
-            adopted.topology.get_or_insert(new);
-        };
-        self.registry
-            .write(|registry| registry.note(keep))
-            .await
-            .map_err(|_| Unavailable::Stopping)?;
-        CrashPoint::TopologySaved.reached();
-        cluster.update(|view| {
-            if topology.version > view.topology.version {
-                view.topology = topology;
-            }
-        });
-        Ok(())
     }
 }
 

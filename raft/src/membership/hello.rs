@@ -22,16 +22,16 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
 use api::wire::peer::hello_response::State;
 
-use crate::membership::generations::{Generation, Judgement};
-use crate::membership::identity::Identity;
-use crate::membership::registry::is_same_life;
-use crate::membership::view::Cluster;
+use crate::group::registry::peer_name;
+use crate::group::view::Cluster;
+use crate::identity::Identity;
+use crate::identity::generations::{Generation, Judgement};
+use crate::identity::registry::is_same_life;
 use crate::membership::{founding, joining};
 use crate::node::Node;
 use crate::request::router::Router;
 use crate::transport::latency::Latency;
 use crate::transport::peers::Peer;
-use crate::transport::registry::peer_name;
 
 /// How long a hello may take on a local network.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,14 +45,14 @@ pub(super) fn hello_timeout(peer: &Peer) -> Duration {
 pub type Answers = BTreeMap<String, Option<peer::HelloResponse>>;
 
 /// Answers hello, adopt and join.
-pub(crate) struct Greeting {
+pub(crate) struct MembershipService {
     pub(crate) router: Arc<Router>,
     /// Lines about callers that are turned away.
     pub(crate) log: Throttle,
 }
 
 #[tonic::async_trait]
-impl Founding for Greeting {
+impl Founding for MembershipService {
     async fn hello(
         &self,
         request: Request<peer::HelloRequest>,
@@ -125,7 +125,7 @@ impl Founding for Greeting {
     }
 }
 
-impl Greeting {
+impl MembershipService {
     /// Tells a caller from this cluster what is known of it. Remembering waits for the disk.
     async fn meet(
         &self,
@@ -195,7 +195,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
 
 impl Node {
     /// Says hello to the seeds, the members, and callers that know more, all at once.
-    pub(crate) async fn greet_all(&self) -> Answers {
+    pub async fn greet_all(&self) -> Answers {
         let (seeds, view) = (self.peers.seeds(), self.member.get().map(|it| it.view()));
         let version = view.as_ref().map(|view| view.topology.version);
         let mut peers = self.peers.all();
@@ -213,7 +213,7 @@ impl Node {
     }
 
     /// Says hello to one node, and notes what it answers. An answer in another name is none.
-    pub(crate) async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
+    pub async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();
         let (sent, sent_ms) = (tokio::time::Instant::now(), self.wall_ms());

@@ -21,12 +21,12 @@ use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::{ClusterId, Member, NodeId, Verdict};
 
-use crate::membership::generations::Generation;
+use crate::group::view::Cluster;
+use crate::identity::Adopted;
+use crate::identity::generations::Generation;
 use crate::membership::hello::read_incarnation;
-use crate::membership::identity::Adopted;
-use crate::membership::view::Cluster;
 use crate::node::Node;
-use crate::placement::OWN_CALL;
+use crate::request::INTERNAL_CALL;
 use crate::request::router::Router;
 
 /// How long a name stays with a directory that is silent. Two processes of one name would
@@ -44,7 +44,7 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
         address: node.peers.own_address(),
     };
     let mut client = FoundingClient::new(node.peers.register(&hello.name).control.clone());
-    let answer = tokio::time::timeout(2 * OWN_CALL.timeout, client.join(request)).await;
+    let answer = tokio::time::timeout(2 * INTERNAL_CALL.timeout, client.join(request)).await;
     let answer = answer.map_err(|_| format!("{} does not answer", hello.name))?;
     let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
     let unreadable = || format!("the answer of {} cannot be read", hello.name);
@@ -90,7 +90,7 @@ pub(super) async fn admit(
     }
     // Before anything is proposed: an entry that waited in a log for a majority would end the
     // id of the very directory that is put back to make one.
-    router.topology(&cluster, OWN_CALL).await.map_err(no_majority)?;
+    router.topology(&cluster, INTERNAL_CALL).await.map_err(no_majority)?;
     let id_in = |topology: &Topology| {
         topology.nodes.iter().find(|(_, node)| node.member.is_same(&member)).map(|(id, _)| *id)
     };
@@ -145,7 +145,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     }
     let (principal, address) = (format!("node:{name}"), member.peer.clone());
     let actor = Actor { principal, address, node: node.options.name.clone() };
-    let call = Call { actor: topology.auth_enabled.then(|| actor.into()), ..OWN_CALL };
+    let call = Call { actor: topology.auth_enabled.then(|| actor.into()), ..INTERNAL_CALL };
     if router.change_as(cluster, call, change).await.map_err(no_majority)? {
         tracing::info!(name, address = member.peer, "registered a node");
         CrashPoint::NodeRegistered.reached();

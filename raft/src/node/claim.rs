@@ -4,10 +4,10 @@ use disk::fault::OrFault;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
-use crate::membership::generations::Generations;
-use crate::membership::identity::{Identity, IdentityError};
+use crate::host::clock::Entropy;
+use crate::identity::generations::Generations;
+use crate::identity::{Identity, IdentityError};
 use crate::node::Options;
-use crate::node::clock::Entropy;
 
 /// A data directory that is ours and that nobody else uses. Taken before
 /// anything else, so that a second process is told about the first one and not

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use api::metrics::{GroupMetrics, Metrics, RaftMetrics};
 
-use crate::membership::view::Cluster;
+use crate::group::Group;
+use crate::group::view::Cluster;
 use crate::node::Node;
-use crate::node::group::Group;
 
 impl Node {
     /// What this node measures of itself. Blocks on the disk, briefly.

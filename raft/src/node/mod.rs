@@ -1,168 +1,86 @@
-//! Node: one process of a cluster, from an empty directory to serving.
+//! The state that all tasks of one node share, and what the node reports about itself.
 //!
-//! A node opens its door to the other nodes first, finds or founds its
-//! cluster, opens its groups, and looks after them until it is told to stop.
-//! What it is doing, and why it is not ready, can be asked at any time.
+//! The [`supervisor`](crate::supervisor) starts and stops those tasks.
 
-pub mod binding;
 pub mod claim;
-pub mod clock;
-pub mod codec;
-pub(crate) mod control_loop;
-pub mod disks;
-pub mod group;
-pub mod handle;
-pub mod maps;
-pub mod metrics;
-pub mod opening;
-pub mod runtime;
-pub mod scrubber;
+mod metrics;
+pub mod options;
+pub(crate) mod scrubber;
 pub mod sizes;
-pub mod space;
-pub mod status;
-mod steps;
-pub mod storage;
-mod tasks;
+pub mod snapshot_requests;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use failpoints::CrashPoint;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use api::backup::BackupId;
-use api::cluster::Settings;
 use api::limits::SCANS_MAX;
 use api::metrics::ScrubMetrics;
 use api::service::Check;
 use api::snapshot::SnapshotRequested;
-use api::topology::State;
+use api::topology::{State, Topology};
 use api::{GroupId, Unavailable};
 use disk::{DirectoryLock, Fault};
+use state::MetaView;
 
-use crate::auth::Upkeep;
-use crate::backup::spool::Spools;
-use crate::campaign::handover;
-use crate::membership::registry::Registry;
-use crate::membership::view::Cluster;
-use crate::node::claim::{Claim, StartError};
-use crate::node::clock::{Clock, ClusterClock, Entropy};
-use crate::node::maps::Maps;
-use crate::node::opening::Opened;
-use crate::node::space::Space;
-use crate::node::storage::{Storage, StorageOptions};
-use crate::snapshot::asked::Asked;
-use crate::transport::Transport;
+use self::claim::{Claim, StartError};
+use self::snapshot_requests::SnapshotRequests;
+use crate::group::registry::GroupRegistry;
+use crate::group::view::Cluster;
+use crate::host::clock::ClusterClock;
+use crate::host::maps::Maps;
+use crate::host::space::Space;
+use crate::identity::Adopted;
+use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
-use crate::transport::registry::GroupRegistry;
 
-/// What a node is told at its start.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Its name, as in its certificate.
-    pub name: String,
-    /// Where its data lies.
-    pub data: PathBuf,
-    /// Names and peer addresses of this node and others: of all founders, or of any member.
-    pub seeds: BTreeMap<String, String>,
-    /// Data groups, if this node founds the cluster.
-    pub groups: u32,
-    /// The cluster's first settings, if this node founds it.
-    pub settings: Settings,
-    /// How long it listens for members of a cluster before it founds one, or starts alone.
-    pub founding_delay: Duration,
-    /// The backup that the cluster is to be founded from. This node has its file.
-    pub restoring: Option<BackupId>,
-    /// It takes no replicas of data groups.
-    pub controller: bool,
-    /// Timers of elections and heartbeats.
-    pub timers: Timers,
-    /// Sizes and thresholds of log, state and snapshots.
-    pub storage: StorageOptions,
-}
+pub use options::{Fatal, Options, World};
 
-/// Timers of elections and heartbeats.
-#[derive(Clone, Copy, Debug)]
-pub struct Timers {
-    /// A leader is heard at least this often.
-    pub heartbeat: Duration,
-    /// The shortest silence before a follower stands.
-    pub election_min: Duration,
-    /// The longest.
-    pub election_max: Duration,
-}
-
-/// The outside world of a node: what a simulation replaces.
-pub struct World {
-    /// Connections to the other nodes.
-    pub transport: Arc<dyn Transport>,
-    /// Wall-clock time.
-    pub clock: Arc<dyn Clock>,
-    /// Random numbers.
-    pub entropy: Arc<dyn Entropy>,
-    /// The disk.
-    pub disk: Arc<dyn Storage>,
-    /// Called with what breaks the node. It ends the process and does not return.
-    pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
-}
-
-impl World {
-    fn on_fault(&self) -> impl Fn(&Fault) + Send + Sync + use<> {
-        let on_fatal = Arc::clone(&self.on_fatal);
-        move |fault| on_fatal(Fatal::Fault(fault.to_string()))
-    }
-}
-
-/// Why a running node must stop.
-#[derive(Debug)]
-pub enum Fatal {
-    /// Storage or an invariant is broken.
-    Fault(String),
-    /// The disk is full.
-    DiskFull {
-        /// What is left of it.
-        free_bytes: u64,
-    },
-    /// The data does not belong to what this node is.
-    Refused(String),
-}
+/// For so long after that, the node is given no group to lead.
+const SLOW_KEPT: Duration = Duration::from_secs(600);
 
 /// One node.
 pub struct Node {
-    pub(crate) options: Options,
-    pub(crate) world: World,
+    /// Its settings.
+    pub options: Options,
+    /// Its access to the network, the clock and the disk.
+    pub world: World,
     /// The boot id of its machine.
-    pub(crate) machine: String,
+    pub machine: String,
     /// Its cluster, from when it has an id. The switchboard has it while the groups are open.
-    pub(crate) member: SetOnce<Arc<Cluster>>,
+    pub member: SetOnce<Arc<Cluster>>,
     pub(crate) registry: Arc<Registry>,
-    pub(crate) peers: Arc<Peers>,
+    /// Its connections to other nodes.
+    pub peers: Arc<Peers>,
     pub(crate) clock: Arc<ClusterClock>,
-    pub(crate) space: Arc<Space>,
-    pub(crate) sizes: Mutex<sizes::Sizes>,
+    /// The free space on its disk and on those of its peers.
+    pub space: Arc<Space>,
+    /// The sizes of its log and states, as measured last.
+    pub sizes: Mutex<sizes::Sizes>,
     /// When its disk was last found much slower than those of the others.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
-    pub(crate) auth: Upkeep,
-    pub(crate) spools: Spools,
-    asked: Arc<Asked>,
+    pub(crate) asked: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
-    pub(crate) groups: Arc<GroupRegistry>,
-    reason: watch::Sender<String>,
+    /// Finds the group that a message is for.
+    pub groups: Arc<GroupRegistry>,
+    pub(crate) reason: watch::Sender<String>,
     /// Groups that have not caught up since the start.
-    behind: Mutex<BTreeSet<GroupId>>,
-    draining: AtomicBool,
+    pub(crate) behind: Mutex<BTreeSet<GroupId>>,
+    pub(crate) draining: AtomicBool,
     /// Scans at once: each holds a thread and a page of rows.
-    pub(crate) scans: Arc<Semaphore>,
+    pub scans: Arc<Semaphore>,
     /// The same for other nodes, which wait for their turn.
     pub(crate) scans_for_peers: Arc<Semaphore>,
-    stop: CancellationToken,
-    tasks: TaskTracker,
-    opened: OnceLock<Opened>,
+    pub(crate) stop: CancellationToken,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) opened: OnceLock<Opened>,
     _lock: DirectoryLock,
 }
 
@@ -188,8 +106,6 @@ impl Node {
             space: Arc::new(space),
             sizes: Mutex::default(),
             slow_at: Mutex::default(),
-            auth: Upkeep::default(),
-            spools: Spools::default(),
             asked: Arc::default(),
             scrubbed: Mutex::default(),
             groups: Arc::default(),
@@ -207,7 +123,7 @@ impl Node {
 
     /// The cluster, or why this node serves none.
     pub fn cluster(&self) -> Result<Arc<Cluster>, Unavailable> {
-        if let Some(reason) = self.hindrance() {
+        if let Some(reason) = self.not_ready_reason() {
             return Err(Unavailable::NotReady { reason });
         }
         if self.stop.is_cancelled() {
@@ -223,11 +139,11 @@ impl Node {
         let cluster = self.member.wait().await;
         let mut views = cluster.subscribe();
         drop(views.wait_for(|view| view.topology.state(cluster.me) == Some(State::Removed)).await);
-        self.hindrance().unwrap_or_default()
+        self.not_ready_reason().unwrap_or_default()
     }
 
     /// Why a member does not serve: a backup is going in (Y3), or its id ends.
-    fn hindrance(&self) -> Option<String> {
+    fn not_ready_reason(&self) -> Option<String> {
         let cluster = self.member.get()?;
         let topology = cluster.topology();
         let verb = match topology.state(cluster.me)? {
@@ -274,9 +190,9 @@ impl Node {
     #[must_use]
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
-        let hindrance = self.hindrance();
-        let has_cluster = self.groups.cluster().is_some() && hindrance.is_none();
-        let reason = hindrance.unwrap_or_else(|| self.reason.borrow().clone());
+        let not_ready_reason = self.not_ready_reason();
+        let has_cluster = self.groups.cluster().is_some() && not_ready_reason.is_none();
+        let reason = not_ready_reason.unwrap_or_else(|| self.reason.borrow().clone());
         let behind = self.behind.lock();
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())
@@ -307,24 +223,74 @@ impl Node {
         Ok(SnapshotRequested { node, groups: self.asked.mark_all(&cluster.view()) })
     }
 
-    /// Not ready from here on, so that a proxy sends nothing new; others lead
-    /// what this node led. It still serves.
-    pub async fn retire(&self) {
-        self.draining.store(true, Ordering::Relaxed);
-        if let Some(cluster) = self.groups.cluster() {
-            handover::hand_over(&cluster, &self.space).await;
-        }
+    /// Whether its disk was lately much slower than those of the others.
+    pub fn has_slow_disk(&self) -> bool {
+        self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
     }
 
-    /// Retires, ends all tasks and closes the files.
-    pub async fn stop(&self) {
-        self.retire().await;
-        self.stop.cancel();
-        self.groups.0.store(None);
-        self.tasks.close();
-        if let Some(opened) = self.opened.get() {
-            opened.close().await;
+    /// Takes the topology of the meta group's state, once that has nodes.
+    pub async fn learn_from(&self, cluster: &Cluster, meta: &MetaView) -> Result<(), Unavailable> {
+        if meta.cluster().is_none() {
+            return Err(Unavailable::NotReady {
+                reason: "the cluster is being founded".to_owned(),
+            });
         }
-        self.tasks.wait().await;
+        self.learn(cluster, Arc::clone(&meta.topology)).await
+    }
+
+    /// Takes a committed topology, if it is news.
+    pub(crate) async fn learn(
+        &self,
+        cluster: &Cluster,
+        topology: Arc<Topology>,
+    ) -> Result<(), Unavailable> {
+        if topology.version <= cluster.topology().version {
+            return Ok(());
+        }
+        let new = Topology::clone(&topology);
+        let keep = move |adopted: &mut Adopted| {
+            adopted.topology.take_if(|old| old.version < new.version);
+            adopted.topology.get_or_insert(new);
+        };
+        self.registry
+            .write(|registry| registry.note(keep))
+            .await
+            .map_err(|_| Unavailable::Stopping)?;
+        CrashPoint::TopologySaved.reached();
+        cluster.update(|view| {
+            if topology.version > view.topology.version {
+                view.topology = topology;
+            }
+        });
+        Ok(())
+    }
+
+    /// Records that a group has caught up since the start. The node is ready once all have.
+    pub fn set_caught_up(&self, gid: GroupId) {
+        let mut behind = self.behind.lock();
+        if behind.remove(&gid) && behind.is_empty() {
+            tracing::info!("ready: all groups have caught up");
+            self.reason.send_replace(String::new());
+        }
+    }
+}
+
+/// The log, and the cluster whose groups are in it.
+pub(crate) struct Opened {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) wal: wal::Wal,
+    /// How large the log's map and each state's are opened.
+    pub(crate) map_bytes: usize,
+    /// The last group of that time, and the size for those after it.
+    pub(crate) later: (GroupId, usize),
+}
+
+impl Drop for Opened {
+    /// The view holds the groups, and they hold the cluster.
+    fn drop(&mut self) {
+        self.cluster.update(|view| {
+            view.groups.clear();
+            view.remotes.clear();
+        });
     }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use disk::blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::membership::view::Cluster;
+use crate::group::view::Cluster;
 use crate::node::Node;
 
 /// Between two steps at least, however short the window.
@@ -31,7 +31,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Scrubs until damage is found, which the log or the state reports by itself.
-pub(super) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
+pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
         let Some(()) = pass(&node, &cluster, &wal).await else { return };

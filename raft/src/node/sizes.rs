@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use api::GroupId;
 
-use crate::membership::view::{Cluster, View};
+use crate::group::view::{Cluster, View};
 use crate::node::Node;
 
 /// One measurement. What could not be measured is absent.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sizes {
+pub struct Sizes {
     pub(super) log: Option<u64>,
-    pub(crate) states: BTreeMap<GroupId, u64>,
+    /// The size of each state, in bytes.
+    pub states: BTreeMap<GroupId, u64>,
 }
 
 /// Measures again and again.
-pub(super) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
+pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (view, wal) = (cluster.view(), wal.clone());
         let Ok(sizes) = disk::blocking::run(move || measure(&view, &wal)).await else { return };

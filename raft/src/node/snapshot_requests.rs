@@ -17,17 +17,17 @@ use tokio::sync::Notify;
 use api::GroupId;
 use api::snapshot::Goal;
 
-use crate::membership::view::View;
+use crate::group::view::View;
 
 /// The marks.
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct SnapshotRequests {
     /// The index that each marked group's snapshot must hold.
     goals: Mutex<BTreeMap<GroupId, u64>>,
     news: Notify,
 }
 
-impl Asked {
+impl SnapshotRequests {
     /// Marks every group for a snapshot of what is applied now, unless there is
     /// one, and says what that is. A group without anything has nothing to save.
     pub fn mark_all(&self, view: &View) -> Vec<Goal> {
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_mark_only_grows_and_goes_when_it_is_reached() {
-        let asked = Asked::default();
+        let asked = SnapshotRequests::default();
         assert_eq!(asked.goal(GROUP), None);
         for index in [5, 9, 7] {
             asked.mark(GROUP, index);
@@ -94,7 +94,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn many_marks_are_one_piece_of_news_that_nobody_misses() {
-        let asked = Asked::default();
+        let asked = SnapshotRequests::default();
         asked.mark(GROUP, 1);
         asked.mark(GROUP, 2);
         asked.news().await;

@@ -12,14 +12,13 @@ use api::status::{
 use api::{GroupId, NodeId};
 use state::SnapshotFile;
 
-use crate::membership::view::Cluster;
+use crate::group::Group;
+use crate::group::view::Cluster;
 use crate::node::Node;
-use crate::node::group::Group;
 use crate::node::sizes::Sizes;
-use crate::placement::overview;
 
 impl Node {
-    /// What this node knows of the cluster.
+    /// What this node knows of the cluster, without the overview that the control plane adds.
     #[must_use]
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
@@ -37,7 +36,7 @@ impl Node {
             storage: Some(StorageStatus { log_bytes: sizes.log, free_bytes, reserve_bytes }),
             nodes: self.nodes(),
             groups,
-            cluster: member.map(|cluster| overview::of(self, cluster)),
+            cluster: None,
             auth: None,
         }
     }

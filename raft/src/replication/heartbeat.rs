@@ -9,11 +9,11 @@ use openraft::raft::AppendEntriesRequest;
 
 use api::wire::peer::replication_client::ReplicationClient;
 
-use crate::node::binding::Types;
+use crate::consensus::Types;
+use crate::consensus::message;
+use crate::group::link::{Link, unreachable};
 use crate::replication::AppendResults;
 use crate::transport::exchange::Exchange;
-use crate::transport::message;
-use crate::transport::network::{Link, unreachable};
 
 /// Sends the one request of a heartbeat.
 pub async fn send<'a, S>(

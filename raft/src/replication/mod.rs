@@ -34,11 +34,12 @@ use api::wire::peer;
 use api::wire::peer::replication_client::ReplicationClient;
 use api::wire::peer::replication_server::Replication;
 
-use crate::node::binding::{AppendResult, Types};
-use crate::transport::message;
-use crate::transport::network::{Link, unreachable};
+use crate::consensus::message;
+use crate::consensus::{AppendResult, Types};
+use crate::group::link::{Link, unreachable};
+use crate::group::registry::{GroupRegistry, peer_name};
+use crate::transport::PeerName;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
-use crate::transport::registry::{GroupRegistry, PeerName, peer_name};
 
 /// How long opening a stream may take at least, however short heartbeats are.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
@@ -133,10 +134,10 @@ fn holding_commits(
 }
 
 /// Takes entries and heartbeats from leaders.
-pub struct Replicating(pub Arc<GroupRegistry>);
+pub struct ReplicationService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
-impl Replication for Replicating {
+impl Replication for ReplicationService {
     type AppendStream = Responses;
     type HeartbeatStream = Responses;
 
@@ -166,7 +167,7 @@ enum Kind {
     Heartbeats,
 }
 
-impl Replicating {
+impl ReplicationService {
     fn take(
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
@@ -235,7 +236,7 @@ mod tests {
     use tokio_stream::wrappers::ReceiverStream;
 
     use super::*;
-    use crate::node::binding::{Entry, EntryContent, Vote};
+    use crate::consensus::{Entry, EntryContent, Vote};
 
     /// As openraft makes them: each tells what is committed by then.
     fn request(entries: u64, committed: u64) -> AppendEntriesRequest<Types> {

@@ -1,7 +1,7 @@
 //! Detects a follower whose log has lost entries that it had acknowledged.
 //!
 //! That happens when a node starts from a copy of its running directory, such as a VM snapshot,
-//! that is too new for [generations](crate::membership::generations) to tell. The node may have
+//! that is too new for [generations](crate::identity::generations) to tell. The node may have
 //! forgotten votes as well, so it must stop.
 //!
 //! A heartbeat names the last entry that its receiver has acknowledged to this leader. A follower
@@ -10,10 +10,10 @@
 use openraft::errors::RPCError;
 use openraft::raft::StreamAppendError;
 
-use crate::membership::view::Cluster;
-use crate::node::binding::{AppendResult, LogId, Types};
-use crate::node::group::Group;
-use crate::transport::network::{Link, unreachable};
+use crate::consensus::{AppendResult, LogId, Types};
+use crate::group::Group;
+use crate::group::link::{Link, unreachable};
+use crate::group::view::Cluster;
 
 /// On a follower: checks its response to a heartbeat. Returns false, and has the node stopped,
 /// if the response shows that entries were lost.

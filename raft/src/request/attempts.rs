@@ -31,12 +31,12 @@ use api::{
 };
 use state::MetaView;
 
-use crate::node::group::Leadership;
-use crate::node::runtime::Random;
-use crate::request::access::Access;
-use crate::request::group_time::UNKNOWN_MS;
-use crate::request::upgrade::Upgrade;
-use crate::request::writer::Origin;
+use crate::consensus::runtime::Random;
+use crate::group::Leadership;
+use crate::group::access::Access;
+use crate::group::time::UNKNOWN_MS;
+use crate::group::writer::Origin;
+use crate::transport::upgrade::Upgrade;
 
 /// Pauses between attempts: long enough not to burn the CPU during an
 /// election, short enough not to add to it.

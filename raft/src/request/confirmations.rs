@@ -28,20 +28,14 @@ use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId, majority};
 
 use super::quorum::Quorum;
-use crate::membership::view::Cluster;
-use crate::node::binding::{LeaderId, Vote};
-use crate::node::group::LogReader;
-use crate::node::handle::Handle;
+use crate::consensus::LeaderId;
+use crate::consensus::handle::Handle;
+use crate::consensus::message;
+use crate::group::LogReader;
+use crate::group::view::Cluster;
 use crate::transport::exchange::Exchange;
-use crate::transport::message;
 
 type Questions = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
-
-/// Whether a member whose last vote is `last` has heard of nobody newer than `leader`.
-#[must_use]
-pub fn follows(last: Option<&Vote>, leader: &Vote) -> bool {
-    last.is_some_and(|last| last.leader_id == leader.leader_id)
-}
 
 /// What one group's other members say.
 pub struct Confirmations {
@@ -96,6 +90,8 @@ impl Confirmations {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::consensus::Vote;
+    use crate::group::follows;
 
     #[test]
     fn r3_only_who_voted_for_nobody_else_since_confirms_a_leader() {

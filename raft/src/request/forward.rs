@@ -18,11 +18,11 @@ use api::wire::peer::request_client::RequestClient;
 use api::{CommandResult, CommandResults, GroupId, NodeId, Unavailable};
 use state::membership::decode_log_id;
 
-use crate::membership::view::Cluster;
-use crate::node::group::Leadership;
+use crate::group::Leadership;
+use crate::group::read_index::ReadIndex;
+use crate::group::reader::ROUND_TRIPS;
+use crate::group::view::Cluster;
 use crate::request::query::{self, Query, Reply};
-use crate::request::read_index::ReadIndex;
-use crate::request::reader::ROUND_TRIPS;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
 /// How long one read round may take on the leader before a reader asks again, plus its round trips.

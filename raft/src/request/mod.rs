@@ -1,32 +1,21 @@
-//! Request: clients' writes and linearizable reads.
+//! Routes clients' writes and reads to the group that owns their rows.
 //!
-//! * [`router`]: finds the collection, shard and group of a request, and tries
-//!   until it has an answer or the deadline: the [`Service`](api::service::Service).
-//! * [`writer`]: gathers commands into log entries.
-//! * [`reader`]: read rounds; [`confirmations`] asks whether this node still leads, and
-//!   [`quorum`] whom; [`read_index`] is what a read then waits for.
-//! * `group_commit`: how long a round of either kind waits for more requests.
-//! * [`forward`]: the one hop to the leader.
-//! * `access`: a group through its replica here, or as a `remote` one, whose replicas answer
-//!   a `query`.
-//! * [`Requesting`]: what other nodes forward to this one.
+//! * [`router`] finds a request's collection, shard and group, and retries it until its deadline.
+//! * `proposer` takes a replica's batches and read rounds to the leader. [`forward`] is that one
+//!   hop, and [`RequestService`] receives it.
+//! * [`confirmations`] asks a [`quorum`] whether this node still leads.
+//! * `remote` serves a group that has no replica here, by sending a `query` to one that has.
 
-pub(crate) mod access;
 mod attempts;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
-mod group_commit;
-pub mod group_time;
+pub(crate) mod proposer;
 pub(crate) mod query;
 pub mod quorum;
-pub mod read_index;
-pub mod reader;
 pub(crate) mod remote;
 pub mod router;
 pub mod scan;
-pub(crate) mod upgrade;
-pub mod writer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,24 +26,31 @@ use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use api::codec::Malformed;
-use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, ENTRY_BYTES_MAX, REQUEST_TIMEOUT_MAX};
+use api::limits::{
+    BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, ENTRY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
+    REQUEST_TIMEOUT_MAX,
+};
+use api::service::Call;
 use api::wire::peer;
 use api::wire::peer::request_server;
 use api::{Command, CommandResults, GroupId, MetaCommand};
 use state::membership::encode_log_id;
 
+use crate::group::writer::Origin;
 use crate::node::Node;
 use crate::request::query::Query;
-use crate::request::writer::Origin;
+
+/// A call that a node makes on its own behalf.
+pub const INTERNAL_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
 
 /// The longest command: an entry has a head as well.
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);
 
 /// Takes forwarded calls. They are served here or refused, never forwarded again.
-pub struct Requesting(pub Arc<Node>);
+pub struct RequestService(pub Arc<Node>);
 
 #[tonic::async_trait]
-impl request_server::Request for Requesting {
+impl request_server::Request for RequestService {
     async fn propose(
         &self,
         request: Request<peer::ProposeRequest>,

@@ -18,8 +18,8 @@ use api::{CollectionId, Epoch, ShardId, ShardSet, Unavailable};
 use state::read::ReadError;
 use state::scan::{Position, ScanPart, ScanRequest};
 
+use crate::group::Group;
 use crate::node::Node;
-use crate::node::group::Group;
 
 /// A read of one group.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,14 +19,15 @@ use api::wire::peer;
 use api::wire::peer::request_client::RequestClient;
 use api::{Command, CommandResult, GroupId, NodeId, Unavailable};
 
-use crate::membership::view::{Cluster, View};
+use crate::group::access::Remote;
+use crate::group::time::GroupTime;
+use crate::group::view::{Cluster, View};
+use crate::group::writer::{Propose, Writer};
+use crate::group::{Group, Leadership};
 use crate::node::Node;
-use crate::node::group::{Group, Leadership};
 use crate::request::attempts::Attempts;
 use crate::request::forward;
-use crate::request::group_time::GroupTime;
 use crate::request::query::{Query, Reply};
-use crate::request::writer::{Propose, Writer};
 use crate::transport::BoxFuture;
 
 /// How often a voter tells the group's time although its leader is the same.
@@ -38,16 +39,6 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How long a stale read waits for one voter before it asks the next, plus the round trips of
 /// connecting and reading.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
-
-/// A group elsewhere.
-pub(crate) struct Remote {
-    pub(super) gid: GroupId,
-    pub(super) leadership: watch::Receiver<Leadership>,
-    pub(super) writer: Arc<Writer>,
-    pub(super) time: GroupTime,
-    state_bytes: AtomicU64,
-    ended: AtomicBool,
-}
 
 /// Keeps the group's [`Remote`] in the view until it ends, and feeds it while no replica is here.
 pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
@@ -100,15 +91,6 @@ pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::G
 }
 
 impl Remote {
-    pub(super) fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::SeqCst)
-    }
-
-    /// The size of its state, as a voter told it last.
-    pub(crate) fn state_bytes(&self) -> u64 {
-        self.state_bytes.load(Ordering::Relaxed)
-    }
-
     async fn listen(&self, cluster: &Cluster, voter: NodeId, leaders: &watch::Sender<Leadership>) {
         while let Some(peer) = cluster.peer(voter) {
             let mut client = RequestClient::new(peer.control.clone());

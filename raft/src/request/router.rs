@@ -21,6 +21,7 @@
 
 mod calls;
 mod execute;
+mod topology;
 mod write;
 
 use std::sync::Arc;
@@ -30,15 +31,16 @@ use api::{CollectionId, GroupId, MetaOperation, ShardId, Verdict};
 use state::MetaView;
 use state::read::ReadError;
 
-use crate::membership::view::Cluster;
+use crate::group::access::Access;
+use crate::group::view::Cluster;
 use crate::node::Node;
-use crate::request::access::Access;
 use crate::request::attempts::{Attempts, RequestIds};
 use crate::request::query::{Query, Rows};
 
 /// Serves requests on one node.
 pub struct Router {
-    pub(crate) node: Arc<Node>,
+    /// The node.
+    pub node: Arc<Node>,
     ids: RequestIds,
 }
 

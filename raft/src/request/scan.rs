@@ -22,8 +22,8 @@ use futures::future::try_join_all;
 use state::read::ReadError;
 use state::scan::{Position, ScanPart};
 
-use crate::membership::view::Cluster;
-use crate::request::access::Access;
+use crate::group::access::Access;
+use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{Query, Reply, Rows};
@@ -73,7 +73,7 @@ impl Router {
     }
 
     /// Reads many rows of the meta group's state here, which takes a scan's place.
-    pub(crate) async fn scan_meta<T: Send + 'static>(
+    pub async fn scan_meta<T: Send + 'static>(
         &self,
         cluster: &Cluster,
         read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,

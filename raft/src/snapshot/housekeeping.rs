@@ -6,7 +6,7 @@
 //! dissertation, 5.1.3). Replicas take turns.
 //!
 //! It is due sooner if log and state together are large for what is left of the disk
-//! (rdbv2's rule), or if somebody asked for it ([`Asked`]): that goes first, and does not
+//! (rdbv2's rule), or if somebody asked for it ([`SnapshotRequests`]): that goes first, and does not
 //! wait for the next look at the groups. And if the log, which all groups share, fills half
 //! of its map, the group with most log takes one.
 //!
@@ -24,11 +24,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use api::{GroupId, majority};
 
-use crate::membership::view::Cluster;
-use crate::node::group::Group;
-use crate::node::space::Space;
-use crate::node::storage::SnapshotTrigger;
-use crate::snapshot::asked::Asked;
+use crate::group::Group;
+use crate::group::view::Cluster;
+use crate::host::space::Space;
+use crate::host::storage::SnapshotTrigger;
+use crate::node::snapshot_requests::SnapshotRequests;
 
 /// How often each group is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ pub struct Housekeeper {
     cluster: Arc<Cluster>,
     space: Arc<Space>,
     trigger: SnapshotTrigger,
-    asked: Arc<Asked>,
+    asked: Arc<SnapshotRequests>,
     resting: Resting,
 }
 
@@ -68,7 +68,7 @@ impl Housekeeper {
         cluster: Arc<Cluster>,
         space: Arc<Space>,
         trigger: SnapshotTrigger,
-        asked: Arc<Asked>,
+        asked: Arc<SnapshotRequests>,
     ) -> Self {
         Self { cluster, space, trigger, asked, resting: Resting::default() }
     }

@@ -12,7 +12,6 @@
 //! is turned away until the last one is installed, and comes again. An offer makes room for
 //! its file, so it may not come in between either.
 
-pub mod asked;
 pub mod housekeeping;
 pub mod rebuild;
 
@@ -41,11 +40,11 @@ use disk::bulk::Pieces;
 use disk::file::sync_or_remove;
 use state::SnapshotFile;
 
-use crate::node::binding::{Snapshot, SnapshotMeta, Types, Vote};
-use crate::node::group::Group;
-use crate::transport::message;
-use crate::transport::network::Link;
-use crate::transport::registry::{GroupRegistry, peer_name, refuse};
+use crate::consensus::message;
+use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
+use crate::group::Group;
+use crate::group::link::Link;
+use crate::group::registry::{GroupRegistry, peer_name, refuse};
 
 /// Bytes of file in one message.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -140,10 +139,10 @@ fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File,
 }
 
 /// Takes snapshots from leaders, and gives the newest to a member that lost its state.
-pub struct Transferring(pub Arc<GroupRegistry>);
+pub struct SnapshotService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
-impl snapshot_server::Snapshot for Transferring {
+impl snapshot_server::Snapshot for SnapshotService {
     async fn offer(
         &self,
         request: Request<peer::SnapshotOfferRequest>,

@@ -13,11 +13,11 @@ use disk::{DirectoryLock, Fault};
 use state::{BadSnapshot, SnapshotFile};
 use wal::inspect::Inspector;
 
-use crate::membership::identity::Identity;
-use crate::membership::view::Cluster;
+use crate::group::view::Cluster;
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
+use crate::identity::Identity;
 use crate::node::Options;
 use crate::node::claim::StartError;
-use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::snapshot::{self, CHUNK_BYTES};
 use crate::transport::Transport;
 use crate::transport::peers::Peers;

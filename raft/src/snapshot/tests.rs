@@ -8,12 +8,12 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use super::*;
-use crate::membership::identity::{Adopted, Founder, Identity};
-use crate::membership::view::Cluster;
-use crate::node::Timers;
-use crate::node::clock::{SystemClock, SystemEntropy};
-use crate::node::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::transport::registry::PeerName;
+use crate::consensus::Timers;
+use crate::group::view::Cluster;
+use crate::host::clock::{SystemClock, SystemEntropy};
+use crate::host::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
+use crate::identity::{Adopted, Founder, Identity};
+use crate::transport::PeerName;
 use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 use crate::{Claim, Node, Options, World};
 
@@ -69,7 +69,7 @@ impl Transport for Nowhere {
 /// The groups of one node, and who takes its peer's calls.
 struct Stand {
     group: Arc<Group>,
-    transferring: Transferring,
+    transferring: SnapshotService,
     node: Arc<Node>,
     _data: TempDir,
 }
@@ -119,7 +119,7 @@ impl Stand {
         let node = Node::open(Claim::take(options, &SystemEntropy).unwrap(), world).unwrap();
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&node.peers)));
         node.open_all(&cluster, &adopted).await.unwrap();
-        let transferring = Transferring(Arc::clone(&node.groups));
+        let transferring = SnapshotService(Arc::clone(&node.groups));
         Self { group: cluster.group(GROUP).unwrap(), transferring, node, _data: data }
     }
 
@@ -213,7 +213,7 @@ async fn snapshots_that_overtake_commits_are_installed() {
     use openraft::entry::RaftEntry;
     use openraft::raft::AppendEntriesRequest;
 
-    use crate::node::binding::{Entry, EntryContent};
+    use crate::consensus::{Entry, EntryContent};
 
     let (ahead, behind) = (Stand::open().await, Stand::open().await);
     let vote = Vote::new_committed(1, PEER);

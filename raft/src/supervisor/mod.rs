@@ -1,30 +1,32 @@
-//! Tasks: what runs on a node, from its start until it stops?
+//! Starts and stops a node, and owns the tasks that its groups need beside consensus.
+//!
+//! A node first listens for peers, and then bootstraps or joins its cluster. Once a majority knows
+//! its directory's generation, it opens its groups.
+
+mod network;
+pub mod opening;
+mod services;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+use tonic::service::Routes;
 
 use api::GroupId;
 use state::MetaView;
 
-use crate::auth;
 use crate::campaign::{failover, handover, idle};
-use crate::membership::identity::Adopted;
-use crate::membership::reconciler::Reconciler;
-use crate::membership::view::{Cluster, View};
+use crate::group::view::{Cluster, View};
+use crate::identity::Adopted;
 use crate::membership::{founding, gossip};
-use crate::node::group::Group;
-use crate::node::{Fatal, Node, opening, scrubber, sizes};
-use crate::placement::driver::Driver;
-use crate::placement::keeper::Keeper;
-use crate::placement::{controller, leaders, overview, planner};
+use crate::node::{Fatal, Node, scrubber, sizes};
 use crate::request::remote;
 use crate::request::router::Router;
-use crate::sharding::Mover;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
 
@@ -32,15 +34,46 @@ use crate::transport::listener;
 const SPACE_EVERY: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Starts the node's tasks. They run until [`Node::stop`].
-    pub fn start(self: &Arc<Self>, router: Arc<Router>) {
-        let transport = Arc::clone(&self.world.transport);
-        self.tasks.spawn(listener::serve(transport, Arc::clone(&router), self.stop.clone()));
+    /// Starts the node's tasks, which run until [`Node::stop`].
+    ///
+    /// Peers can call `services` in addition to those of this crate. `on_open` is called once the
+    /// node has a cluster and has opened its groups.
+    pub fn start(
+        self: &Arc<Self>,
+        router: Arc<Router>,
+        services: Routes,
+        on_open: impl FnOnce(&Arc<Cluster>, Adopted) + Send + 'static,
+    ) {
+        let (transport, peers) = (Arc::clone(&self.world.transport), Arc::clone(&self.peers));
+        let services = services::add_to(services, router);
+        self.tasks.spawn(listener::serve(transport, peers, services, self.stop.clone()));
         self.spawn(Arc::clone(self).watch_space());
-        self.spawn(Arc::clone(self).run(router));
+        self.spawn(Arc::clone(self).run(on_open));
     }
 
-    fn spawn(
+    /// Not ready from here on, so that a proxy sends nothing new; others lead
+    /// what this node led. It still serves.
+    pub async fn retire(&self) {
+        self.draining.store(true, Ordering::Relaxed);
+        if let Some(cluster) = self.groups.cluster() {
+            handover::hand_over(&cluster, &self.space).await;
+        }
+    }
+
+    /// Retires, ends all tasks and closes the files.
+    pub async fn stop(&self) {
+        self.retire().await;
+        self.stop.cancel();
+        self.groups.0.store(None);
+        self.tasks.close();
+        if let Some(opened) = self.opened.get() {
+            opened.close().await;
+        }
+        self.tasks.wait().await;
+    }
+
+    /// Runs a task until the node stops.
+    pub fn spawn(
         &self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> tokio::task::JoinHandle<Option<()>> {
@@ -49,7 +82,7 @@ impl Node {
     }
 
     /// Runs a task for each of the view's `items`, for as long as that is in the view.
-    fn spawn_each<T: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+    pub fn spawn_each<T: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
         items: fn(&View) -> Vec<Arc<T>>,
@@ -75,7 +108,7 @@ impl Node {
 
     /// Finds the cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
-    async fn run(self: Arc<Self>, router: Arc<Router>) {
+    async fn run(self: Arc<Self>, on_open: impl FnOnce(&Arc<Cluster>, Adopted)) {
         founding::search(&self).await;
         let adopted = self.registry.adopted().await;
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
@@ -89,7 +122,8 @@ impl Node {
                 return error.into();
             }
             self.reason.send_replace("catching up with the cluster".to_owned());
-            self.look_after(&cluster, adopted.clone(), router);
+            self.start_group_tasks(&cluster, adopted.clone());
+            on_open(&cluster, adopted.clone());
             std::future::pending().await
         };
         let greet = gossip::run(&self, &cluster, &adopted, &tell);
@@ -101,30 +135,12 @@ impl Node {
         });
     }
 
-    /// Starts what the groups need beside consensus.
-    fn look_after(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted, router: Arc<Router>) {
+    fn start_group_tasks(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted) {
         let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
-        self.spawn(Arc::clone(self).place(Arc::clone(cluster), Arc::clone(&router)));
-        let groups = |view: &View| view.groups.values().cloned().collect();
-        self.spawn_each(cluster, groups, move |node, cluster, group| {
-            let (router, adopted) = (Arc::clone(&router), adopted.clone());
-            let reconciler = Reconciler { group, cluster, router, adopted };
-            async move {
-                let Reconciler { group, cluster, router, adopted } = &reconciler;
-                let initialize = opening::initialize(group, cluster, adopted);
-                let driver = Box::pin(Driver { router, cluster, group }.run());
-                let mover = Mover { router, cluster, group }.run();
-                let duties = async {
-                    // A restore gives the data groups their shards by itself.
-                    let is_open = |view: &Arc<View>| view.topology.restoring.is_none();
-                    if group.gid != GroupId::META {
-                        drop(cluster.subscribe().wait_for(is_open).await);
-                    }
-                    tokio::join!(biased; reconciler.run(), mover);
-                };
-                let catch_up = node.catch_up(cluster, group, adopted);
-                tokio::join!(biased; initialize, duties, driver, catch_up);
-            }
+        self.spawn(Arc::clone(self).follow_remotes(Arc::clone(cluster)));
+        self.spawn_each(cluster, View::open_groups, move |_, cluster, group| {
+            let adopted = adopted.clone();
+            async move { opening::initialize(&group, &cluster, &adopted).await }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {
@@ -141,33 +157,14 @@ impl Node {
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
     }
 
-    /// Runs the planners, and what each group needs whether it has a replica here or not.
-    async fn place(self: Arc<Self>, cluster: Arc<Cluster>, router: Arc<Router>) {
-        let start = |gid| {
-            let (cluster, router) = (Arc::clone(&cluster), Arc::clone(&router));
+    /// Keeps a route to every data group, for the times when this node has no replica of it.
+    async fn follow_remotes(self: Arc<Self>, cluster: Arc<Cluster>) {
+        let follow = |gid| {
             if gid != GroupId::META {
                 self.spawn(remote::follow(Arc::clone(&cluster), gid));
             }
-            self.spawn(
-                async move { Keeper { router: &router, cluster: &cluster, gid }.run().await },
-            );
         };
-        let groups = async {
-            // Also those that ended while this node was away.
-            let mut started = BTreeSet::from_iter(self.stored_groups().await);
-            started.iter().copied().for_each(start);
-            let mut views = cluster.subscribe();
-            views.mark_changed();
-            while views.changed().await.is_ok() {
-                let topology = cluster.topology();
-                started.retain(|gid| !topology.has_ended(*gid));
-                topology.groups.keys().copied().filter(|gid| started.insert(*gid)).for_each(start);
-            }
-        };
-        let planner = planner::run(&router, &cluster);
-        let auth = Box::pin(auth::run(&router, &cluster));
-        let controller = Box::pin(controller::run(&router, &cluster));
-        tokio::join!(biased; groups, planner, leaders::run(&self, &cluster), auth, controller);
+        cluster.for_each_group(BTreeSet::new(), follow).await;
     }
 
     /// Feeds the view from the meta group.
@@ -176,32 +173,6 @@ impl Node {
         while meta.changed().await.is_ok() {
             let state = Arc::clone(&meta.borrow());
             let _not_founded_yet = self.learn_from(&cluster, &state).await;
-        }
-    }
-
-    /// Waits until the group has applied what was committed when it first asked.
-    async fn catch_up(&self, cluster: &Cluster, group: &Group, adopted: &Adopted) {
-        const PATIENCE: Duration = Duration::from_secs(5);
-        const PAUSE: Duration = Duration::from_millis(50);
-        while group.catch_up(PATIENCE).await.is_err() {
-            sleep(PAUSE).await;
-        }
-        // Before the founding is applied, nobody knows who owns a shard.
-        if let Some(mut meta) = group.store.meta() {
-            self.auth.caught_up(Instant::now());
-            drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
-            // All founders vote at first; `cluster.replicas` may ask for fewer.
-            let (state, until) = (Arc::clone(&meta.borrow()), Instant::now() + PATIENCE);
-            let is_new = !adopted.founded && self.learn_from(cluster, &state).await.is_ok();
-            while is_new && Instant::now() < until && !overview::of(self, cluster).steps.is_empty()
-            {
-                sleep(PAUSE).await;
-            }
-        }
-        let mut behind = self.behind.lock();
-        if behind.remove(&group.gid) && behind.is_empty() {
-            tracing::info!("ready: all groups have caught up");
-            self.reason.send_replace(String::new());
         }
     }
 

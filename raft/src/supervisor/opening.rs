@@ -15,16 +15,17 @@ use api::topology::{GroupState, Phase};
 use api::{ClusterId, GroupId};
 use disk::Fault;
 
-use crate::membership::identity::Adopted;
-use crate::membership::view::Cluster;
-use crate::node::binding::Types;
-use crate::node::codec::Codec;
-use crate::node::group::{Group, LogReader};
-use crate::node::handle::Handle;
-use crate::node::maps;
-use crate::node::storage::{LOG_FOLDER, STATE_FOLDER};
-use crate::node::{Fatal, Node, Options};
-use crate::transport::network::Network;
+use crate::consensus::Types;
+use crate::consensus::codec::Codec;
+use crate::consensus::handle::Handle;
+use crate::group::link::Network;
+use crate::group::view::Cluster;
+use crate::group::{Group, LogReader};
+use crate::host::maps;
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
+use crate::identity::Adopted;
+use crate::node::{Fatal, Node, Opened, Options};
+use crate::request::proposer::Proposer;
 
 /// Entries of openraft's internal queues: a full one makes senders wait.
 const API_QUEUE: u64 = 4096;
@@ -140,7 +141,7 @@ impl Node {
     /// # Panics
     ///
     /// If the node has not opened its log yet.
-    pub(crate) async fn open_group(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
+    pub async fn open_group(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
         let Opened { cluster, wal, map_bytes, later } = self.opened.get().expect("the log is open");
         if let Ok(group) = cluster.group(gid) {
             return Ok(group);
@@ -168,7 +169,8 @@ impl Node {
         let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
-        let group = Group::new(network, Handle(raft), store, Arc::clone(&self.clock));
+        let group =
+            Group::new(network, Handle(raft), store, Arc::clone(&self.clock), Proposer::new);
         cluster.update(|view| drop(view.groups.insert(gid, Arc::clone(&group))));
         Ok(group)
     }
@@ -183,7 +185,7 @@ impl Node {
     }
 
     /// Deletes the state and the log of a closed group, durably. Its vote stays.
-    pub(crate) async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
+    pub async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
         let wal = self.opened.get().expect("the log is open").wal.clone();
         self.released(&wal, gid).await;
         let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
@@ -200,7 +202,7 @@ impl Node {
 
     /// The same for a group that has ended, if it was here. Its folder goes last: that is what
     /// reminds the next start.
-    pub(crate) async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
+    pub async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
         let wal = self.opened.get().expect("the log is open").wal.clone();
         self.released(&wal, gid).await;
         let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
@@ -215,7 +217,7 @@ impl Node {
     }
 
     /// The groups that have a folder here.
-    pub(super) async fn stored_groups(&self) -> Vec<GroupId> {
+    pub async fn stored_groups(&self) -> Vec<GroupId> {
         let states = self.options.data.join(STATE_FOLDER);
         let gid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(GroupId);
         blocking(move || {
@@ -229,7 +231,7 @@ impl Node {
     /// # Panics
     ///
     /// For the meta group, which is open as long as the node runs.
-    pub(crate) async fn close_group(&self, gid: GroupId) {
+    pub async fn close_group(&self, gid: GroupId) {
         assert_ne!(gid, GroupId::META, "the view needs the meta group");
         let Some(cluster) = self.groups.cluster() else { return };
         let Ok(group) = cluster.group(gid) else { return };
@@ -242,16 +244,6 @@ impl Node {
     }
 }
 
-/// The log, and the cluster whose groups are in it.
-pub(super) struct Opened {
-    cluster: Arc<Cluster>,
-    pub(super) wal: wal::Wal,
-    /// How large the log's map and each state's are opened.
-    map_bytes: usize,
-    /// The last group of that time, and the size for those after it.
-    later: (GroupId, usize),
-}
-
 impl Opened {
     /// Closes the groups, then the log.
     pub(super) async fn close(&self) {
@@ -260,16 +252,6 @@ impl Opened {
         if let Err(stop) = blocking(move || wal.close()).await {
             tracing::error!(%stop, "log was not closed cleanly");
         }
-    }
-}
-
-impl Drop for Opened {
-    /// The view holds the groups, and they hold the cluster.
-    fn drop(&mut self) {
-        self.cluster.update(|view| {
-            view.groups.clear();
-            view.remotes.clear();
-        });
     }
 }
 

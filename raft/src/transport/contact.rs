@@ -16,7 +16,7 @@ use api::wire::peer::hello_response::State;
 use crate::transport::latency::{Latency, Samples};
 
 /// The hellos to and from one name.
-pub(crate) struct Contact {
+pub struct Contact {
     /// Of earlier times this process knows nothing.
     since: Instant,
     heard: Mutex<Heard>,
@@ -78,12 +78,12 @@ impl Contact {
     }
 
     /// Its last answer, however old.
-    pub(crate) fn last_answer(&self) -> Option<Arc<HelloResponse>> {
+    pub fn last_answer(&self) -> Option<Arc<HelloResponse>> {
         self.heard.lock().last_answer.clone()
     }
 
     /// For how long this incarnation has not answered.
-    pub(crate) fn silence(&self, of: Incarnation) -> Duration {
+    pub fn silence(&self, of: Incarnation) -> Duration {
         self.heard.lock().answered.get(&of).unwrap_or(&self.since).elapsed()
     }
 

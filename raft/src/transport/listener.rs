@@ -13,29 +13,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 use api::throttle::Throttle;
-use api::wire::peer::backup_server::BackupServer;
-use api::wire::peer::campaign_server::CampaignServer;
-use api::wire::peer::founding_server::FoundingServer;
-use api::wire::peer::replication_server::ReplicationServer;
-use api::wire::peer::request_server::RequestServer;
-use api::wire::peer::sharding_server::ShardingServer;
-use api::wire::peer::snapshot_server::SnapshotServer;
 
-use crate::backup::Backing;
-use crate::campaign::Campaigning;
-use crate::membership::hello::Greeting;
-use crate::replication::Replicating;
-use crate::request::Requesting;
-use crate::request::router::Router;
-use crate::sharding::source::Exporting;
-use crate::snapshot::{CHUNK_BYTES, Transferring};
-use crate::transport::peers::{MESSAGE_BYTES_MAX, Peers, READ_BYTES_MAX};
-use crate::transport::registry::PeerName;
-use crate::transport::{BoxStream, Incoming, Transport};
+use crate::transport::peers::Peers;
+use crate::transport::{BoxStream, Incoming, PeerName, Transport};
 
 /// Handshakes at once. Beyond, a caller waits in the listener's backlog.
 const HANDSHAKES_MAX: usize = 64;
@@ -56,22 +41,14 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
-pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: CancellationToken) {
-    let (node, groups) = (Arc::clone(&router.node), Arc::clone(&router.node.groups));
+pub async fn serve(
+    transport: Arc<dyn Transport>,
+    peers: Arc<Peers>,
+    services: Routes,
+    stop: CancellationToken,
+) {
     let (sender, connections) = mpsc::channel::<io::Result<PeerStream>>(HANDSHAKES_MAX);
-    tokio::spawn(accept(transport, (sender, Arc::clone(&node.peers)), stop.clone()));
-    let replicating = ReplicationServer::new(Replicating(Arc::clone(&groups)))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let exporting = ShardingServer::new(Exporting(Arc::clone(&node)));
-    let backing =
-        BackupServer::new(Backing(Arc::clone(&node))).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let requesting = RequestServer::new(Requesting(node))
-        .max_decoding_message_size(READ_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let transferring = SnapshotServer::new(Transferring(Arc::clone(&groups)))
-        .max_decoding_message_size(4 * CHUNK_BYTES)
-        .max_encoding_message_size(4 * CHUNK_BYTES);
+    tokio::spawn(accept(transport, (sender, peers), stop.clone()));
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -79,13 +56,7 @@ pub async fn serve(transport: Arc<dyn Transport>, router: Arc<Router>, stop: Can
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
-        .add_service(CampaignServer::new(Campaigning(groups)))
-        .add_service(replicating)
-        .add_service(requesting)
-        .add_service(exporting)
-        .add_service(backing)
-        .add_service(transferring)
-        .add_service(FoundingServer::new(Greeting { router, log: Throttle::default() }))
+        .add_routes(services)
         .serve_with_incoming_shutdown(
             ReceiverStream::new(connections),
             stop.clone().cancelled_owned(),

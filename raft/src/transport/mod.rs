@@ -10,17 +10,13 @@
 //! * T1: whoever is on the other end of a connection has shown a certificate of
 //!   our CA with the node role. Its name is known before a byte of gRPC is read.
 
-mod contact;
+pub mod contact;
 pub mod exchange;
-#[cfg(test)]
-mod hostile;
 pub mod latency;
 pub mod listener;
-pub mod message;
-pub mod network;
 pub mod peers;
-pub mod registry;
 pub mod tls;
+pub(crate) mod upgrade;
 
 use std::future::Future;
 use std::io;
@@ -71,3 +67,7 @@ pub struct Accepted {
 pub(crate) fn is_refusal(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
 }
+
+/// The name that the peer's certificate showed.
+#[derive(Clone, Debug)]
+pub struct PeerName(pub String);

@@ -17,8 +17,8 @@ use tower::service_fn;
 
 use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
 
-use crate::request::upgrade::Upgrade;
 use crate::transport::contact::Contact;
+use crate::transport::upgrade::Upgrade;
 use crate::transport::{BoxStream, Transport, is_refusal, latency};
 
 /// The largest message a node takes from a peer: a full append message whose
@@ -63,7 +63,7 @@ pub struct Peer {
     /// Snapshots.
     pub transfer: Channel,
     /// What was heard of it.
-    pub(crate) contact: Contact,
+    pub contact: Contact,
     dialer: Dialer,
     hung_up: Notify,
 }
@@ -184,11 +184,11 @@ pub struct Peers {
 
 /// The longest round trips, as timeouts must allow for them.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct RoundTrips {
+pub struct RoundTrips {
     /// From this node to a reachable peer.
     pub(crate) own: Duration,
     /// The same from any reachable node: a leader's followers may be far from it and near here.
-    pub(crate) cluster: Duration,
+    pub cluster: Duration,
 }
 
 impl Peers {
@@ -215,7 +215,7 @@ impl Peers {
     }
 
     /// The longest round trips as of the last round of hellos.
-    pub(crate) fn round_trips(&self) -> RoundTrips {
+    pub fn round_trips(&self) -> RoundTrips {
         *self.longest.lock()
     }
 

@@ -33,7 +33,7 @@ impl Upgrade {
     }
 
     /// The id to run under, and the one to look up first.
-    pub(super) fn ids(&self, id: RequestId, verbatim: RequestId) -> (RequestId, Option<RequestId>) {
+    pub(crate) fn ids(&self, id: RequestId, verbatim: RequestId) -> (RequestId, Option<RequestId>) {
         let heard = *self.heard.lock();
         if heard.is_some_and(|at| at.elapsed() <= SILENCE_MAX) {
             return (verbatim, Some(id));

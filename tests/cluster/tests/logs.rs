@@ -11,7 +11,8 @@ use tests::{Cluster, Command, Node, Options, Protocol};
 const NOTICED_MAX: Duration = Duration::from_secs(15);
 const REFUSED_MAX: Duration = Duration::from_secs(20);
 /// Everything of ours, not what other libraries say about bytes.
-const LEVEL: &str = "info,api=trace,server=trace,raft=trace,state=trace,wal=trace,disk=trace";
+const LEVEL: &str =
+    "info,api=trace,server=trace,raft=trace,control=trace,state=trace,wal=trace,disk=trace";
 
 /// Each line as JSON.
 fn lines(log: &str) -> Vec<Value> {

@@ -17,7 +17,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use disk::machine::Space;
 use parking_lot::Mutex;
-use raft::node::storage::{LogStore, Storage};
+use raft::host::storage::{LogStore, Storage};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use state::LmdbFlush;

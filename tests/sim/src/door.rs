@@ -12,8 +12,8 @@ use api::limits::VALUE_BYTES_DEFAULT;
 use api::outcome::Value;
 use api::service::{Call, Consistency, Get, OutsideId, RequestError, Service, Write, WriteResult};
 use api::{Applied, Condition, Operation, RequestId};
+use control::Control;
 use oracle::workload::{Action, Reply, Shown};
-use raft::Router;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::{TcpListener, TcpStream};
@@ -39,24 +39,24 @@ pub struct Request {
 }
 
 /// Answers clients until the host dies.
-pub async fn serve(router: Arc<Router>) -> io::Result<()> {
+pub async fn serve(control: Arc<Control>) -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        let router = Arc::clone(&router);
+        let control = Arc::clone(&control);
         tokio::spawn(async move {
             // A client that goes away is none of ours.
-            let _ended = converse(stream, &router).await;
+            let _ended = converse(stream, &control).await;
         });
     }
 }
 
-async fn converse(mut stream: TcpStream, router: &Arc<Router>) -> io::Result<()> {
+async fn converse(mut stream: TcpStream, control: &Arc<Control>) -> io::Result<()> {
     loop {
         let request: Request = read(&mut stream).await?;
         // Whoever hangs up does not stop a write midway.
-        let router = Arc::clone(router);
-        let reply = tokio::spawn(async move { perform(&*router, request).await });
+        let control = Arc::clone(control);
+        let reply = tokio::spawn(async move { perform(&*control, request).await });
         write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;
     }
 }

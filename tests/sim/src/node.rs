@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::cluster::{self, AdminOp, Overview};
-use api::service::{Admin, Call, RequestError};
+use api::service::{Admin, Call, Monitor, RequestError};
+use api::status::Status;
 use parking_lot::Mutex;
-use raft::node::clock::{Clock, Entropy};
-use raft::node::group::Group;
-use raft::node::storage::STATE_FOLDER;
-use raft::{Claim, Fatal, Node, Options, Router, SnapshotTrigger, StorageOptions, Timers, World};
+use raft::group::Group;
+use raft::host::clock::{Clock, Entropy};
+use raft::host::storage::STATE_FOLDER;
+use raft::{Claim, Fatal, Node, Options, SnapshotTrigger, StorageOptions, Timers, World};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use state::MetaState;
@@ -22,6 +23,7 @@ use crate::disk::{Backup, SimDisk};
 use crate::door;
 use crate::net::{SimTransport, Up};
 use crate::wire::Wire;
+use control::Control;
 
 /// Where other nodes and clients find a node.
 pub const PEER_PORT: u16 = 7402;
@@ -46,11 +48,11 @@ const ORDER_MAX: Duration = Duration::from_secs(3);
 pub type Ordered = Result<cluster::Plan, RequestError>;
 
 /// Something that is asked of a router.
-pub trait Ask<T>: AsyncFnOnce(Arc<Router>) -> T + Send + 'static {}
+pub trait Ask<T>: AsyncFnOnce(Arc<Control>) -> T + Send + 'static {}
 
-impl<T, F: AsyncFnOnce(Arc<Router>) -> T + Send + 'static> Ask<T> for F {}
+impl<T, F: AsyncFnOnce(Arc<Control>) -> T + Send + 'static> Ask<T> for F {}
 
-type Errand = Box<dyn FnOnce(Arc<Router>) + Send>;
+type Errand = Box<dyn FnOnce(Arc<Control>) + Send>;
 
 /// What all nodes of a cluster are told.
 #[derive(Clone, Debug)]
@@ -95,7 +97,7 @@ pub struct SimNode {
     data: PathBuf,
     seed: u64,
     lives: AtomicU64,
-    running: Mutex<Option<Arc<Node>>>,
+    running: Mutex<Option<Arc<Control>>>,
     fatal: Arc<Mutex<Option<Fatal>>>,
 }
 
@@ -149,15 +151,15 @@ impl SimNode {
             }),
         };
         let node = Node::open(claim, world)?;
-        let router = Arc::new(Router::new(Arc::clone(&node), nonce));
-        *self.running.lock() = Some(Arc::clone(&node));
-        node.start(Arc::clone(&router));
+        let control = Control::new(Arc::clone(&node), nonce);
+        *self.running.lock() = Some(Arc::clone(&control));
+        control.start();
         let removed = tokio::select! {
             biased;
             () = self.stop.notified() => false,
             _ = node.removed() => true,
-            () = self.run_errands(&router) => false,
-            served = door::serve(Arc::clone(&router)) => return Ok(served?),
+            () = self.run_errands(&control) => false,
+            served = door::serve(Arc::clone(&control)) => return Ok(served?),
         };
         self.up.set(&self.name, false);
         node.stop().await;
@@ -169,23 +171,23 @@ impl SimNode {
     /// Gives the node an order.
     pub fn order(&self, order: AdminOp) -> oneshot::Receiver<Ordered> {
         let call = Call::within(ORDER_MAX);
-        self.call(async move |router| router.administer(call, order, false).await)
+        self.call(async move |control| control.administer(call, order, false).await)
     }
 
     /// Asks something of the node's router, past door and history. No answer comes if it dies.
     pub fn call<T: Send + 'static>(&self, ask: impl Ask<T>) -> oneshot::Receiver<T> {
         let (answer, answered) = oneshot::channel();
-        self.errands.lock().push(Box::new(move |router| {
-            tokio::task::spawn_local(async move { drop(answer.send(ask(router).await)) });
+        self.errands.lock().push(Box::new(move |control| {
+            tokio::task::spawn_local(async move { drop(answer.send(ask(control).await)) });
         }));
         self.has_errands.notify_one();
         answered
     }
 
-    async fn run_errands(&self, router: &Arc<Router>) {
+    async fn run_errands(&self, control: &Arc<Control>) {
         loop {
             self.has_errands.notified().await;
-            self.errands.lock().drain(..).for_each(|errand| errand(Arc::clone(router)));
+            self.errands.lock().drain(..).for_each(|errand| errand(Arc::clone(control)));
         }
     }
 
@@ -223,10 +225,18 @@ impl SimNode {
         self.running()?.cluster().ok()?.meta().ok()
     }
 
+    /// Its status, while it runs.
+    #[must_use]
+    pub fn status(&self) -> Option<Status> {
+        let control = self.running.lock().clone();
+        control.map(|control| control.status())
+    }
+
     /// What it knows of nodes and replicas, while it serves.
     #[must_use]
     pub fn overview(&self) -> Option<Overview> {
-        self.running().filter(|node| node.cluster().is_ok())?.status().cluster
+        self.running()?.cluster().ok()?;
+        self.status()?.cluster
     }
 
     /// Whether it has stopped because it is removed.
@@ -243,7 +253,7 @@ impl SimNode {
     /// The node, while it runs.
     #[must_use]
     pub fn running(&self) -> Option<Arc<Node>> {
-        self.running.lock().clone()
+        self.running.lock().as_ref().map(|control| Arc::clone(control.node()))
     }
 
     /// Sets how far its wall clock is off.

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use disk::Fault;
 use oracle::{Digest, Line};
-use raft::node::group::Group;
+use raft::group::Group;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::stand::Stand;

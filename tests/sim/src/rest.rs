@@ -29,7 +29,7 @@ fn check_node(
     node: &SimNode,
     version: &mut Option<[u64; 2]>,
 ) -> Result<(), String> {
-    let status = node.running().ok_or("it is down")?.status();
+    let status = node.status().ok_or("it is down")?;
     same("why it is not ready", status.reason, None)?;
     let overview = status.cluster.ok_or("it has no cluster")?;
     same("steps", overview.steps.as_slice(), &[])?;

@@ -45,7 +45,7 @@ pub struct Ran {
 #[must_use]
 pub fn run(plan: &Plan, data: &Path) -> Ran {
     disk::blocking::inline_on_this_thread();
-    raft::node::runtime::seed_this_thread(plan.seed);
+    raft::consensus::runtime::seed_this_thread(plan.seed);
     let mut stand = Stand::new(plan, data);
     let mut operator = Operator::new(&plan.changes);
     break_things(&mut stand, &mut operator);

@@ -143,7 +143,7 @@ impl Scenario {
     #[must_use]
     pub fn run(&self, seed: u64, data: &Path) -> Ran {
         disk::blocking::inline_on_this_thread();
-        raft::node::runtime::seed_this_thread(seed);
+        raft::consensus::runtime::seed_this_thread(seed);
         let plan = self.plan(seed);
         let mut stand = Stand::new(&plan, data);
         if let Err(broken) = self.perform(Scene::new(&mut stand)) {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{GroupId, NodeId};
-use raft::node::group::{Group, Leadership};
+use raft::group::{Group, Leadership};
 
 use crate::node::SimNode;
 use crate::trace::Trace;

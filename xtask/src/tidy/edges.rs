@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 25] = [
+const CRATES: [Crate; 26] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
@@ -33,6 +33,11 @@ const CRATES: [Crate; 25] = [
         name: "raft",
         uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
         tests_use: &["fuzz"],
+    },
+    Crate {
+        name: "control",
+        uses: &["api", "disk", "failpoints", "raft", "state"],
+        tests_use: &[],
     },
     Crate {
         name: "server",
@@ -54,6 +59,7 @@ const CRATES: [Crate; 25] = [
             "certificates",
             "cli",
             "client",
+            "control",
             "disk",
             "gateway",
             "raft",
@@ -71,7 +77,11 @@ const CRATES: [Crate; 25] = [
     },
     Crate { name: "legacy", uses: &["api", "disk"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
-    Crate { name: "sim", uses: &["api", "disk", "oracle", "raft", "state", "wal"], tests_use: &[] },
+    Crate {
+        name: "sim",
+        uses: &["api", "control", "disk", "oracle", "raft", "state", "wal"],
+        tests_use: &[],
+    },
     Crate {
         name: "tests",
         uses: &["api", "client", "disk", "raft", "server", "state", "wal"],

@@ -1,7 +1,8 @@
 //! Layout: is everything in the folder where a reader looks for it?
 //!
 //! The root shows the product. What only tests or measures it is under `tests/` and `bench/`,
-//! and no released program links that. In `raft/src`, each subject has a folder.
+//! and no released program links that. In `raft/src`, each subject has a folder, and the folders
+//! import each other without a cycle.
 
 use std::path::Path;
 
@@ -10,28 +11,29 @@ use serde_json::Value;
 use crate::finding::Finding;
 use crate::metadata::{list, text};
 use crate::relative;
+use crate::tree::Text;
 
 /// The folders at the root that hold the product's crates.
-const PRODUCT: [&str; 9] =
-    ["api", "client", "cmd", "gateway", "lib", "raft", "server", "state", "wal"];
+const PRODUCT: [&str; 10] =
+    ["api", "client", "cmd", "control", "gateway", "lib", "raft", "server", "state", "wal"];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
-/// Everything in `raft/src`.
+/// The folders of `raft/src`, bottom up. Each may import only those before it.
 const RAFT: [&str; 12] = [
-    "lib.rs",
-    "backup/",
-    "campaign/",
-    "membership/",
-    "node/",
-    "placement/",
-    "replication/",
-    "request/",
-    "rights/",
-    "sharding/",
-    "snapshot/",
-    "transport/",
+    "consensus",
+    "host",
+    "transport",
+    "identity",
+    "group",
+    "node",
+    "campaign",
+    "replication",
+    "snapshot",
+    "request",
+    "membership",
+    "supervisor",
 ];
 
 /// Checks where a file is; `path` is relative to the root.
@@ -41,10 +43,31 @@ pub(crate) fn check_file(path: &str, findings: &mut Vec<Finding>) {
         let message = "xtask/src/tidy/layout.rs does not allow this folder at the root";
         findings.push(Finding::in_file(folder, message));
     }
-    if let Some(inner) = path.strip_prefix("raft/src/")
-        && !RAFT.iter().any(|allowed| inner.starts_with(allowed))
+    if path.starts_with("raft/src/")
+        && !["raft/src/lib.rs", "raft/src/fuzz.rs"].contains(&path)
+        && raft_layer(path).is_none()
     {
         findings.push(Finding::in_file(path, format!("raft/src has only {}", RAFT.join(", "))));
+    }
+}
+
+/// The position in [`RAFT`] of the folder that holds `path`.
+fn raft_layer(path: &str) -> Option<usize> {
+    let (folder, _) = path.strip_prefix("raft/src/")?.split_once('/')?;
+    RAFT.iter().position(|it| *it == folder)
+}
+
+/// Checks that product code in `raft` imports no higher layer.
+pub(crate) fn check_imports(file: &Text, findings: &mut Vec<Finding>) {
+    let Some(layer) = raft_layer(&file.path).filter(|_| file.name() != "tests.rs") else { return };
+    for (number, line) in super::source::production_lines(&file.text) {
+        let code = line.split("//").next().unwrap_or_default();
+        for path in code.split("crate::").skip(1) {
+            if !RAFT.iter().take(layer + 1).any(|lower| path.starts_with(lower)) {
+                let message = "import a folder that is listed earlier in raft/src/lib.rs, by name";
+                findings.push(Finding::at(&file.path, number, message));
+            }
+        }
     }
 }
 
@@ -90,6 +113,22 @@ mod tests {
             let mut findings = Vec::new();
             check_file(path, &mut findings);
             assert_eq!(findings.len(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_folders_of_raft_import_only_lower_ones() {
+        for (text, expected) in [
+            ("use crate::host::space::Space;", 0),
+            ("use crate::group::Group;", 0),
+            ("//! See [`crate::node`].", 0),
+            ("use crate::node::Node;", 1),
+            ("use crate::{host, node};", 1),
+        ] {
+            let file = Text { path: "raft/src/group/view.rs".to_owned(), text: text.to_owned() };
+            let mut findings = Vec::new();
+            check_imports(&file, &mut findings);
+            assert_eq!(findings.len(), expected, "{text}");
         }
     }
 

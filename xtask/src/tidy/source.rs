@@ -15,7 +15,7 @@ const BANNED_NAMES: [&str; 10] = [
 ];
 
 /// Files whose banned name is what they are about.
-const NAMED_RIGHTLY: [&str; 1] = ["api/src/service.rs"];
+const NAMED_RIGHTLY: [&str; 2] = ["api/src/service.rs", "control/src/service.rs"];
 
 /// Leftovers. Spelled in parts, so that this file does not find itself.
 const LEFTOVERS: [&str; 5] = [
@@ -67,7 +67,7 @@ fn header(text: &Text, findings: &mut Vec<Finding>) {
     let first = text.text.lines().next().unwrap_or_default();
     let sentence = first.strip_prefix("//! ").unwrap_or_default();
     if sentence.trim().is_empty() {
-        let message = "the first line must be `//! <Noun>: <the question this file answers>`";
+        let message = "the first line must be a `//!` comment that says what the module does";
         findings.push(Finding::at(&text.path, 1, message));
     }
 }
@@ -124,7 +124,7 @@ fn ascii(text: &Text, production: &[(usize, &str)], findings: &mut Vec<Finding>)
 
 /// The numbered lines outside `#[cfg(test)] mod ... { }`. Relies on rustfmt:
 /// a module ends at the first `}` that is indented like its start.
-fn production_lines(text: &str) -> Vec<(usize, &str)> {
+pub(super) fn production_lines(text: &str) -> Vec<(usize, &str)> {
     let mut lines = Vec::new();
     let mut rest = numbered(text).peekable();
     while let Some((number, line)) = rest.next() {

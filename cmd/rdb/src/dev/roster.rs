@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 use api::ClusterId;
 use api::topology::{State, Topology};
-use raft::membership::identity::{Adopted, Identity};
+use raft::identity::{Adopted, Identity};
 
 use crate::config::seeds::Seeds;
 use crate::dev::plan::{NodePlan, Plan};

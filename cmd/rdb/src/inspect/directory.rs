@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use api::GroupId;
 use disk::environment::DATA_FILE;
-use raft::node::storage::{LOG_FOLDER, STATE_FOLDER};
+use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use serde_json::Value;
 
 use crate::dev::process;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::request::group_commit::LINGER_MIN;
+use crate::group::batching::LINGER_MIN;
 
 /// Counts rounds; each answers with the number of the round.
 struct Leader {

@@ -6,7 +6,7 @@ use api::{Outcome, Verdict};
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::request::group_commit::LINGER_MIN;
+use crate::group::batching::LINGER_MIN;
 
 /// Commands of this length and more take room.
 const GREEDY_BYTES: usize = 100;

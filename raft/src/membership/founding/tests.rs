@@ -1,12 +1,12 @@
 //! Tests: who founds a cluster, who waits, and what does it say?
 
 use super::*;
-use crate::membership::generations::Generations;
+use crate::identity::generations::Generations;
 use std::sync::Arc;
 
+use crate::identity::registry::Registry;
 use crate::membership::gossip::{doubt, outvoted};
 use crate::membership::hello::hello_of;
-use crate::membership::registry::Registry;
 
 const NAMES: [&str; 3] = ["n0", "n1", "n2"];
 

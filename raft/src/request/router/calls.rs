@@ -1,22 +1,11 @@
-//! Calls: what the doors may ask of a node, each in the router's steps.
+//! The key-value requests that a router serves.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use tokio::time::Instant;
 
-use api::auth::audit::Record;
-use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
-use api::backup::{BackupId, Cut, Spool};
-use api::cluster::{AdminOp, Map, Moves, Plan};
 use api::meta::{BeginDrop, CreateCollection};
-use api::metrics::Metrics;
 use api::service::{
-    Ack, Admin, Auth, Call, Consistency, Found, Get, Kv, Monitor, Page, RequestError, Scan, Write,
-    Written,
+    Ack, Call, Consistency, Found, Get, Kv, Page, RequestError, Scan, Write, Written,
 };
-use api::snapshot::SnapshotRequested;
-use api::status::{Diagnostics, Status};
 use api::{GroupId, Unavailable, Verdict};
 
 use super::{Router, too_many_collections};
@@ -106,85 +95,5 @@ impl Kv for Router {
 
     fn has_groups(&self) -> bool {
         self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
-    }
-}
-
-impl Admin for Router {
-    async fn administer(
-        &self,
-        call: Call,
-        order: AdminOp,
-        dry_run: bool,
-    ) -> Result<Plan, RequestError> {
-        self.take_order(call, &order, dry_run).await
-    }
-
-    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
-        self.read_map(call, number).await
-    }
-
-    async fn moves(&self, call: Call) -> Result<Moves, RequestError> {
-        self.read_moves(call).await
-    }
-
-    fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
-        Ok(self.node.ask_snapshots()?)
-    }
-
-    async fn start_backup(&self, call: Call) -> Result<Cut, RequestError> {
-        self.take_cut(call).await
-    }
-
-    async fn read_backup(
-        &self,
-        id: BackupId,
-        spool: Spool,
-        offset: u64,
-    ) -> Result<Bytes, RequestError> {
-        self.fetch_frames(id, spool, offset).await
-    }
-
-    async fn release_backup(&self, id: BackupId) {
-        self.release_spools(id).await;
-    }
-}
-
-impl Auth for Router {
-    async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
-        self.order_rights(call, change).await
-    }
-
-    async fn auth_store(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
-        self.read_rights(call).await
-    }
-
-    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
-        self.read_audit(call, after).await
-    }
-
-    fn enforcement(&self) -> Enforcement {
-        self.node.enforcement()
-    }
-
-    fn note_use(&self, token: TokenId) {
-        self.node.auth.note_use(token);
-    }
-}
-
-impl Monitor for Router {
-    fn status(&self) -> Status {
-        self.node.status()
-    }
-
-    fn diagnostics(&self) -> Diagnostics {
-        self.node.diagnostics()
-    }
-
-    fn readiness(&self) -> Vec<api::service::Check> {
-        self.node.readiness()
-    }
-
-    fn metrics(&self) -> Metrics {
-        self.node.metrics()
     }
 }

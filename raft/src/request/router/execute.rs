@@ -9,9 +9,9 @@ use api::{
 };
 
 use super::{Owner, Router};
-use crate::membership::view::Cluster;
+use crate::group::time::UNKNOWN_MS;
+use crate::group::view::Cluster;
 use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
-use crate::request::group_time::UNKNOWN_MS;
 
 /// A command that can be routed and encoded anew for each attempt.
 pub(super) trait Proposal {

@@ -17,7 +17,7 @@ use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Verdict}
 
 use super::execute::{Destination, Executed, Proposal};
 use super::{Router, too_many_collections};
-use crate::membership::view::Cluster;
+use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 
 /// How far a write has come with creating its collection.

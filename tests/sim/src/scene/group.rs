@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{GroupId, NodeId};
-use raft::node::group::Group;
+use raft::group::Group;
 
 use crate::scene::{Broken, Held, Scene, ensure};
 

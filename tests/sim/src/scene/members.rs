@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::GroupId;
 use api::cluster::{AdminOp, NodeState, WarningCode};
 use oracle::workload::{self, Action};
-use raft::node::binding::StoredMembership;
+use raft::consensus::StoredMembership;
 
 use crate::clerk::Clerk;
 use crate::order::Asking;
@@ -101,7 +101,7 @@ impl Scene<'_, '_> {
     /// Waits until the node's status has this warning.
     pub fn warns(&mut self, n: usize, code: WarningCode) -> Held {
         self.poll(|stand| {
-            let overview = stand.node(n).running().and_then(|node| node.status().cluster);
+            let overview = stand.node(n).status().and_then(|status| status.cluster);
             let warnings = overview.unwrap_or_default().warnings;
             let found = warnings.iter().any(|warning| warning.code == code);
             found.then_some(()).ok_or(format!("{n} warns of {warnings:?}, not of {code}"))

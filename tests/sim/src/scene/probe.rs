@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use api::Condition;
 use api::service::{Kv, WriteResult};
+use control::Control;
 use parking_lot::Mutex;
-use raft::Router;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::{Instant, sleep};
 
@@ -45,14 +45,14 @@ impl Scene<'_, '_> {
     pub fn repeat(
         &self,
         n: usize,
-        mut ask: impl AsyncFnMut(&Router) -> Held + Send + 'static,
+        mut ask: impl AsyncFnMut(&Control) -> Held + Send + 'static,
     ) -> Probe {
         let longest = Arc::new(Mutex::new(Duration::ZERO));
         let (shared, mut own) = (Arc::downgrade(&longest), Duration::ZERO);
-        let ended = self.stand.node(n).call(async move |router| {
+        let ended = self.stand.node(n).call(async move |control| {
             loop {
                 let begun = Instant::now();
-                ask(&router).await?;
+                ask(&control).await?;
                 own = own.max(begun.elapsed());
                 match shared.upgrade() {
                     Some(longest) => *longest.lock() = own,
@@ -69,14 +69,14 @@ impl Scene<'_, '_> {
     #[must_use]
     pub fn probe(&self, n: usize, row: String) -> Probe {
         let (mut read, mut written) = (None, None);
-        self.repeat(n, async move |router| {
+        self.repeat(n, async move |control| {
             let Some(version) = read.take() else {
-                let found = router.get(PATIENT, get(COLLECTION, &row)).await?;
+                let found = control.get(PATIENT, get(COLLECTION, &row)).await?;
                 read = Some(found.row.map_or(0, |row| row.version));
                 return same("a version", read, written.or(read));
             };
             let write = put(COLLECTION, &row, &format!("{version}"), Condition::version(version));
-            let outcome = router.write(PATIENT, write).await?.result;
+            let outcome = control.write(PATIENT, write).await?.result;
             written = Some(outcome.version());
             let is_next =
                 matches!(outcome, WriteResult::Stored { .. }) && outcome.version() > version;

@@ -1,0 +1,90 @@
+//! Writes a new cluster's first state: its version, settings, nodes and groups.
+
+use failpoints::CrashPoint;
+
+use api::backup::Restore;
+use api::cluster::{Setting, Settings};
+use api::limits::SHARDS;
+use api::service::RequestError;
+use api::topology::Change;
+use api::{MetaOperation, version};
+use raft::Router;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::identity::Adopted;
+use raft::request::INTERNAL_CALL;
+use raft::transport::peers::Peer;
+
+use crate::control_loop::{ControlLoop, Step, StepResult};
+
+/// Bootstraps the cluster that this node has adopted.
+pub(crate) struct Bootstrap<'a> {
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) adopted: &'a Adopted,
+}
+
+impl Bootstrap<'_> {
+    /// Acts whenever this node leads the meta group.
+    pub(crate) async fn run(self, meta: &Group) {
+        ControlLoop::on_leader(self.cluster, meta).run(|| self.step()).await;
+    }
+
+    async fn step(&self) -> StepResult {
+        if self.cluster.meta()?.cluster().is_some() {
+            return Ok(Step::Idle);
+        }
+        // The state may only be behind its log, and settings must not be set a second time.
+        self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
+        if self.cluster.meta()?.cluster().is_some() {
+            return Ok(Step::Idle);
+        }
+        // Restores and clusters without groups need the newest level, so every founder's answer.
+        let restoring = self.cluster.topology().restoring;
+        if restoring.is_some() || self.adopted.groups == 0 {
+            // A backup may hold anything that this build can store.
+            self.cluster.check_supported(version::LATEST)?;
+        }
+        // First, or a crash in between would leave a cluster that looks like an older release's.
+        self.set_first_settings().await?;
+        if let Some(backup) = restoring {
+            self.tell_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
+        }
+        let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
+        let operation = MetaOperation::Found {
+            cluster: self.adopted.cluster_id,
+            shards: SHARDS,
+            groups: self.adopted.groups,
+            members,
+        };
+        CrashPoint::ClusterRegistering.reached();
+        self.tell_meta(operation).await?;
+        CrashPoint::ClusterRegistered.reached();
+        tracing::info!(cluster = %self.adopted.cluster_id, "the cluster is founded");
+        Ok(Step::Again)
+    }
+
+    /// Unless a founder may run an older release. One that just missed a hello does not.
+    async fn set_first_settings(&self) -> Result<(), RequestError> {
+        let peers = self.cluster.view().peers.clone();
+        let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
+        if let Some(peer) = peers.values().find(|peer| level(peer) < version::NODE_CHANGES) {
+            tracing::warn!(
+                "{} may run an older release, so cluster.replicas and cluster.replace_after are \
+                 not taken from the settings; give them with `rdbctl cluster set`",
+                peer.name
+            );
+            return Ok(());
+        }
+        let supported = peers.values().map(|peer| level(peer)).fold(version::LATEST, u32::min);
+        self.tell_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
+        let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
+        let settings = replicas.map(Setting::Replicas).into_iter();
+        let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
+        self.tell_meta(MetaOperation::Change(Change::Set(settings))).await
+    }
+
+    async fn tell_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
+        self.router.meta_write(self.cluster, INTERNAL_CALL, operation).await.map(drop)
+    }
+}

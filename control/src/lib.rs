@@ -1,0 +1,54 @@
+//! The control plane: decides what the cluster should look like, and takes it there.
+//!
+//! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the server
+//! calls. Requests for rows pass straight through to the node's router. All other work is done by
+//! control loops, which read replicated state and take the next missing step:
+//!
+//! * `placement` chooses the nodes that hold each group, and moves replicas.
+//! * `sharding` chooses the group that owns each shard, and moves shards.
+//! * `reconciler` applies the meta group's decisions about shards and collections in each group.
+//! * `bootstrap` writes a new cluster's first state.
+//! * `backup` copies the whole cluster as of one instant, and restores such a copy.
+//! * `auth` keeps this node's copy of the roles and tokens fresh.
+
+mod auth;
+mod backup;
+mod bootstrap;
+mod control_loop;
+mod placement;
+mod reconciler;
+mod service;
+mod sharding;
+mod tasks;
+
+use std::sync::Arc;
+
+use raft::{Node, Router};
+
+use crate::auth::AuthState;
+use crate::backup::spool::Spools;
+
+/// A node with its control plane.
+pub struct Control {
+    node: Arc<Node>,
+    router: Arc<Router>,
+    auth: AuthState,
+    spools: Arc<Spools>,
+}
+
+impl Control {
+    /// Wraps a node that has not started yet. `nonce` must be random for each process start,
+    /// because request ids are derived from it.
+    #[must_use]
+    pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
+        let router = Arc::new(Router::new(Arc::clone(&node), nonce));
+        let spools = Arc::new(Spools::new(Arc::clone(&node)));
+        Arc::new(Self { node, router, auth: AuthState::default(), spools })
+    }
+
+    /// The node.
+    #[must_use]
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+}

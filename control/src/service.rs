@@ -1,0 +1,126 @@
+//! Implements the roles of [`api::service`] by delegating each call to the module that owns it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use api::auth::audit::Record;
+use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
+use api::backup::{BackupId, Cut, Spool};
+use api::cluster::{AdminOp, Map, Moves, Plan};
+use api::metrics::Metrics;
+use api::service::{
+    Ack, Admin, Auth, Call, Check, Found, Get, Kv, Monitor, Page, RequestError, Response, Scan,
+    Write, Written,
+};
+use api::snapshot::SnapshotRequested;
+use api::status::{Diagnostics, Status};
+
+use crate::{Control, backup, placement, sharding};
+
+impl Kv for Control {
+    fn write(&self, call: Call, write: Write) -> impl Response<Written> {
+        self.router.write(call, write)
+    }
+
+    fn get(&self, call: Call, get: Get) -> impl Response<Found> {
+        self.router.get(call, get)
+    }
+
+    fn scan(&self, call: Call, scan: Scan) -> impl Response<Page> {
+        self.router.scan(call, scan)
+    }
+
+    fn create_collection(&self, call: Call, name: String) -> impl Response<Ack> {
+        self.router.create_collection(call, name)
+    }
+
+    fn drop_collection(&self, call: Call, name: String) -> impl Response<Ack> {
+        self.router.drop_collection(call, name)
+    }
+
+    fn list_collections(&self, call: Call) -> impl Response<Vec<String>> {
+        self.router.list_collections(call)
+    }
+
+    fn has_groups(&self) -> bool {
+        self.router.has_groups()
+    }
+}
+
+impl Admin for Control {
+    async fn administer(
+        &self,
+        call: Call,
+        op: AdminOp,
+        dry_run: bool,
+    ) -> Result<Plan, RequestError> {
+        placement::admin::execute(&self.router, call, &op, dry_run).await
+    }
+
+    fn map(&self, call: Call, number: Option<u64>) -> impl Response<Map> {
+        sharding::progress::read_map(&self.router, call, number)
+    }
+
+    fn moves(&self, call: Call) -> impl Response<Moves> {
+        sharding::progress::read_moves(&self.router, call)
+    }
+
+    fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
+        Ok(self.node.ask_snapshots()?)
+    }
+
+    fn start_backup(&self, call: Call) -> impl Response<Cut> {
+        self.take_cut(call)
+    }
+
+    fn read_backup(&self, id: BackupId, spool: Spool, offset: u64) -> impl Response<Bytes> {
+        self.fetch_frames(id, spool, offset)
+    }
+
+    async fn release_backup(&self, id: BackupId) {
+        backup::release(&self.spools, id).await;
+    }
+}
+
+impl Auth for Control {
+    fn change_auth(&self, call: Call, change: auth::Change) -> impl Response<Changed> {
+        crate::auth::admin::change(&self.router, call, change)
+    }
+
+    fn auth_store(&self, call: Call) -> impl Response<Arc<AuthStore>> {
+        crate::auth::admin::read_store(&self.router, call)
+    }
+
+    fn audit(&self, call: Call, after: u64) -> impl Response<Vec<Record>> {
+        crate::auth::admin::read_audit(&self.router, call, after)
+    }
+
+    fn enforcement(&self) -> Enforcement {
+        self.auth.enforcement(&self.node)
+    }
+
+    fn note_use(&self, token: TokenId) {
+        self.auth.note_use(token);
+    }
+}
+
+impl Monitor for Control {
+    fn status(&self) -> Status {
+        let member = self.node.member.get();
+        let cluster = member.map(|cluster| placement::overview::of(&self.node, cluster));
+        Status { cluster, ..self.node.status() }
+    }
+
+    fn diagnostics(&self) -> Diagnostics {
+        self.node.diagnostics()
+    }
+
+    fn readiness(&self) -> Vec<Check> {
+        self.node.readiness()
+    }
+
+    fn metrics(&self) -> Metrics {
+        self.node.metrics()
+    }
+}

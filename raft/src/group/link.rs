@@ -1,0 +1,76 @@
+//! The route from a group's replica to one other member of the group.
+
+use std::sync::Arc;
+
+use openraft::errors::{RPCError, Unreachable};
+
+use api::wire::peer;
+use api::{GroupId, NodeId};
+
+use super::LogReader;
+use super::view::Cluster;
+use crate::consensus::{Timers, Types, Vote};
+use crate::host::space::Space;
+use crate::transport::exchange::Exchange;
+use crate::transport::peers::Peer;
+
+/// Makes the links of one group.
+#[derive(Clone)]
+pub struct Network {
+    pub(crate) group: GroupId,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) log: LogReader,
+    pub(crate) space: Arc<Space>,
+    pub(crate) timers: Timers,
+}
+
+/// The way to one member for one group.
+pub struct Link {
+    pub(crate) network: Network,
+    pub(crate) to: NodeId,
+    pub(crate) heartbeat: bool,
+    /// How the last heartbeat went, for the next one.
+    pub(crate) heartbeats: Option<Exchange<peer::AppendRequest, peer::AppendResponse>>,
+}
+
+impl Link {
+    /// The member, if the view knows it and it can read what the cluster writes.
+    pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
+        let unknown = || Unreachable::from_string(format!("node {} is no member", self.to));
+        let cluster = &self.network.cluster;
+        let peer = cluster.peer(self.to).ok_or_else(unknown)?;
+        if peer
+            .contact
+            .answer()
+            .is_some_and(|hello| hello.level < cluster.topology().cluster_version)
+        {
+            let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);
+            return Err(Unreachable::from_string(why));
+        }
+        Ok(peer)
+    }
+
+    /// Whether a leader of this node's that leads by `vote` still does, as far as its log
+    /// knows.
+    pub fn leads_by(&self, vote: &Vote) -> impl Fn() -> bool + Send + use<> {
+        let (log, leader) = (self.network.log.clone(), vote.leader_id);
+        move || log.vote().is_some_and(|vote| vote.leader_id == leader)
+    }
+
+    /// The index of the last entry that the member has acknowledged to this node as its leader.
+    pub(crate) fn acknowledged(&self) -> Option<u64> {
+        let metrics = self.network.cluster.group(self.network.group).ok()?.handle.metrics();
+        Some((*metrics.replication.as_ref()?.get(&self.to)?)?.index)
+    }
+
+    /// The route of a message on this link.
+    #[must_use]
+    pub fn route(&self) -> peer::Route {
+        self.network.cluster.route(self.network.group, self.to)
+    }
+}
+
+/// The member cannot be reached now; openraft backs off before it tries again.
+pub fn unreachable(why: impl ToString) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::from_string(why))
+}

@@ -1,0 +1,10 @@
+//! The machine that a node runs on: its clock and its disk.
+//!
+//! [`clock`] and [`storage`] are traits that the simulation replaces. [`space`] decides whether a
+//! write fits, from the free space on the nodes' [`disks`] and in LMDB's [`maps`].
+
+pub mod clock;
+pub mod disks;
+pub mod maps;
+pub mod space;
+pub mod storage;

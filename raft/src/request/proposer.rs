@@ -1,0 +1,155 @@
+//! Takes a replica's write batches and read rounds to the group's leader.
+//!
+//! On the leader they go to openraft. A follower forwards them, at most once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use failpoints::InjectedBug;
+use tokio::time::{Instant, timeout};
+
+use api::{Command, CommandResult, Content, GroupId, MetaCommand, NodeId, Payload, Unavailable};
+
+use super::confirmations::Confirmations;
+use super::forward;
+use crate::group::Shared;
+use crate::group::read_index::ReadIndex;
+use crate::group::reader::Confirm;
+use crate::group::writer::Propose;
+use crate::transport::BoxFuture;
+
+/// How long a majority may take to confirm a leader, plus a round trip.
+const CONFIRMED_MAX: Duration = Duration::from_secs(1);
+
+/// The route from one replica to its group's leader.
+pub(crate) struct Proposer {
+    group: Arc<Shared>,
+    confirmations: Arc<Confirmations>,
+}
+
+/// Where a call goes.
+enum Target {
+    Here,
+    There(NodeId),
+}
+
+impl Proposer {
+    pub(crate) fn new(group: Arc<Shared>) -> Self {
+        let (cluster, log) = (Arc::clone(&group.cluster), group.log.clone());
+        Self { confirmations: Arc::new(Confirmations::new(group.gid, cluster, log)), group }
+    }
+
+    fn target(&self, may_forward: bool) -> Result<Target, Unavailable> {
+        let group = self.group.gid;
+        match self.group.leadership.borrow().leader {
+            Some(leader) if leader == self.group.cluster.me => Ok(Target::Here),
+            Some(leader) if may_forward => Ok(Target::There(leader)),
+            leader @ Some(_) => Err(Unavailable::NotLeader { group, leader }),
+            None => Err(Unavailable::NoLeader { group }),
+        }
+    }
+
+    /// Refuses what there is no room for, wherever it came from.
+    fn admit(&self, commands: &[Bytes]) -> Result<(), Unavailable> {
+        if !self.grows_state(commands) {
+            return Ok(());
+        }
+        self.group.admit_bytes(commands.iter().map(|command| command.len() as u64).sum())
+    }
+}
+
+impl Propose for Proposer {
+    fn propose(
+        &self,
+        mut commands: Vec<Bytes>,
+        may_forward: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
+        let group = self.group.gid;
+        match self.target(may_forward) {
+            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Ok(Target::Here) => {
+                let refused = self.group.outbound.filter(&mut commands);
+                if commands.is_empty() {
+                    return Box::pin(async { Ok(refused.among(Vec::new())) });
+                }
+                if let Err(refusal) = self.admit(&commands) {
+                    return Box::pin(async { Err(refusal) });
+                }
+                let content = Content::Commands(commands);
+                let payload = Payload::encode(self.group.stamp_ms(0), &content);
+                let (handle, commits) =
+                    (self.group.handle.clone(), Arc::clone(&self.group.commits));
+                let proposals = Arc::clone(&self.group.proposals);
+                Box::pin(async move {
+                    let _under_way = proposals.read().await;
+                    Ok(refused.among(handle.propose(group, payload, commits).await?.0))
+                })
+            }
+            Ok(Target::There(leader)) => {
+                self.group.forwarded.add_many(commands.len() as u64);
+                Box::pin(forward::propose(
+                    Arc::clone(&self.group.cluster),
+                    group,
+                    leader,
+                    self.group.leadership.clone(),
+                    commands,
+                    deadline,
+                ))
+            }
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.group.leadership.borrow().leader == Some(self.group.cluster.me)
+    }
+
+    fn grows_state(&self, commands: &[Bytes]) -> bool {
+        commands.iter().any(|command| match self.group.gid {
+            GroupId::META => MetaCommand::grows_state(command),
+            _ => Command::grows_state(command),
+        })
+    }
+}
+
+impl Confirm for Proposer {
+    fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>> {
+        let group = self.group.gid;
+        match self.target(may_forward) {
+            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Ok(Target::Here) => {
+                let (handle, confirmations) =
+                    (self.group.handle.clone(), Arc::clone(&self.confirmations));
+                let limit = CONFIRMED_MAX + self.round_trip();
+                Box::pin(async move {
+                    let no_leader = || Unavailable::NoLeader { group };
+                    if InjectedBug::ReadWithoutQuorum.is_active() {
+                        return handle
+                            .metrics()
+                            .local_committed
+                            .map(Into::into)
+                            .ok_or_else(no_leader);
+                    }
+                    let confirmed = async {
+                        let confirmed = timeout(limit, confirmations.confirm(&handle)).await;
+                        confirmed.ok().flatten().ok_or_else(no_leader)
+                    };
+                    let named = handle.read_index(group, !may_forward);
+                    let (named, confirmed) = tokio::try_join!(named, confirmed)?;
+                    ReadIndex::vouched(named, confirmed).ok_or_else(no_leader)
+                })
+            }
+            Ok(Target::There(leader)) => Box::pin(forward::read_index(
+                Arc::clone(&self.group.cluster),
+                group,
+                leader,
+                self.group.leadership.clone(),
+            )),
+        }
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.group.cluster.round_trip()
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads and changes the cluster's topology in the meta group.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::service::{Call, RequestError};
+use api::topology::{Change, Topology};
+use api::{GroupId, Unavailable, Verdict};
+
+use super::Router;
+use crate::group::view::Cluster;
+use crate::request::INTERNAL_CALL;
+
+impl Router {
+    /// The topology with all that was decided before the call. It is in the view, too.
+    pub async fn topology(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+    ) -> Result<Arc<Topology>, RequestError> {
+        self.catch_up_with_meta(cluster, call).await?;
+        self.node.learn_from(cluster, &cluster.meta()?).await?;
+        Ok(cluster.topology())
+    }
+
+    /// Makes sure that the cluster version is at least `version`, raising it if all nodes allow.
+    pub async fn require_version(
+        &self,
+        cluster: &Cluster,
+        version: u32,
+        timeout: Duration,
+    ) -> Result<(), RequestError> {
+        if cluster.topology().cluster_version >= version {
+            return Ok(());
+        }
+        cluster.check_supported(version)?;
+        let raise = Change::RaiseTo(version);
+        let raised = self.meta_write(cluster, Call::within(timeout), raise).await;
+        // Whatever became of it, the caller's own request has not begun.
+        raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
+    }
+
+    /// Proposes a change of the node's own, and waits until the view shows what came of it.
+    /// Returns whether it was made.
+    pub async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, RequestError> {
+        self.change_as(cluster, INTERNAL_CALL, change).await
+    }
+
+    /// The same for a change that somebody else asks for.
+    pub async fn change_as(
+        &self,
+        cluster: &Cluster,
+        call: Call,
+        change: Change,
+    ) -> Result<bool, RequestError> {
+        let (outcome, _) = self.meta_write(cluster, call, change).await?;
+        self.topology(cluster, INTERNAL_CALL).await?;
+        Ok(outcome.verdict == Verdict::Done)
+    }
+}
