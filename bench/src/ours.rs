@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::auth::{Right, RoleChange, Rule};
+use client::auth::{Permission, RoleChange, Rule};
 use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tests::proxy::Proxy;
@@ -58,7 +58,8 @@ impl Ours {
     /// Switches rights on, and gives the token that it is asked with from here on. That may read
     /// and write the rows, and nothing else.
     pub(crate) async fn enable_rights(&mut self) -> Result<String, client::Error> {
-        let (operator, allow) = (self.cluster.operator(), [Right::Read, Right::Write].into());
+        let (operator, allow) =
+            (self.cluster.operator(), [Permission::Read, Permission::Write].into());
         operator.enable_auth(true, None).await?;
         let rules = vec![Rule { collection: COLLECTION.to_owned(), prefix: String::new(), allow }];
         operator.change_role(COLLECTION, &RoleChange { rules, ..RoleChange::default() }).await?;

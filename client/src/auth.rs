@@ -2,9 +2,9 @@
 //!
 //! ```no_run
 //! # async fn example(admin: client::Client) -> Result<(), client::Error> {
-//! use client::auth::{Right, RoleChange, Rule};
+//! use client::auth::{Permission, RoleChange, Rule};
 //! let (collection, prefix) = ("users".to_owned(), String::new());
-//! let rules = vec![Rule { collection, prefix, allow: [Right::Read].into() }];
+//! let rules = vec![Rule { collection, prefix, allow: [Permission::Read].into() }];
 //! admin.change_role("reader", &RoleChange { rules, ..RoleChange::default() }).await?;
 //! let secret = admin.create_token("reader", Some("web"), None).await?.token;
 //! # Ok(())
@@ -16,11 +16,13 @@
 use std::fmt;
 use std::time::Duration;
 
-pub use api::rights::audit::{Actor, Record};
-pub use api::rights::{
-    Binding, Changed, Limit, Listed, Named, Right, Role, RoleChange, Rule, TokenId,
+#[doc(hidden)]
+pub use api::auth::Right;
+pub use api::auth::audit::{Actor, Record};
+pub use api::auth::{
+    Binding, Changed, Limit, Listed, Named, Permission, Role, RoleChange, Rule, TokenId,
 };
-use api::rights::{Token, TokenHash};
+use api::auth::{Token, TokenHash};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

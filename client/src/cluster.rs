@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
-//! let order = client::cluster::Order::Drain("db3".to_owned());
+//! let order = client::cluster::AdminOp::Drain("db3".to_owned());
 //! let plan = client.order(&order, false).await?;
 //! while !client.overview().await?.has_done(&order, &plan) {
 //!     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
@@ -11,8 +11,10 @@
 //! # }
 //! ```
 
+#[doc(hidden)]
+pub use api::cluster::Order;
 pub use api::cluster::{
-    Action, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Order, Overview,
+    Action, AdminOp, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Overview,
     Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
     WarningCode,
 };
@@ -40,31 +42,31 @@ impl Client {
     /// Has the cluster take an order, or with `dry_run` say what it would do. Returns before the
     /// work is done: [`Overview::has_done`] tells when it is.
     ///
-    /// An order may be repeated, but each call with [`Order::AddGroup`] asks for one more group.
+    /// An order may be repeated, but each call with [`AdminOp::AddGroup`] asks for one more group.
     /// To repeat that safely after [`Error::Unknown`], use [`Client::with_idempotency_key`].
-    pub async fn order(&self, order: &Order, dry_run: bool) -> Result<Plan, Error> {
+    pub async fn order(&self, order: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
         let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
-        if let Order::RemoveGroup { last: Some(id), .. } = order {
+        if let AdminOp::RemoveGroup { last: Some(id), .. } = order {
             query.extend([("last", "true"), ("confirm", id)]);
         }
-        query.extend(matches!(order, Order::Shrink(_)).then_some(("shrink", "true")));
+        query.extend(matches!(order, AdminOp::Shrink(_)).then_some(("shrink", "true")));
         let (what, method, path): (_, _, &[&str]) = match order {
-            Order::Drain(name) | Order::Shrink(name) => {
+            AdminOp::Drain(name) | Order::Shrink(name) => {
                 ("drain", Method::POST, &["nodes", name, "drain"])
             }
-            Order::Undrain(name) => ("undrain", Method::POST, &["nodes", name, "undrain"]),
-            Order::Remove(name) => ("remove", Method::DELETE, &["nodes", name]),
-            Order::Set(_) => ("set", Method::PATCH, &["cluster", "settings"]),
-            Order::AddGroup { .. } => ("add group", Method::POST, &["groups"]),
-            Order::RemoveGroup { gid, .. } => {
+            AdminOp::Undrain(name) => ("undrain", Method::POST, &["nodes", name, "undrain"]),
+            AdminOp::Remove(name) => ("remove", Method::DELETE, &["nodes", name]),
+            AdminOp::Set(_) => ("set", Method::PATCH, &["cluster", "settings"]),
+            AdminOp::AddGroup { .. } => ("add group", Method::POST, &["groups"]),
+            AdminOp::RemoveGroup { gid, .. } => {
                 ("remove group", Method::DELETE, &["groups", &gid.to_string()])
             }
-            Order::KeepGroup(gid) => {
+            AdminOp::KeepGroup(gid) => {
                 ("keep group", Method::POST, &["groups", &gid.to_string(), "keep"])
             }
-            Order::Pin { .. } => ("move", Method::POST, &["shards", "move"]),
-            Order::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
-            Order::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
+            AdminOp::Pin { .. } => ("move", Method::POST, &["shards", "move"]),
+            AdminOp::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
+            AdminOp::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
         self.manage(Request {
             body: body(order),
@@ -99,16 +101,16 @@ pub fn freshness(overview: &Overview) -> (u64, usize) {
     (changes, overview.nodes.iter().filter(|node| node.reachable).count())
 }
 
-fn body(order: &Order) -> Value {
+fn body(order: &AdminOp) -> Value {
     let field = |setting: &Setting| match setting {
         Setting::Replicas(replicas) => ("replicas", json!(replicas)),
         Setting::ReplaceAfterMs(millis) => ("replace_after_ms", json!(millis)),
     };
     match order {
-        Order::Set(settings) => settings.iter().map(field).collect(),
-        Order::AddGroup { replicas } => json!({"replicas": replicas}),
-        Order::Pin { shards, to } => json!({"shards": shards, "to": to}),
-        Order::Unpin(shards) => json!({"shards": shards}),
+        AdminOp::Set(settings) => settings.iter().map(field).collect(),
+        AdminOp::AddGroup { replicas } => json!({"replicas": replicas}),
+        AdminOp::Pin { shards, to } => json!({"shards": shards, "to": to}),
+        AdminOp::Unpin(shards) => json!({"shards": shards}),
         _ => Value::Null,
     }
 }

@@ -4,7 +4,7 @@
 //! turn a write that may have happened into one that did not.
 
 use api::Applied;
-use api::snapshot::Noted;
+use api::snapshot::SnapshotRequested;
 use api::status::{GroupStatus, NodeStatus, ReplicaStatus, Status};
 use fuzz::{Taken, Target};
 use reqwest::StatusCode;
@@ -138,14 +138,14 @@ fn fuzz_statuses_and_notes() {
     ];
     Target::new("statuses", seeds).words(JSON_WORDS).memory(JSON_MEMORY).run(|input| {
         let status = input.decode(|body| serde_json::from_slice::<Status>(body));
-        let noted = input.decode(|body| serde_json::from_slice::<Noted>(body));
+        let noted = input.decode(|body| serde_json::from_slice::<SnapshotRequested>(body));
         if let Ok(status) = &status {
             let again = serde_json::to_vec(status).unwrap();
             assert_eq!(serde_json::from_slice::<Status>(&again).unwrap(), *status);
         }
         if let Ok(noted) = &noted {
             let again = serde_json::to_vec(noted).unwrap();
-            assert_eq!(serde_json::from_slice::<Noted>(&again).unwrap(), *noted);
+            assert_eq!(serde_json::from_slice::<SnapshotRequested>(&again).unwrap(), *noted);
         }
         match (status, noted) {
             (Err(why), Err(_)) => Taken::refused(why),

@@ -4,7 +4,9 @@
 //! answer says which. A node answers before it takes the snapshots; they are
 //! there when its status says so.
 
-pub use api::snapshot::{Goal, Noted};
+#[doc(hidden)]
+pub use api::snapshot::Noted;
+pub use api::snapshot::{Goal, SnapshotRequested};
 
 use crate::error::Error;
 
@@ -14,5 +16,5 @@ pub struct Asked {
     /// The endpoint, as `https://host:port`.
     pub endpoint: String,
     /// What will be taken, or why nothing will.
-    pub noted: Result<Noted, Error>,
+    pub noted: Result<SnapshotRequested, Error>,
 }

@@ -1,7 +1,7 @@
 //! Names reach the node unchanged when they are part of a URL.
 
 use client::Error;
-use client::cluster::Order;
+use client::cluster::AdminOp;
 
 use crate::cluster::Cluster;
 
@@ -26,7 +26,8 @@ async fn every_collection_name_and_start_key_reads_its_own_rows() {
 async fn a_name_with_a_line_end_does_not_address_another_node() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(api::cluster::NodeState::Draining);
-    let error = cluster.client().order(&Order::Remove("n1\r".to_owned()), false).await.unwrap_err();
+    let error =
+        cluster.client().order(&AdminOp::Remove("n1\r".to_owned()), false).await.unwrap_err();
     assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_such_node"), "{error}");
     assert!(cluster.fake.orders.lock().is_empty());
 }
@@ -38,7 +39,7 @@ async fn a_dot_segment_does_not_address_another_route() {
         for error in [
             client.role(name).await.unwrap_err(),
             client.delete_certificate(name).await.unwrap_err(),
-            client.order(&Order::Drain(name.to_owned()), false).await.unwrap_err(),
+            client.order(&AdminOp::Drain(name.to_owned()), false).await.unwrap_err(),
         ] {
             assert!(error.to_string().contains("is not a valid name"), "{error}");
         }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use api::service::{Failure, OutsideId};
-use api::{GroupId, Refusal, RequestId, ShardId};
+use api::service::{OutsideId, RequestError};
+use api::{GroupId, RequestId, ShardId, Unavailable};
 use client::Error;
-use client::cluster::{NodeState, Order, Overview, freshness};
+use client::cluster::{AdminOp, NodeState, Overview, freshness};
 use fake::Mishap;
 
 use crate::cluster::{Cluster, builder, impostor, nobody};
@@ -18,10 +18,10 @@ const OLD: &str =
 async fn an_order_passes_nodes_that_are_dead_old_or_not_ready() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Draining);
-    let not_ready = Mishap::Fail(Refusal::NotReady { reason: "it starts".into() }.into());
+    let not_ready = Mishap::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
     cluster.fake.plan(vec![not_ready; 4]);
     let client = builder(&[impostor(OLD).await, nobody().await, cluster.doors[0]]).build().unwrap();
-    let order = Order::Drain("n1".into());
+    let order = AdminOp::Drain("n1".into());
     assert_eq!(client.order(&order, false).await.unwrap().node_id, Some(1));
     assert_eq!(*cluster.fake.orders.lock(), [(order, false)]);
 }
@@ -29,7 +29,7 @@ async fn an_order_passes_nodes_that_are_dead_old_or_not_ready() {
 #[tokio::test]
 async fn if_only_old_nodes_answer_they_are_named() {
     let client = builder(&[impostor(OLD).await, nobody().await]).build().unwrap();
-    let ordered = client.order(&Order::Remove("n1".into()), false).await;
+    let ordered = client.order(&AdminOp::Remove("n1".into()), false).await;
     for error in [ordered.unwrap_err(), client.overview().await.unwrap_err()] {
         let Error::Rejected { code, message, .. } = error else { panic!("{error}") };
         assert!(code == "upgrade_pending" && message.contains("runs on n7"), "{message}");
@@ -41,7 +41,7 @@ async fn a_name_is_never_read_as_part_of_the_url() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Drained);
     for name in ["n1?", "n1#", "x/../n1", "..", ""] {
-        let refused = cluster.client().order(&Order::Remove(name.into()), true).await;
+        let refused = cluster.client().order(&AdminOp::Remove(name.into()), true).await;
         assert!(matches!(refused, Err(Error::Rejected { .. })), "{name}: {refused:?}");
     }
 }
@@ -69,14 +69,14 @@ async fn orders_about_groups_and_shards_arrive_as_they_were_given() {
     let cluster = Cluster::start(1).await;
     let (client, shards) = (cluster.client(), "17,40-63".parse().unwrap());
     for order in [
-        Order::AddGroup { replicas: None },
-        Order::AddGroup { replicas: Some(3) },
-        Order::RemoveGroup { gid: 2, last: None },
-        Order::RemoveGroup { gid: 2, last: Some("c1".into()) },
-        Order::KeepGroup(2),
-        Order::Pin { shards, to: 3 },
-        Order::Unpin(shards),
-        Order::BalanceLeaders,
+        AdminOp::AddGroup { replicas: None },
+        AdminOp::AddGroup { replicas: Some(3) },
+        AdminOp::RemoveGroup { gid: 2, last: None },
+        AdminOp::RemoveGroup { gid: 2, last: Some("c1".into()) },
+        AdminOp::KeepGroup(2),
+        AdminOp::Pin { shards, to: 3 },
+        AdminOp::Unpin(shards),
+        AdminOp::BalanceLeaders,
     ] {
         for dry_run in [false, true] {
             client.order(&order, dry_run).await.unwrap();
@@ -100,11 +100,11 @@ async fn maps_and_moves_are_read() {
 #[tokio::test]
 async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refused() {
     let cluster = Cluster::start(2).await;
-    let lost = Refusal::Unknown { group: GroupId::META, waited: Duration::ZERO };
-    let refused = Failure::ChangeRefused("too few nodes answer".into());
+    let lost = Unavailable::Unknown { group: GroupId::META, waited: Duration::ZERO };
+    let refused = RequestError::ChangeRefused("too few nodes answer".into());
     cluster.fake.plan([Mishap::RunThenFail(lost.into()), Mishap::Fail(refused)]);
     let client = cluster.client().with_idempotency_key("k");
-    let added = client.order(&Order::AddGroup { replicas: None }, false).await;
+    let added = client.order(&AdminOp::AddGroup { replicas: None }, false).await;
     assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
     let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
     assert_eq!(cluster.fake.last_call.lock().clone().unwrap().request_id, Some(id));
@@ -113,7 +113,8 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refuse
 #[tokio::test]
 async fn a_moving_shard_is_asked_again_and_a_cluster_without_groups_is_not() {
     let cluster = Cluster::start(2).await;
-    let mishaps = [Failure::ShardMoving { shard: ShardId(7) }, Failure::NoGroups].map(Mishap::Fail);
+    let mishaps =
+        [RequestError::ShardMoving { shard: ShardId(7) }, RequestError::NoGroups].map(Mishap::Fail);
     cluster.fake.plan(mishaps.iter().chain(&mishaps).cloned());
     let called = cluster.client().put("c", "k", "v").await.unwrap_err();
     let streamed = cluster.builder().stream().unwrap().put("c", "k", "v").await.unwrap_err();

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
+use api::auth::audit::time_text;
+use api::auth::{ADMIN, Token, TokenHash};
 use api::moves::Part;
-use api::rights::audit::time_text;
-use api::rights::{ADMIN, Token, TokenHash};
 use backup::{Reader, Summary};
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};

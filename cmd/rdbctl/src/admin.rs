@@ -1,6 +1,6 @@
 //! Submits a change of the cluster and follows it until it is done.
 //!
-//! A command implements [`AdminOp`] and calls [`execute`], which handles `--dry-run`, waiting and
+//! A command implements [`AdminCommand`] and calls [`execute`], which handles `--dry-run`, waiting and
 //! signals. Two changes need care here: `group add` is not safe to repeat, and a node that accepts
 //! its own removal exits.
 
@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use client::cluster::{Order, Overview, Plan};
+use client::cluster::{AdminOp, Overview, Plan};
 use client::status::Seen;
 use client::{Client, Error};
 use tokio::time::{Instant, sleep, timeout};
@@ -54,12 +54,12 @@ pub(crate) struct ChangeFlags {
 }
 
 /// A change of the cluster, as one command submits, checks and describes it.
-pub(crate) trait AdminOp {
+pub(crate) trait AdminCommand {
     /// What the cluster moves to complete the change.
     const WORK: Work;
 
     /// The request to submit.
-    fn order(&self) -> Order;
+    fn order(&self) -> AdminOp;
 
     /// The words for the output.
     fn describe(&self, plan: &Plan) -> Description;
@@ -90,11 +90,11 @@ pub(crate) struct Outcome {
 /// Submits the change and, unless the flags say otherwise, waits until it is done.
 pub(crate) async fn execute(
     connection: &Connection,
-    op: &impl AdminOp,
+    op: &impl AdminCommand,
     flags: &ChangeFlags,
 ) -> Result<Output, CommandError> {
     let (order, format) = (&op.order(), connection.format());
-    let is_new_group = matches!(order, Order::AddGroup { .. });
+    let is_new_group = matches!(order, AdminOp::AddGroup { .. });
     let kind = if is_new_group { RequestKind::NewGroup } else { RequestKind::Admin };
     let waits = !flags.dry_run && !flags.no_wait;
     let mut interrupt = pin!(interrupt());
@@ -121,7 +121,7 @@ pub(crate) async fn execute(
         output::progress(connection.verbosity).note(&format!("made group {gid}"));
     }
     let outcome = async {
-        if !waits || *order == Order::BalanceLeaders && plan.handovers.is_empty() {
+        if !waits || *order == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
             return Ok(op.outcome_now(&connection.client, &plan).await);
         }
         let max_wait = flags.max_wait.unwrap_or(Duration::MAX);
@@ -151,8 +151,8 @@ pub(crate) async fn list(
 }
 
 /// Or the next command would take a removed node from dev.json, and miss its answer.
-async fn until_unlisted(connection: &Connection, order: &Order) {
-    let (Order::Remove(name), true) = (order, connection.is_dev) else { return };
+async fn until_unlisted(connection: &Connection, order: &AdminOp) {
+    let (AdminOp::Remove(name), true) = (order, connection.is_dev) else { return };
     let until = Instant::now() + UNLIST_TIMEOUT;
     while dev::lists(name) && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
@@ -160,15 +160,15 @@ async fn until_unlisted(connection: &Connection, order: &Order) {
 }
 
 /// Whether the order removes the only node that answers, which exits when it is removed.
-async fn removes_only_endpoint(connection: &Connection, order: &Order) -> bool {
-    let Order::Remove(name) = order else { return false };
+async fn removes_only_endpoint(connection: &Connection, order: &AdminOp) -> bool {
+    let AdminOp::Remove(name) = order else { return false };
     let seen = connection.client.statuses().await;
     let names = seen.iter().filter_map(|seen| Some(&seen.status.as_ref().ok()?.node));
     names.collect::<BTreeSet<_>>() == BTreeSet::from([name])
 }
 
 /// Shows progress until the order is carried out. Returns a note for the user, if there is one.
-async fn follow<Op: AdminOp>(
+async fn follow<Op: AdminCommand>(
     connection: &Connection,
     op: &Op,
     plan: &Plan,
@@ -251,11 +251,11 @@ pub(crate) fn unfinished(why: &str) -> CommandError {
 /// Adds the number of a new group to an unfinished wait, and prints it for programs.
 fn with_new_group(
     error: CommandError,
-    op: &impl AdminOp,
+    op: &impl AdminCommand,
     plan: &Plan,
     format: OutputFormat,
 ) -> CommandError {
-    let (Order::AddGroup { .. }, Some(gid), Exit::Unknown) = (op.order(), plan.group, error.exit)
+    let (AdminOp::AddGroup { .. }, Some(gid), Exit::Unknown) = (op.order(), plan.group, error.exit)
     else {
         return error;
     };

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::Write;
 
+use api::auth::audit::time_text;
 use api::backup::{BackupId, Manifest, frame};
 use api::moves::{End, Part};
-use api::rights::audit::time_text;
 use api::{CollectionId, GroupId, ShardSet};
 use serde::Serialize;
 use serde_json::json;

@@ -4,7 +4,7 @@ use client::cluster::{Handover, Overview, Plan, Step, Transfer};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::admin::AdminOp;
+use crate::admin::AdminCommand;
 use crate::admin::progress::{resharding_left, steps_left};
 use crate::flags::OutputFormat;
 use crate::table::Table;
@@ -107,7 +107,7 @@ impl Work {
 }
 
 /// What was done, is being done or would be done.
-pub(super) fn render<Op: AdminOp>(
+pub(super) fn render<Op: AdminCommand>(
     op: &Op,
     plan: &Plan,
     done: bool,

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use api::auth::audit::time_text;
 use api::backup::{BackupId, Cut, Manifest, Spool};
 use api::limits::BACKUP_IDLE_MAX;
-use api::rights::audit::time_text;
 use backup::{Summary, Writer};
 use bytes::Bytes;
 use clap::{Args, Subcommand};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use clap::{Args, Subcommand};
-use client::cluster::{Order, Overview, Plan, Setting, Settings};
+use client::cluster::{AdminOp, Overview, Plan, Setting, Settings};
 use serde_json::json;
 
-use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, Description, Work};
 use crate::context::Connection;
 use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
@@ -101,11 +101,11 @@ impl SetArgs {
     }
 }
 
-impl AdminOp for SettingsChange {
+impl AdminCommand for SettingsChange {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> Order {
-        Order::Set(self.0.clone())
+    fn order(&self) -> AdminOp {
+        AdminOp::Set(self.0.clone())
     }
 
     fn describe(&self, _plan: &Plan) -> Description {

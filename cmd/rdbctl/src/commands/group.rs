@@ -4,11 +4,11 @@ use api::limits::NODES_MAX;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use client::Client;
-use client::cluster::{Group, GroupState, Node, Order, Overview, Plan};
+use client::cluster::{AdminOp, Group, GroupState, Node, Overview, Plan};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::admin::{self, AdminOp, ChangeFlags, Description, Outcome, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, Description, Outcome, Work};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -112,11 +112,11 @@ pub(super) async fn run(
     }
 }
 
-impl AdminOp for AddArgs {
+impl AdminCommand for AddArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> Order {
-        Order::AddGroup { replicas: self.replicas }
+    fn order(&self) -> AdminOp {
+        AdminOp::AddGroup { replicas: self.replicas }
     }
 
     fn describe(&self, plan: &Plan) -> Description {
@@ -133,11 +133,11 @@ impl AdminOp for AddArgs {
     }
 }
 
-impl AdminOp for RemoveArgs {
+impl AdminCommand for RemoveArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> Order {
-        Order::RemoveGroup { gid: self.group, last: self.confirm.clone().filter(|_| self.last) }
+    fn order(&self) -> AdminOp {
+        AdminOp::RemoveGroup { gid: self.group, last: self.confirm.clone().filter(|_| self.last) }
     }
 
     fn describe(&self, plan: &Plan) -> Description {
@@ -158,11 +158,11 @@ impl AdminOp for RemoveArgs {
     }
 }
 
-impl AdminOp for KeepArgs {
+impl AdminCommand for KeepArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> Order {
-        Order::KeepGroup(self.group)
+    fn order(&self) -> AdminOp {
+        AdminOp::KeepGroup(self.group)
     }
 
     fn describe(&self, plan: &Plan) -> Description {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use client::Client;
-use client::cluster::{Order, Overview, Plan};
+use client::cluster::{AdminOp, Overview, Plan};
 
-use crate::admin::{self, AdminOp, ChangeFlags, Description, Outcome, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, Description, Outcome, Work};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::output::Output;
@@ -43,11 +43,11 @@ pub(super) async fn run(
     }
 }
 
-impl AdminOp for BalanceArgs {
+impl AdminCommand for BalanceArgs {
     const WORK: Work = Work::Leaders;
 
-    fn order(&self) -> Order {
-        Order::BalanceLeaders
+    fn order(&self) -> AdminOp {
+        AdminOp::BalanceLeaders
     }
 
     fn describe(&self, _plan: &Plan) -> Description {

@@ -1,11 +1,11 @@
 //! `rdbctl node`: lists, drains, undrains and removes nodes.
 
 use clap::{Args, Subcommand};
-use client::cluster::{Node, NodeState, Order, Overview, Plan, Role};
+use client::cluster::{AdminOp, Node, NodeState, Overview, Plan, Role};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, Description, Work};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::flags::OutputFormat;
@@ -102,12 +102,12 @@ pub(super) async fn run(
     }
 }
 
-impl AdminOp for DrainArgs {
+impl AdminCommand for DrainArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> Order {
+    fn order(&self) -> AdminOp {
         let name = self.name.clone();
-        if self.shrink { Order::Shrink(name) } else { Order::Drain(name) }
+        if self.shrink { AdminOp::Shrink(name) } else { AdminOp::Drain(name) }
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
@@ -120,11 +120,11 @@ impl AdminOp for DrainArgs {
     }
 }
 
-impl AdminOp for UndrainArgs {
+impl AdminCommand for UndrainArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> Order {
-        Order::Undrain(self.name.clone())
+    fn order(&self) -> AdminOp {
+        AdminOp::Undrain(self.name.clone())
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
@@ -138,11 +138,11 @@ impl AdminOp for UndrainArgs {
     }
 }
 
-impl AdminOp for RemoveArgs {
+impl AdminCommand for RemoveArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> Order {
-        Order::Remove(self.name.clone())
+    fn order(&self) -> AdminOp {
+        AdminOp::Remove(self.name.clone())
     }
 
     fn describe(&self, _plan: &Plan) -> Description {

@@ -1,11 +1,11 @@
 //! `rdbctl shard`: pins shards to a group, and unpins them.
 
 use clap::{Args, Subcommand};
-use client::cluster::{Map, Order, Overview, Plan, ShardSet, Stage};
+use client::cluster::{AdminOp, Map, Overview, Plan, ShardSet, Stage};
 use client::{Client, Error};
 
 use super::group;
-use crate::admin::{self, AdminOp, ChangeFlags, Description, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, Description, Work};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -70,11 +70,11 @@ pub(super) async fn run(
     }
 }
 
-impl AdminOp for MoveArgs {
+impl AdminCommand for MoveArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> Order {
-        Order::Pin { shards: self.shards, to: self.to }
+    fn order(&self) -> AdminOp {
+        AdminOp::Pin { shards: self.shards, to: self.to }
     }
 
     fn describe(&self, plan: &Plan) -> Description {
@@ -95,11 +95,11 @@ impl AdminOp for MoveArgs {
     }
 }
 
-impl AdminOp for UnpinArgs {
+impl AdminCommand for UnpinArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> Order {
-        Order::Unpin(self.shards)
+    fn order(&self) -> AdminOp {
+        AdminOp::Unpin(self.shards)
     }
 
     fn describe(&self, _plan: &Plan) -> Description {

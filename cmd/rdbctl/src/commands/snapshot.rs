@@ -234,14 +234,14 @@ fn object(((node, gid), Wanted { index, taken }): (&(String, u32), &Wanted)) -> 
 mod tests {
     use client::Error;
     use client::cluster::{Node, Overview, Replica};
-    use client::snapshots::{Goal, Noted};
+    use client::snapshots::{Goal, SnapshotRequested};
     use client::status::{GroupStatus, NodeStatus, Status};
 
     use super::*;
 
     fn noted(node: &str, goals: &[(u32, u64)]) -> Asked {
         let groups = goals.iter().map(|&(gid, index)| Goal { gid, index }).collect();
-        let noted = Ok(Noted { node: node.to_owned(), groups });
+        let noted = Ok(SnapshotRequested { node: node.to_owned(), groups });
         Asked { endpoint: format!("https://{node}:1"), noted }
     }
 

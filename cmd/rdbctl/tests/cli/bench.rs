@@ -1,6 +1,6 @@
 //! Bench: a small load in a collection of its own.
 
-use api::{GroupId, Refusal};
+use api::{GroupId, Unavailable};
 use fake::Mishap;
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ fn a_collection_of_somebody_else_is_not_touched_unasked() {
 #[test]
 fn a_call_that_fails_is_told_and_makes_the_code() {
     let doors = Doors::open(1);
-    let failure = || Mishap::Fail(Refusal::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into());
+    let failure = || Mishap::Fail(Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into());
     // The listing of collections, the mark, and then calls of the load.
     doors.fake.plan([Mishap::Smooth, Mishap::Smooth, failure(), Mishap::Smooth, failure()]);
     let (code, out, err) = bench(&doors, &["--workload", "put"]);
@@ -79,7 +79,7 @@ fn without_a_cluster_there_is_no_report() {
     let (code, out, err) = ran(&["bench", "--timeout", "200ms", "-e", &nobody()], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
     let doors = Doors::open(1);
-    let no_leader = || Mishap::Fail(Refusal::NoLeader { group: GroupId(1) }.into());
+    let no_leader = || Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
     doors.fake.plan([Mishap::Smooth, Mishap::Smooth]);
     doors.fake.plan(std::iter::repeat_with(no_leader).take(100_000));
     let (code, out, err) = bench(&doors, &["--timeout", "100ms"]);

@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStderr};
 
-use api::cluster::{NodeState, Order, Setting, Warning, WarningCode};
-use api::service::Failure;
+use api::cluster::{AdminOp, NodeState, Setting, Warning, WarningCode};
+use api::service::RequestError;
 use fake::Mishap;
 use serde_json::{Value, json};
 
@@ -72,7 +72,7 @@ fn a_dry_run_and_no_wait_return_the_plan() {
     let (code, out, _) = run(&doors, "node undrain n1 --no-wait -o json");
     let plan: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &plan["done"], &plan["steps"][0]["gid"]), (0, &json!(false), &json!(1)));
-    let orders = [(Order::Drain("n1".into()), true), (Order::Undrain("n1".into()), false)];
+    let orders = [(AdminOp::Drain("n1".into()), true), (AdminOp::Undrain("n1".into()), false)];
     assert_eq!(*doors.fake.orders.lock(), orders);
 }
 
@@ -87,7 +87,7 @@ fn settings_are_taken_in_every_spelling_and_checked_first() {
         ("--replicas=3 replace-after 2m", Some(120_000)),
     ] {
         assert_eq!(set(words), 0, "{words}");
-        let order = Order::Set(vec![Setting::Replicas(3), Setting::ReplaceAfterMs(millis)]);
+        let order = AdminOp::Set(vec![Setting::Replicas(3), Setting::ReplaceAfterMs(millis)]);
         assert_eq!(doors.fake.orders.lock().pop(), Some((order, false)));
     }
     let twice = "replicas=3 --replicas 5";
@@ -102,7 +102,7 @@ fn a_change_that_is_refused_or_not_done_has_its_exit_code() {
     let doors = doors(NodeState::Draining);
     assert_eq!(run(&doors, "node drain n9").0, 3);
     assert_eq!(run(&doors, "node drain n1 --for 50ms").0, 8);
-    doors.fake.plan([Mishap::Fail(Failure::ChangeRefused("drain it first".into()))]);
+    doors.fake.plan([Mishap::Fail(RequestError::ChangeRefused("drain it first".into()))]);
     let (code, _, err) = run(&doors, "node remove n1");
     assert!(code == 6 && err.starts_with("error: drain it first\n"), "{err}");
 }

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use api::auth::{Change, TokenHash};
 use api::limits::VALUE_BYTES_DEFAULT;
-use api::rights::{Change, TokenHash};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

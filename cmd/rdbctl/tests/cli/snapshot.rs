@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::sync::atomic::Ordering;
 
-use api::Refusal;
+use api::Unavailable;
 use api::status::{SnapshotStatus, Status};
 use serde_json::Value;
 
@@ -98,7 +98,7 @@ fn who_takes_no_note_is_a_failure_with_a_code() {
     assert!(err.contains("; took no note: http://") && err.contains("\nhint: ask again"), "{err}");
 
     let reason = "waiting for n2".to_owned();
-    *doors.fake.snapshots_refused.lock() = Some(Refusal::NotReady { reason }.into());
+    *doors.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
     let (code, out, err) = ran(&["snapshot", "-e", &doors.endpoints], b"");
     assert_eq!((code, &*out), (5, ""));
     assert!(err.starts_with("error: no endpoint takes a snapshot:\n  http://"), "{err}");

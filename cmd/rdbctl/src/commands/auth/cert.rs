@@ -1,6 +1,6 @@
 //! `rdbctl auth cert`: maps the common names of client certificates to roles.
 
-use api::rights::audit::time_text;
+use api::auth::audit::time_text;
 use clap::Subcommand;
 use client::Client;
 use client::auth::{Binding, Named};

@@ -1,9 +1,9 @@
 //! `rdbctl auth role`: changes, shows and deletes roles.
 
-use api::rights::EVERYTHING;
+use api::auth::EVERYTHING;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use client::Client;
-use client::auth::{Limit, Named, Right, Role, RoleChange, Rule};
+use client::auth::{Limit, Named, Permission, Role, RoleChange, Rule};
 use serde_json::json;
 
 use super::{change_error, objects, render_change};
@@ -127,10 +127,10 @@ pub(super) async fn run(
 /// What the flags ask for, and whether it takes the place of all that the role had.
 fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
     let right = |word: &Allow| match word {
-        Allow::Read => Some(Right::Read),
-        Allow::Write => Some(Right::Write),
-        Allow::Admin => Some(Right::Admin),
-        Allow::Monitor => Some(Right::Monitor),
+        Allow::Read => Some(Permission::Read),
+        Allow::Write => Some(Permission::Write),
+        Allow::Admin => Some(Permission::Admin),
+        Allow::Monitor => Some(Permission::Monitor),
         Allow::None => None,
     };
     let wrong = |why: &str| Err(usage(why.to_owned(), "--help of the verb has examples"));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::rights::audit::time_text;
+use api::auth::audit::time_text;
 use clap::Subcommand;
 use client::Client;
 use client::auth::{Listed, TokenId};

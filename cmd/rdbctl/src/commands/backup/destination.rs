@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::rights::audit::time_text;
+use api::auth::audit::time_text;
 
 use super::written;
 use crate::error::{CommandError, usage};
