@@ -145,7 +145,7 @@ fn g10_every_name_of_the_course_stands_for_a_test_that_exists() {
     let files = fs::read_dir(root().join("tests/sim/src/scenarios")).unwrap();
     let scenarios =
         String::from_iter(files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()));
-    let tests = read("raft/src/sharding/tests.rs") + &read("tests/cluster/tests/versions.rs");
+    let tests = read("control/src/sharding/tests.rs") + &read("tests/cluster/tests/versions.rs");
     let (table, mut names) = (read("tests/course.txt"), BTreeSet::new());
     for row in table.lines().filter(|row| !row.starts_with('#')) {
         let words = Vec::from_iter(row.split(' '));

@@ -12,7 +12,7 @@ use crate::tree::Text;
 
 const SETTINGS: &str = "cmd/rdb/src/config/setting.rs";
 const EXITS: &str = "cmd/rdb/src/exit.rs";
-const EXIT_NUMBERS: &str = "api/src/exit.rs";
+const EXIT_NUMBERS: &str = "api/src/runtime/exit.rs";
 const OPERATIONS: &str = "docs/operations.md";
 const README: &str = "README.md";
 const TEST_MARK: &str = "<!-- test command -->";
