@@ -1,12 +1,11 @@
-//! Activity: tracks what a connection is doing, to pick the timeout that applies.
+//! Tracks what a connection is doing, to pick the timeout that applies.
 //!
-//! hyper's own timer for request heads also runs between requests and knows
-//! nothing of a peer that stops reading. Here one small state, fed by the
-//! socket and by the requests, decides for HTTP/1.1 and HTTP/2 alike.
+//! hyper's own header timeout also runs between requests, and does not detect a peer that stops
+//! reading. This module replaces it with one state machine for both HTTP/1.1 and HTTP/2.
 //!
-//! The socket reports to [`Activity::received`] and [`Activity::sent`]. A request holds a
-//! [`Busy`] until its answer is written. Once it has an answer, only that answer's progress
-//! counts: an HTTP/2 peer can keep the connection active and never read one stream.
+//! The socket reports to [`Activity::received`] and [`Activity::sent`]. A request holds a [`Busy`]
+//! until its response is written. Once the response exists, only its own progress counts, because
+//! an HTTP/2 peer can keep the connection active and never read one of its streams.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,9 +27,9 @@ pub(crate) struct Activity {
 struct State {
     phase: Phase,
     requests: usize,
-    /// How many requests there were so far; names them.
+    /// The number of requests so far, which is also the id of the latest.
     begun: u64,
-    /// The requests that have an answer, and since when nothing of it was taken.
+    /// For each request with a response: when the peer last read a part of it.
     untaken: BTreeMap<u64, Instant>,
     /// In HTTP/2, bytes between requests may be any frame, so they start no header timeout.
     http2: bool,
@@ -38,44 +37,44 @@ struct State {
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// A request's head is coming in, since then.
+    /// A request's headers have been arriving since this time.
     Head(Instant),
-    /// No request is in progress, since then.
+    /// No request has been in progress since this time.
     Idle(Instant),
-    /// Requests are being served; the last byte moved then.
+    /// Requests are being served. The last byte was sent or received at this time.
     Busy(Instant),
 }
 
-/// A request being served. Dropped when its answer is on its way.
+/// A request that is being served. It is dropped once hyper has the whole response.
 #[derive(Debug)]
 pub(crate) struct Busy {
     activity: Arc<Activity>,
     request: u64,
 }
 
-/// What a connection has run out of.
+/// Which kind of timeout has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Overdue {
-    /// Its peer is too slow: cut it.
+    /// The peer is too slow, so the connection is aborted.
     Slow,
-    /// It has done nothing for long, or was open for long: close it in good order.
+    /// The connection has been idle or open for too long, so it is closed gracefully.
     Old,
 }
 
 impl Activity {
-    /// A connection opened now.
+    /// Starts tracking a connection that was accepted at `now`.
     pub(crate) fn open(now: Instant) -> Arc<Self> {
         let (phase, untaken) = (Phase::Idle(now), BTreeMap::new());
         let state = State { phase, requests: 0, begun: 0, untaken, http2: false };
         Arc::new(Self { opened: now, state: Mutex::new(state) })
     }
 
-    /// The handshake is over. The connection starts idle, since clients connect ahead of need.
+    /// Records the end of the handshake. The connection starts idle, because clients connect early.
     pub(crate) fn ready(&self, now: Instant) {
         self.state.lock().phase = Phase::Idle(now);
     }
 
-    /// Bytes came in.
+    /// Records that bytes were received.
     pub(crate) fn received(&self, now: Instant) {
         let mut state = self.state.lock();
         match state.phase {
@@ -85,7 +84,7 @@ impl Activity {
         }
     }
 
-    /// Bytes went out.
+    /// Records that bytes were sent.
     pub(crate) fn sent(&self, now: Instant) {
         let mut state = self.state.lock();
         if let Phase::Busy(_) = state.phase {
@@ -93,7 +92,7 @@ impl Activity {
         }
     }
 
-    /// A request's head is complete.
+    /// Records that a request's headers are complete.
     pub(crate) fn begin(self: &Arc<Self>, now: Instant, http2: bool) -> Busy {
         let mut state = self.state.lock();
         state.requests += 1;
@@ -110,14 +109,14 @@ impl Activity {
         state.phase = if state.requests == 0 { Phase::Idle(now) } else { Phase::Busy(now) };
     }
 
-    /// Until when the connection may go on as it does, and what follows then.
+    /// Returns when the connection times out if nothing changes, and the kind of that timeout.
     pub(crate) fn deadline(&self, timeouts: &Timeouts) -> (Instant, Overdue) {
         let state = self.state.lock();
         let (due, overdue) = match state.phase {
             Phase::Head(since) => (since + timeouts.header, Overdue::Slow),
             Phase::Idle(since) => (since + timeouts.idle, Overdue::Old),
             Phase::Busy(since) => {
-                // At most as many as a connection may have streams.
+                // The HTTP/2 stream limit bounds this scan.
                 let longest = state.untaken.values().copied().min().unwrap_or(since);
                 (since.min(longest) + timeouts.stall, Overdue::Slow)
             }
@@ -128,12 +127,12 @@ impl Activity {
 }
 
 impl Busy {
-    /// The request has an answer, or a piece of it was taken.
+    /// Records that the response is ready, or that the peer has read a part of it.
     pub(crate) fn progressed(&self, now: Instant) {
         self.activity.state.lock().untaken.insert(self.request, now);
     }
 
-    /// All there is of the answer was taken; more may follow.
+    /// Records that the peer has read all of the response so far. More may follow.
     pub(crate) fn caught_up(&self) {
         self.activity.state.lock().untaken.remove(&self.request);
     }

@@ -1,6 +1,6 @@
-//! Admission: limits open connections, in total and per peer.
+//! Limits open connections, in total and per peer.
 //!
-//! A slot is released on drop. Without a free slot a connection is refused, never queued.
+//! A slot is released on drop. Without a free slot a connection is closed, never queued.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -38,7 +38,7 @@ pub(crate) struct Slot {
 pub(crate) enum NoSlot {
     /// The total limit is reached.
     Full,
-    /// This peer has as many as it may have.
+    /// The limit per peer is reached.
     PeerFull,
 }
 
@@ -77,7 +77,7 @@ impl Drop for Slot {
     }
 }
 
-/// The peer that an address counts for. An IPv6 host usually controls a whole /64.
+/// Returns the peer that an address belongs to. An IPv6 host usually controls a whole /64.
 pub(crate) fn peer_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

@@ -1,20 +1,20 @@
-//! Auth: who asks, and may they?
+//! Authenticates and authorizes requests, and enforces quotas.
 //!
-//! No door calls the service for rows or collections by itself. Each request gets a [`Guard`],
-//! which judges the call and then makes it.
+//! No front end calls the service directly for rows or collections. Each request gets a [`Guard`],
+//! which authorizes the call and then makes it.
 //!
-//! * [`credentials`]: what a request shows.
-//! * [`principal`]: who that is by the node's rights, and what it may do. Pure.
-//! * [`guard`]: the service as one request may use it; [`range`] cuts its scans.
-//! * [`quota`]: how much one principal may take; [`guesses`] slows wrong secrets down.
-//! * [`code`]: how the operator is known where there are no certificates.
-//! * [`routes`]: `/v1/auth`, where the rights are changed.
+//! * [`credentials`] extracts the token and certificate from a request.
+//! * [`principal`] maps them to a principal, and checks its permissions.
+//! * [`guard`] wraps the service for one request, and [`range`] restricts its scans.
+//! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
+//! * [`code`] identifies the operator where there are no client certificates.
+//! * [`routes`] serves `/v1/auth`, which manages roles, tokens and certificates.
 //!
 //! # Invariants
 //!
-//! * Z2: a call reaches the service only if the node's rights allow it at that moment, however old
-//!   its connection, its stream or its head is.
-//! * Z3: no answer has a value or a key that its principal may not read.
+//! * Z2: a call reaches the service only if the node's auth store allows it at that moment, however
+//!   long ago its connection, stream or headers were accepted.
+//! * Z3: no response contains a value or a key that its principal may not read.
 
 pub(crate) mod code;
 pub(crate) mod credentials;
@@ -39,11 +39,11 @@ pub(crate) use principal::{Need, REFUSALS, challenge};
 
 use crate::door::Door;
 
-/// How often a node looks whether its port is open to everybody.
+/// How often a node checks for new auth warnings, such as a port that is open to everyone.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl<S: Service> Door<S> {
-    /// Whom the port lets in.
+    /// Returns the state of access control on the client port.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {
             Enforcement::Off => (false, true, false),
@@ -59,7 +59,7 @@ impl<S: Service> Door<S> {
         AuthStatus { enabled, open: is_open && self.is_exposed.load(Ordering::Relaxed), may_be_old }
     }
 
-    /// Logs each warning about the rights when it arises.
+    /// Logs each auth warning when it first applies. Never returns.
     pub(crate) async fn warn_of_rights(&self) {
         let mut said = Vec::new();
         loop {

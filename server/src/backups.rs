@@ -1,8 +1,8 @@
-//! Backups: `POST /v1/backups` takes the cut, `GET /v1/backups/{id}` reads its spools, and
+//! Serves backups: `POST /v1/backups` takes the cut, `GET /v1/backups/{id}` reads its spools, and
 //! `DELETE` releases them.
 //!
-//! Every answer is short and may be asked for again at any node, so that a backup passes the
-//! proxy and survives the node that began it. The client makes the file.
+//! Every response is short, and every request can be retried at any node. A backup therefore works
+//! through the proxy, and survives the loss of the node that began it. The client writes the file.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::query::Query;
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// What a request asks for.
+/// A parsed backup request.
 enum Action {
     Cut,
     Read(BackupId, Spool, u64),
@@ -66,6 +66,6 @@ fn action(id: Option<&str>, head: &Parts) -> Result<Action, Refused> {
         (Ok(id), Some(group), Some(node)) => {
             Ok(Action::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
         }
-        _ => Err(Refused::bad_request("give id, group and node as POST /v1/backups answered them")),
+        _ => Err(Refused::bad_request("give the id, group and node from POST /v1/backups")),
     }
 }

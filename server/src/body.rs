@@ -1,7 +1,7 @@
-//! Body: the bytes of one request, bounded in length, time and memory.
+//! Reads a request body, within limits on length, time and memory.
 //!
-//! A declared length over the limit is refused before anything is read; a body without one is
-//! cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
+//! A declared length over the limit is rejected before anything is read. A body without a declared
+//! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
 use api::budget::{MemoryBudget, Reservation};
 use axum::http::StatusCode;
@@ -19,12 +19,12 @@ use crate::refused::Refused;
 /// that the routes are compiled once.
 pub(crate) type RequestBody = Either<Arriving<Busy>, Full<Bytes>>;
 
-/// What a body is, which decides how long it may be.
+/// The kind of a body, which determines its size limit.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     /// A request in JSON, where a value may be escaped.
     Json,
-    /// A row's value as it is.
+    /// A row's raw value.
     Value,
 }
 
@@ -52,7 +52,8 @@ pub(crate) async fn receive(
     let mut all = BytesMut::new();
     let collect = async {
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| Refused::bad_request("the request's body ends early"))?;
+            let frame =
+                frame.map_err(|_| Refused::bad_request("the request body is incomplete"))?;
             // Trailers are ignored.
             let Some(data) = frame.into_data().ok().filter(|data| !data.is_empty()) else {
                 continue;
@@ -76,7 +77,7 @@ pub(crate) async fn receive(
         Ok((if all.is_empty() { first } else { all.freeze() }, hold))
     };
     timeout(time, collect).await.unwrap_or_else(|_| {
-        let text = format!("the request's body did not arrive within {time:?}");
+        let text = format!("the request body did not arrive within {time:?}");
         let refused = Refused::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
         Err(Refused { retryable: true, ..refused })
     })

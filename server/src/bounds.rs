@@ -1,6 +1,6 @@
-//! Bounds: are names, keys and values within their limits? For every dialect.
+//! Checks names, keys and values against their limits, for every API.
 //!
-//! A refusal names the field as its dialect calls it, the limit, and what to do.
+//! An error names the field as its API does, and states the limit.
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
 use api::service::{Consistency, InvalidWrite, Write};
@@ -63,7 +63,7 @@ pub(crate) fn value(length: usize, most: usize, field: &str) -> Result<(), Refus
     if length <= most { Ok(()) } else { Err(too_large(field, most)) }
 }
 
-/// The condition of a delete. Version 0 stands for "no row", which cannot be deleted.
+/// Builds the condition of a delete. Version 0 means "no row", and is rejected.
 pub(crate) fn delete_condition(version: Option<u64>, field: &str) -> Result<Condition, Refused> {
     if version == Some(0) {
         let text = format!("{field} is 0, which means no row: give the row's version");
@@ -72,7 +72,7 @@ pub(crate) fn delete_condition(version: Option<u64>, field: &str) -> Result<Cond
     Ok(version.map_or(Condition::Always, Condition::Version))
 }
 
-/// How many rows a page may have.
+/// Checks the number of rows per page, or returns the default.
 pub(crate) fn rows(limit: Option<u64>, field: &str) -> Result<usize, Refused> {
     let Some(limit) = limit else { return Ok(RANGE_ROWS_DEFAULT) };
     match usize::try_from(limit) {

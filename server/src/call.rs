@@ -1,4 +1,4 @@
-//! Call: runs one call of the service. A write finishes even if its client hangs up (H2).
+//! Runs one call to the service. A write finishes even if its client disconnects (H2).
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::proxy::Caller;
 use crate::refused::Refused;
 
 impl<S: Service> Door<S> {
-    /// The id and the time that an HTTP request gives its call.
+    /// Builds a call from the request id and the timeout in a request's headers.
     pub(crate) fn call(&self, caller: &Caller, headers: &HeaderMap) -> Result<Call, Refused> {
         let request_id = caller.outside_id(headers)?;
         Ok(Call {
@@ -32,11 +32,11 @@ impl<S: Service> Door<S> {
         })
     }
 
-    /// A permit for one call. Beyond [`requests_max`](crate::Options) the node is busy.
+    /// Takes a permit for one call, or fails with `busy` at [`requests_max`](crate::Options).
     pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Refused> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.counters.requests_busy.add();
-            return Err(Refused::busy("busy: as many requests are at work as may be; try again"));
+            return Err(Refused::busy("busy: too many concurrent requests; try again"));
         };
         self.counters.requests.add();
         Ok(permit)
@@ -66,7 +66,7 @@ impl<S: Service> Door<S> {
         self.answer(begun, time, writes)
     }
 
-    /// Waits for a call, which gives `None` if it panics.
+    /// Waits for a call, which yields `None` if it panics.
     async fn answer<T>(
         &self,
         begun: Result<impl Future<Output = Option<Result<T, Refused>>>, Refused>,
@@ -78,21 +78,21 @@ impl<S: Service> Door<S> {
             Ok(Some(answer)) => answer,
             Ok(None) => {
                 self.counters.panics.add();
-                error!("answer a request whose call panicked");
+                error!("a request handler panicked");
                 let text = "internal error: the request's outcome is unknown";
                 let refused =
                     Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", text);
                 Err(Refused { applied, ..refused })
             }
             Err(_) => {
-                let text = format!("outcome unknown: no answer within {time:?}");
+                let text = format!("outcome unknown: no response within {time:?}");
                 let refused = Refused::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
                 Err(Refused { applied, retryable: true, ..refused })
             }
         }
     }
 
-    /// Counts a refusal that is about who asks, whichever route gives it.
+    /// Counts the error if it is an auth error.
     pub(crate) fn count(&self, refused: &Refused) {
         let mut counters = REFUSALS.iter().zip(&self.auth_refusals);
         if let Some((_, counter)) = counters.find(|(code, _)| **code == refused.code) {
@@ -100,8 +100,8 @@ impl<S: Service> Door<S> {
         }
     }
 
-    /// Counts a finished request, and logs a refusal that is not the client's fault. Keys and
-    /// values are never logged.
+    /// Counts a finished request, and logs an error that is not the client's fault. Keys and values
+    /// are never logged.
     pub(crate) fn record(&self, measured: Measured, result: Result<&'static str, &Refused>) {
         let op = measured.op();
         measured.ended(result.unwrap_or_else(|refused| refused.code));
@@ -114,7 +114,7 @@ impl<S: Service> Door<S> {
             return;
         }
         if let Some(left_out) = self.failures_log.pass(Instant::now()) {
-            warn!(op, code, reason = %text, left_out, "refuse a request");
+            warn!(op, code, reason = %text, left_out, "request failed");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Cluster: the routes that show and change nodes, groups, shards and the cluster's settings.
+//! Serves the routes that show and change nodes, groups, shards and cluster settings.
 //!
-//! Unlike `/command`, they refuse unknown parameters and fields, so that a mistyped `dry_run`
+//! Unlike `/command`, they reject unknown parameters and fields, so that a mistyped `dry_run`
 //! changes nothing.
 
 mod forms;
@@ -26,10 +26,10 @@ use crate::query::Query;
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// Between two looks at an order that is waited for.
+/// How often a request with `wait` checks whether its operation is complete.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a path names.
+/// The resource that a path names.
 #[derive(Debug)]
 pub(crate) enum Resource {
     Cluster,
@@ -38,9 +38,9 @@ pub(crate) enum Resource {
     Groups,
     Map,
     Moves,
-    /// The one order that the path takes.
+    /// An operation that the path fully specifies.
     AdminOp(AdminOp),
-    /// A group to remove or keep. `None`: the path has no number in its place.
+    /// A group to remove or keep. `None` if the path's segment is not a number.
     Group(Option<u32>),
     Keep(Option<u32>),
     Pin,
@@ -59,7 +59,7 @@ impl Resource {
         Query::parse(head.uri.query(), known)
     }
 
-    /// What a writing request asks for.
+    /// Parses a write request into its operation.
     fn order(self, query: &Query<'_>, body: &[u8]) -> Result<AdminOp, Refused> {
         let bare = |order| forms::nothing(body).map(|()| order);
         match self {
@@ -81,7 +81,7 @@ impl Resource {
     }
 }
 
-/// The cluster's id, if the caller consents to losing the last group.
+/// Returns the cluster id with which the client confirms the removal of the last group.
 fn consent(query: &Query<'_>) -> Result<Option<String>, Refused> {
     match (query.flag("last")?, query.text("confirm")?) {
         (false, None) => Ok(None),
@@ -93,7 +93,7 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, Refused> {
     }
 }
 
-/// Answers a request for `resource`.
+/// Handles a request for `resource`.
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
@@ -108,7 +108,7 @@ pub(crate) async fn answer<S: Service>(
     }
 }
 
-/// Reads the map or the moves. Either may ask other nodes, and so takes a permit.
+/// Reads the shard map or the moves. Both may contact other nodes, and so take a permit.
 async fn look_up<S: Service>(
     door: &Door<S>,
     resource: Resource,
@@ -129,7 +129,7 @@ async fn look_up<S: Service>(
     door.carry_out(timeout, false, Reservation::default(), read).await
 }
 
-/// Answers from this node's overview.
+/// Responds from this node's own view of the cluster.
 fn show(service: &impl Service, resource: &Resource) -> Result<Reply, Refused> {
     let status = service.status();
     let Some(overview) = status.cluster else {
@@ -185,7 +185,7 @@ async fn change<S: Service>(
     door.carry_out(timeout, !dry_run, hold, performed).await
 }
 
-/// 200 if the order is carried out, else 202; and the plan with the steps and transfers left.
+/// Returns 200 if the operation is complete and 202 if not, and the plan with the remaining work.
 fn progress(overview: Option<Overview>, order: &AdminOp, plan: &Plan) -> (StatusCode, Plan) {
     let status = |is_done| if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let Some(overview) = overview.filter(|overview| overview.knows(plan)) else {

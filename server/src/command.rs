@@ -1,16 +1,16 @@
-//! Command: `POST /command`, rdbv2's JSON interface with our extensions.
+//! Serves `POST /command`, which is rdbv2's JSON API with extensions.
 //!
-//! One request passes four stages, each a pure function but the third:
+//! A request passes four stages, of which only the third has side effects:
 //!
-//! * [`parse`]: bytes to fields, or what is wrong with them.
-//! * [`request`]: fields to a request within all limits.
-//! * [`perform`]: the request to the service, and its answer.
-//! * [`reply`]: the answer to JSON and headers.
+//! * [`parse`] turns the body into fields.
+//! * [`request`] validates the fields against the limits.
+//! * [`execute`] calls the service.
+//! * [`reply`] renders the result as JSON and headers.
 //!
 //! # Limits
 //!
-//! The node is busy beyond [`Options::requests_max`](crate::Options) calls at once, or
-//! [`ANSWER_BYTES_IN_FLIGHT`](crate::options::ANSWER_BYTES_IN_FLIGHT) of unsent answers.
+//! The node responds with `busy` above [`Options::requests_max`](crate::Options) concurrent calls,
+//! or [`RESPONSE_BYTES_IN_FLIGHT`](crate::options::RESPONSE_BYTES_IN_FLIGHT) of unsent responses.
 
 #[cfg(test)]
 mod hostile;
@@ -35,7 +35,7 @@ use request::Verb;
 
 pub(crate) use request::VERBS;
 
-/// Answers a request.
+/// Handles a request to `/command`.
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),

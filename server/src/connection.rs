@@ -1,12 +1,12 @@
-//! Connection: one socket from its handshake to its end.
+//! Serves one connection, from its TLS handshake until it closes.
 //!
-//! hyper speaks the protocols. This module polls it together with one timer
-//! and ends it by the connection's [`Activity`], by draining, or by force.
+//! hyper implements the protocols. This module polls it together with one timer, and ends the
+//! connection when its [`Activity`] times out or the listener shuts down.
 //!
 //! # Limits
 //!
-//! HTTP/2: [`STREAMS_MAX`] requests at once; resets are bounded, so that rapid
-//! reset and frame floods end the connection instead of costing memory.
+//! HTTP/2 allows [`STREAMS_MAX`] concurrent requests. Resets are bounded, so that rapid reset
+//! attacks and frame floods end the connection instead of using up memory.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -56,9 +56,9 @@ pub(crate) struct ListenerContext<S> {
     pub(crate) routes: Arc<Routes<S>>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
-    /// Set: finish the requests at hand and close.
+    /// When cancelled, connections finish their open requests and close.
     pub(crate) drain: CancellationToken,
-    /// Set: close now.
+    /// When cancelled, connections close immediately.
     pub(crate) cut: CancellationToken,
 }
 
@@ -66,17 +66,17 @@ pub(crate) struct ListenerContext<S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Open,
-    /// It was idle or open for too long, and is cut at that time.
+    /// The connection was idle or open for too long, and is aborted at this time.
     Closing(Instant),
-    /// The listener is stopping, and decides when to cut it.
+    /// The listener is stopping, and decides when to abort the connection.
     Draining,
 }
 
 impl<S: Service> ListenerContext<S> {
     /// Serves one connection to its end.
     pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _slot: Slot) {
-        // Answers are one write each; without this the last segment waits for an ACK.
-        // It fails only on a socket that is gone already.
+        // Each response is one write, whose last segment would otherwise wait for an ACK. This
+        // fails only if the socket is already closed.
         let _gone = socket.set_nodelay(true);
         let activity = Activity::open(Instant::now());
         let time = self.routes.door.options.timeouts.handshake;
@@ -121,7 +121,7 @@ impl<S: Service> ListenerContext<S> {
         self.routes.door.counters.handshakes_failed.add();
         if let Some(left_out) = self.handshakes_log.pass(Instant::now().into_std()) {
             let reason = handshake::reason(error, TRUSTED);
-            info!(%remote, reason, left_out, "refuse a TLS handshake");
+            info!(%remote, reason, left_out, "TLS handshake failed");
         }
     }
 
@@ -160,7 +160,7 @@ impl<S: Service> ListenerContext<S> {
                 // Polled before the timer, because its progress moves the deadline.
                 ended = connection.as_mut() => {
                     if let Err(error) = ended {
-                        debug!(?error, "end a connection early");
+                        debug!(?error, "connection ended with an error");
                     }
                     return;
                 }
@@ -213,7 +213,7 @@ fn http() -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
     http.http1()
         .timer(TokioTimer::new())
-        // The activity keeps this time, and knows a waiting connection from a slow one.
+        // `Activity` enforces this timeout, and can tell an idle connection from a slow one.
         .header_read_timeout(None)
         .max_buf_size(HEADER_BYTES_MAX)
         .half_close(false);
@@ -228,7 +228,7 @@ fn http() -> auto::Builder<TokioExecutor> {
     http
 }
 
-/// An answer's body, which keeps its connection busy until it is handed over.
+/// A response body, which keeps its connection busy until hyper has taken all of it.
 struct TrackedBody {
     body: AnswerBody,
     arrival: Arc<Arrival<Busy>>,

@@ -1,30 +1,30 @@
-//! Counters: events on sockets and calls, for metrics.
+//! Counts events on connections and calls, for metrics.
 //!
-//! Numbers only grow; whoever shows them takes differences.
+//! The counters never decrease.
 
 use api::meter::Counter;
 
-/// What happened on the sockets since the server was made.
+/// The events since the server was created.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Connections taken.
+    /// Connections accepted.
     pub accepted: Counter,
-    /// Connections closed at once: as many are open as may be.
+    /// Connections closed at once because of the total limit.
     pub refused_full: Counter,
-    /// Connections closed at once: as many are open from this peer as may be.
+    /// Connections closed at once because of the limit per peer.
     pub refused_peer: Counter,
-    /// Errors of accepting, such as a lack of descriptors.
+    /// Errors from `accept`, such as running out of file descriptors.
     pub accept_errors: Counter,
     /// TLS handshakes that failed or took too long.
     pub handshakes_failed: Counter,
-    /// Connections cut because their peer was too slow.
+    /// Connections aborted because their peer was too slow.
     pub cut_slow: Counter,
-    /// Connections cut because draining took too long.
+    /// Connections aborted because draining took too long.
     pub cut_drain: Counter,
     /// Requests that reached the service.
     pub requests: Counter,
-    /// Requests turned away because as many are inside as may be.
+    /// Requests rejected because of the limit on concurrent requests.
     pub requests_busy: Counter,
-    /// Calls of the service that panicked: defects.
+    /// Calls to the service that panicked. Each one is a bug.
     pub panics: Counter,
 }

@@ -1,4 +1,4 @@
-//! Dispatch: finds a request's route, lets it in or not, and has it answered.
+//! Finds a request's route, admits or rejects the request, and passes it to its handler.
 
 use std::sync::Arc;
 
@@ -31,12 +31,12 @@ use crate::{
     relayed, rest, snapshots,
 };
 
-/// Every route of the client door.
+/// Every route of the client port.
 #[derive(Debug)]
 pub(crate) struct Routes<S> {
     pub(crate) door: Arc<Door<S>>,
     calls: Arc<grpc::Calls<S>>,
-    /// gRPC's own services, which need no right, and the answer to an unknown path.
+    /// gRPC's standard services, which are public, and the fallback for unknown paths.
     others: Router,
 }
 
@@ -47,7 +47,7 @@ impl<S: Service> Routes<S> {
         Self { door: Arc::clone(door), calls, others }
     }
 
-    /// Answers a request. The future is boxed because it takes kilobytes, and the runtime
+    /// Handles a request. The future is boxed because it takes kilobytes, and the runtime
     /// copies a task's future when the task starts and ends.
     pub(crate) fn answer(
         self: &Arc<Self>,
@@ -57,7 +57,7 @@ impl<S: Service> Routes<S> {
         Box::pin(Arc::clone(self).dispatch(caller, request))
     }
 
-    /// Picks the route, and adds the node's name and the request's id to its answer.
+    /// Picks the route, and adds the node's name and the request's id to the response.
     async fn dispatch(self: Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
         // A request on the gateway's stream cannot open another such stream.
         let is_direct = matches!(request.body(), RequestBody::Left(_));
@@ -130,7 +130,7 @@ impl<S: Service> Routes<S> {
             }
             (Target::Command, admitted) => {
                 let measured = measured.insert(door.requests.begin());
-                // Once its body is read, it knows itself whether it writes.
+                // Only the handler knows whether the request writes, once it has read the body.
                 async { command::answer(admitted.map_err(ambiguous)?, asked, measured).await }.await
             }
             (Target::Node(resource), admitted) => {
@@ -158,7 +158,7 @@ impl<S: Service> Routes<S> {
         .into_response()
     }
 
-    /// Opens the gateway's stream. Each request on it is answered like one from a socket.
+    /// Opens the gateway's stream. Each request on it is handled like one from a socket.
     async fn relay(self: &Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
         let routes = Arc::clone(self);
         let relayed = relayed::service(move |request: Request<Bytes>| {
@@ -174,7 +174,7 @@ fn sends_values(target: &Target, method: &Method) -> bool {
         && !matches!(target, Target::Ravel(ravel::Verb::Delete))
 }
 
-/// Answers a request in one of the dialects of REST.
+/// Handles a request for rows in the REST API, or in Ravel's or dkv's.
 async fn row<S: Service>(
     target: Target,
     guard: Guard<S>,
@@ -188,7 +188,7 @@ async fn row<S: Service>(
     }
 }
 
-/// Answers a request that is not about rows.
+/// Handles a request that is not about rows.
 async fn node<S: Service>(
     resource: Resource,
     guard: Guard<S>,
@@ -216,5 +216,5 @@ async fn unknown_path(uri: Uri) -> Response {
         let refused = Refused::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
         return refused.reply(Format::Dkv).into_response();
     }
-    (StatusCode::NOT_FOUND, "no such path; the data is behind POST /command").into_response()
+    (StatusCode::NOT_FOUND, "no such path; see /v1/openapi.json for the routes").into_response()
 }

@@ -1,6 +1,6 @@
-//! Dkv: its REST routes below `/v0`, and what its gRPC calls share with them.
+//! Serves dkv's REST routes under `/v0`, and holds what they share with its gRPC methods.
 //!
-//! Both have the messages of `api/proto/dkv.proto`; in JSON, bytes are base64.
+//! Both use the messages of `api/proto/dkv.proto`. In JSON, bytes are base64.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ use crate::refused::Refused;
 use crate::reply::Reply;
 use crate::{bounds, form};
 
-/// What its REST routes start with.
+/// The prefix of dkv's REST routes.
 pub(crate) const PATH: &str = "/v0/";
 
-/// What a put answers.
+/// The message in the response to a put.
 pub(crate) const SUCCESS: &str = "success";
 
-/// Where its rows are.
+/// The collection that holds dkv's rows.
 const COLLECTION: &str = "dkv";
 
 const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
@@ -48,7 +48,7 @@ pub(crate) fn no_row() -> Refused {
     Refused::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
 }
 
-/// Answers a put or a get.
+/// Handles a put or a get.
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
@@ -84,22 +84,23 @@ pub(crate) async fn answer<S: Service>(
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
-/// The key from the rest of the path, slashes and all, or from the query.
+/// Reads the key from the rest of the path, including slashes, or from the query.
 fn key(head: &Parts) -> Result<Bytes, Refused> {
     let query = Query::parse(head.uri.query(), &["key"])?;
     match (head.uri.path().strip_prefix("/v0/kv/key/").unwrap_or_default(), query.text("key")?) {
-        // A query has made a space of each plus.
+        // Query decoding has turned each plus into a space.
         ("", key) => decode(&key.unwrap_or_default().replace(' ', "+"), "key"),
         (key, None) => decode(&query::segment(key, "the key")?, "key"),
         (_, Some(_)) => Err(Refused::bad_request("path and query both name a key: give one")),
     }
 }
 
-/// Base64 in either alphabet, padded or not, and in lines as `base64` prints it.
+/// Decodes base64 in either alphabet, with or without padding and line breaks.
 fn decode(text: &str, field: &str) -> Result<Bytes, Refused> {
     let text = text.replace('-', "+").replace('_', "/").replace(['\r', '\n'], "");
     STANDARD_NO_PAD.decode(text.trim_end_matches('=')).map(Bytes::from).map_err(|error| {
-        Refused::bad_request(format!("type mismatch, parameter: {field}, it is no base64: {error}"))
+        let text = format!("type mismatch, parameter: {field}, invalid base64: {error}");
+        Refused::bad_request(text)
     })
 }
 
@@ -113,7 +114,7 @@ pub(crate) fn get(key: Bytes) -> Result<Get, Refused> {
     Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
 }
 
-/// Who leads the first data group, and the other nodes.
+/// Returns the leader of the first data group, and all other nodes as followers.
 pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Refused> {
     let status = door.service.status();
     let reason = status.reason.unwrap_or_default();
@@ -132,7 +133,7 @@ pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Ref
     Ok(dkv::StatusReply { node_id: status.node, cluster: Some(cluster) })
 }
 
-/// The same in JSON.
+/// Renders [`status`] as JSON.
 pub(crate) fn show_status<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
     let dkv::StatusReply { node_id, cluster } = status(door)?;
     let dkv::Cluster { leader, followers } = cluster.unwrap_or_default();

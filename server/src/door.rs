@@ -1,4 +1,4 @@
-//! Door: what all routes share.
+//! The state that all routes of a server share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -24,46 +24,46 @@ use crate::metrics::SCRAPES_MAX;
 use crate::metrics::requests::{ROW_OPS, Requests};
 use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX, Options};
 
-/// What all routes share.
+/// The service, options, limits and counters of one server.
 #[derive(Debug)]
 pub(crate) struct Door<S> {
     pub(crate) service: Arc<S>,
     pub(crate) options: Options,
     pub(crate) counters: Arc<Counters>,
-    /// Of `/command`.
+    /// The request metrics of `/command`.
     pub(crate) requests: Arc<Requests>,
-    /// Of gRPC, streamed or not.
+    /// The request metrics of gRPC, streamed or not.
     pub(crate) grpc_requests: Arc<Requests>,
-    /// Of `/v1/kv`, and of the routes of Ravel and dkv.
+    /// The request metrics of `/v1/kv`, and of the routes of Ravel and dkv.
     pub(crate) rest_requests: Arc<Requests>,
-    /// In the order of [`REFUSALS`].
+    /// One counter for each code in [`REFUSALS`].
     pub(crate) auth_refusals: [Counter; REFUSALS.len()],
     pub(crate) quotas: Quotas,
     pub(crate) guesses: Guesses,
     pub(crate) admin_code: Option<AdminCode>,
-    /// Whether it listens beyond loopback.
+    /// Whether the server listens on an address other than loopback.
     pub(crate) is_exposed: AtomicBool,
     pub(crate) expiries: Arc<Expiries>,
     /// Permits for scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
-    /// When it was made, Unix time.
+    /// When the server was created, in Unix time.
     pub(crate) start_seconds: f64,
     pub(crate) failures_log: Throttle,
-    /// Permits for calls of the service.
+    /// Permits for calls to the service.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for gRPC streams.
     pub(crate) conversations: Arc<Semaphore>,
     pub(crate) body_bytes: MemoryBudget,
     pub(crate) answer_bytes: MemoryBudget,
-    /// Writes, and streams of requests. They outlive their connections, but not the node.
+    /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
     pub(crate) calls: TaskTracker,
-    /// Set as soon as the node is to stop.
+    /// Cancelled as soon as shutdown begins.
     pub(crate) draining: CancellationToken,
     pub(crate) served_by: HeaderValue,
 }
 
 impl<S: Service> Door<S> {
-    /// Expects options that were validated.
+    /// Creates the state. The options must have been validated.
     pub(crate) fn new(service: Arc<S>, options: Options) -> Self {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");

@@ -1,6 +1,6 @@
-//! Expiry: until when are the certificates in use valid?
+//! Tracks when the certificates in use expire, for metrics.
 //!
-//! A certificate is noted here when it is loaded or replaced. Only metrics read this.
+//! A certificate is recorded here when it is loaded or replaced.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 /// What a certificate is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Shown to clients.
+    /// Presented to clients.
     Https,
-    /// Shown to other nodes, by both ends of a connection.
+    /// Presented to other nodes, by both ends of a connection.
     Peer,
-    /// Shown by the proxy, which has no such metric of its own.
+    /// Presented by the proxy, which has no such metric of its own.
     Proxy,
 }
 
@@ -26,7 +26,7 @@ pub struct Expiries {
 }
 
 impl Role {
-    /// Its name in metrics.
+    /// Returns the value of the label `role` in metrics.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Https => "https",
@@ -37,12 +37,12 @@ impl Role {
 }
 
 impl Expiries {
-    /// A certificate with this expiry is in use as `role` from now on.
+    /// Records the expiry of the certificate that is now in use as `role`.
     pub fn note(&self, role: Role, expiry: Expiry) {
         self.noted.lock().insert(role, expiry);
     }
 
-    /// What was noted.
+    /// Returns the latest expiry for each role.
     pub(crate) fn read(&self) -> BTreeMap<Role, Expiry> {
         self.noted.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! Form: the JSON object in the body of a request that is not a `/command`. Pure.
+//! Parses the JSON object in a request body, for all routes but `/command`.
 
 use axum::http::HeaderMap;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -6,13 +6,14 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use crate::header;
 use crate::refused::Refused;
 
-/// Several times a list of all shards. Reading one takes many times its length in memory.
+/// The largest admin body: several times a list of all shards. Parsing takes many times the
+/// body's length in memory.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// How the message for a body that is not JSON starts. Clients of rdbv2 look for it.
 pub(crate) const NOT_JSON: &str = "unable to parse JSON object";
 
-/// Reads the object, or says what is wrong with it and shows an `example`.
+/// Parses the object. An error says what is wrong, and shows the `example`.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
     if body.len() > BODY_BYTES_MAX {
         return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
@@ -20,7 +21,7 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<
     parse(body, example)
 }
 
-/// The same for a row, which may be long. No body means no fields.
+/// Like [`object`], for a row, which may be large. An empty body counts as `{}`.
 pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     parse(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
@@ -48,7 +49,7 @@ pub(crate) fn blame_encoding(refused: Refused, request: &HeaderMap) -> Refused {
     refused
 }
 
-/// The same where no body means no fields.
+/// Like [`object`], but an empty body counts as `{}`.
 pub(crate) fn object_or_none<T: DeserializeOwned>(
     body: &[u8],
     example: &str,

@@ -1,14 +1,13 @@
-//! Grpc: `rdb.v1`, for keys and values of any bytes and for many requests at once.
+//! Serves the gRPC API `rdb.v1`, which has binary keys and values, and request streams.
 //!
-//! The same service and the same bounds as `/command`, in the messages of
+//! It calls the same service as `/command`, within the same limits. The messages are in
 //! `api/proto/kv.proto`.
 //!
-//! * [`ask`]: every call, its validation and its answer.
-//! * [`dkv`]: the calls of `dkv.v0`.
-//! * [`intake`]: bounds the memory and time of incoming messages.
-//! * [`conversation`]: many requests on one stream, answered as they finish.
-//! * [`status`]: refusals as gRPC statuses.
-//! * [`standard`]: the health and reflection services.
+//! * [`methods`] validates and executes each method.
+//! * [`intake`] bounds the memory and time of incoming messages.
+//! * [`stream`] runs many concurrent requests on one stream.
+//! * [`status`] converts errors to gRPC statuses.
+//! * [`standard`] serves health checks and reflection.
 
 pub(crate) mod ask;
 mod conversation;
@@ -49,14 +48,14 @@ use intake::Intake;
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
-/// Messages of answers that may wait for their client. More would only hide that it is slow.
+/// The most response messages that may wait for a client. More would only hide that it is slow.
 const ANSWERS_WAITING: usize = 1;
 
-/// The calls of `rdb.v1`.
+/// The implementation of the gRPC services.
 #[derive(Debug)]
 pub(crate) struct Calls<S>(pub(crate) Arc<Door<S>>);
 
-/// Answers a call.
+/// Handles a gRPC request.
 pub(crate) async fn answer<S: Service>(
     calls: &Arc<Calls<S>>,
     caller: &Caller,
@@ -88,7 +87,7 @@ pub(crate) async fn answer<S: Service>(
     answer
 }
 
-/// What a call finds in its extensions.
+/// The caller and its guard, which reach a method through the request's extensions.
 struct Admitted<S> {
     caller: Caller,
     guard: Arc<Guard<S>>,
@@ -102,18 +101,18 @@ impl<S> Clone for Admitted<S> {
 
 impl<S: Service> Admitted<S> {
     fn of(extensions: &mut Extensions) -> Self {
-        extensions.remove().expect("`answer` has put it there")
+        extensions.remove().expect("`handle` inserts it into every request")
     }
 }
 
 /// The result of a call.
 type Reply<T> = Result<Response<T>, Status>;
 
-/// The answers of a stream.
+/// The responses on a stream.
 type Answers = ReceiverStream<Result<kv::StreamAnswers, Status>>;
 
 impl<S: Service> Calls<S> {
-    /// Starts the task that answers a stream of requests.
+    /// Starts the task that serves a stream of requests.
     fn open(&self, request: Request<Streaming<kv::StreamRequests>>) -> Result<Answers, Refused> {
         let door = &self.0;
         let Ok(permit) = Arc::clone(&door.conversations).try_acquire_owned() else {
@@ -139,7 +138,7 @@ impl<S: Service> Calls<S> {
         Ok(ReceiverStream::new(answers))
     }
 
-    /// Carries out one unary call.
+    /// Executes one unary call.
     async fn unary<A: Ask>(&self, request: Request<Checked<A>>) -> Reply<A::Answer> {
         let (metadata, mut extensions, (op, checked)) = request.into_parts();
         let mut measured = self.0.grpc_requests.begin();
@@ -179,7 +178,7 @@ fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, Refused> {
     header::name(name, IDEMPOTENCY_KEY_BYTES_MAX, "Rdb-Client").map(|name| Some(name.into()))
 }
 
-/// The id of a stream's request, if its client may send it again.
+/// Returns the id of a stream's request, if its client may retry it.
 fn stream_id(client: Option<&[u8]>, request: &kv::StreamRequest) -> Option<OutsideId> {
     let id = RequestId::from_sequence(client?, request.sequence);
     let sent_at_ms = request.sent_at_ms;

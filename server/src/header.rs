@@ -1,4 +1,4 @@
-//! Header: which headers of ours are there, and what may stand in them?
+//! Defines rdb's HTTP headers, and parses their values.
 
 use std::time::Duration;
 
@@ -11,51 +11,50 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::refused::Refused;
 
-/// The row's version after the request, or the one that was removed; 0 if there is
-/// and was no row.
+/// The row's version after the request, or the version that was deleted. 0 if there is no row.
 pub(crate) const VERSION: HeaderName = HeaderName::from_static("rdb-version");
 /// The row's shard.
 pub(crate) const SHARD: HeaderName = HeaderName::from_static("rdb-shard");
 /// The shard's group.
 pub(crate) const GROUP: HeaderName = HeaderName::from_static("rdb-group");
-/// The node that leads the group, as far as the answering node knows.
+/// The node that leads the group, as far as the responding node knows.
 pub(crate) const LEADER: HeaderName = HeaderName::from_static("rdb-leader");
-/// The node that answers.
+/// The responding node.
 pub(crate) const SERVED_BY: HeaderName = HeaderName::from_static("rdb-served-by");
-/// `true`: the request had run before; this is that answer again.
+/// `true` if the request had already run, and this response repeats its result.
 pub(crate) const REPLAY: HeaderName = HeaderName::from_static("rdb-replay");
-/// `omitted`: there was a value, too long to be kept for replays.
+/// `omitted` if the result had a value that was too large to keep for replays.
 pub(crate) const REPLAY_VALUE: HeaderName = HeaderName::from_static("rdb-replay-value");
-/// Why a value is not shown: it is `not-text`, which JSON cannot show, or `withheld` from whoever
+/// Why a value is missing: `not-text` if JSON cannot represent it, or `withheld` if the principal
 /// may not read it.
 pub(crate) const VALUE: HeaderName = HeaderName::from_static("rdb-value");
 /// Where the next page of a list begins.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("rdb-cursor");
 /// Whether a failed request took effect: `no` or `unknown`.
 pub(crate) const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
-/// The failure's `code`, for those who do not ask for problem bodies.
+/// The error code, for clients that do not request problem documents.
 pub(crate) const ERROR: HeaderName = HeaderName::from_static("rdb-error");
 /// How long the client waits, in milliseconds.
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("rdb-timeout-ms");
 /// How long a gRPC client waits.
 pub(crate) const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
-/// Names the client's request, so that retries are safe.
+/// The client's id for the request, which makes retries safe.
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// Whatever a client or proxy calls the request; echoed.
+/// A tracing id from a client or proxy, which the response echoes.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// The longest `X-Request-Id` that is echoed.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// Keeps a value that rarely repeats out of HTTP/2's compression table (HPACK), where it would
-/// cost a search and an eviction per answer.
+/// cost a search and an eviction per response.
 pub(crate) fn unindexed(value: impl Into<HeaderValue>) -> HeaderValue {
     let mut value = value.into();
     value.set_sensitive(true);
     value
 }
 
-/// Says where a request was served.
+/// Adds the shard, group and leader that served a request.
 pub(crate) fn insert_route(headers: &mut HeaderMap, route: &Route) {
     headers.insert(SHARD, unindexed(route.shard.0));
     headers.insert(GROUP, route.group.0.into());
@@ -91,7 +90,7 @@ fn unquoted(value: &[u8]) -> Option<Vec<u8>> {
     Some(text)
 }
 
-/// A name in `header`: visible ASCII, `most` characters at most.
+/// Checks that the value of `header` has 1 to `max` visible ASCII characters.
 pub(crate) fn name<'v>(
     value: &'v HeaderValue,
     most: usize,
@@ -105,7 +104,7 @@ pub(crate) fn name<'v>(
     Err(Refused::bad_request(text))
 }
 
-/// How long the request may take: what the client asks for, at most `most`.
+/// Returns the request's timeout: the one in `Rdb-Timeout-Ms`, but at most `max`.
 pub(crate) fn timeout(headers: &HeaderMap, most: Duration) -> Result<Duration, Refused> {
     let Some(asked) = single(headers, &TIMEOUT_MS)? else { return Ok(most) };
     let millis = asked.to_str().ok().and_then(|text| text.parse::<u64>().ok());
@@ -115,7 +114,7 @@ pub(crate) fn timeout(headers: &HeaderMap, most: Duration) -> Result<Duration, R
     }
 }
 
-/// The same in gRPC's words: up to eight digits and a unit.
+/// Like [`timeout`], for `grpc-timeout`, which has up to eight digits and a unit.
 pub(crate) fn grpc_timeout(headers: &HeaderMap, most: Duration) -> Result<Duration, Refused> {
     let Some(asked) = single(headers, &GRPC_TIMEOUT)? else { return Ok(most) };
     let asked = asked.to_str().ok().and_then(|text| {
@@ -138,7 +137,7 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap, most: Duration) -> Result<Durati
     }
 }
 
-/// A header that may be given once: two values would let two readers disagree.
+/// Returns a header's only value. Duplicates are rejected, since two readers could disagree.
 pub(crate) fn single<'h>(
     headers: &'h HeaderMap,
     name: &HeaderName,
@@ -151,7 +150,7 @@ pub(crate) fn single<'h>(
     Ok(first)
 }
 
-/// Whether the body is said to be compressed, or otherwise not what it means.
+/// Returns whether the body has a `Content-Encoding` other than `identity`.
 pub(crate) fn is_encoded(headers: &HeaderMap) -> bool {
     let is_identity = |coding: &HeaderValue| coding.as_bytes().eq_ignore_ascii_case(b"identity");
     !headers.get_all(CONTENT_ENCODING).iter().all(is_identity)
@@ -167,12 +166,12 @@ pub(crate) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Refused> 
     }
 }
 
-/// Whether `Accept` names the media type, and does not refuse it.
+/// Returns whether `Accept` names the media type with a weight above 0.
 pub(crate) fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     quality(headers, wanted) > 0
 }
 
-/// The client's own id of the request, if it is fit to be echoed.
+/// Returns the client's `X-Request-Id`, if it is safe to echo.
 pub(crate) fn request_id(headers: &HeaderMap) -> Option<HeaderValue> {
     let id = headers.get(REQUEST_ID)?;
     let fit = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len());

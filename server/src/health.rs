@@ -1,8 +1,8 @@
-//! Health: is the process alive, and should it get requests?
+//! Serves the liveness and readiness probes.
 //!
-//! `/livez` says that the event loop answers; nothing else may make an
-//! orchestrator kill a node. `/readyz` is for proxies: it never asks whether
-//! there is a leader, or one election would empty the proxy.
+//! `/livez` shows only that the event loop runs, because nothing else should make an orchestrator
+//! kill a node. `/readyz` is for proxies. It does not require a leader, or a single election would
+//! take every node out of the proxy.
 
 use api::service::{Check, Service};
 use axum::http::StatusCode;
@@ -19,7 +19,7 @@ pub(crate) fn ready<S: Service>(door: &Door<S>, query: Option<&str>) -> Reply {
     Reply::text(status, text)
 }
 
-/// The node's own checks, and the door's.
+/// Returns the node's readiness checks, and the listener's.
 pub(crate) fn checks<S: Service>(door: &Door<S>) -> Vec<Check> {
     let mut checks = door.service.readiness();
     let draining = door.draining.is_cancelled();
@@ -28,7 +28,7 @@ pub(crate) fn checks<S: Service>(door: &Door<S>) -> Vec<Check> {
     checks
 }
 
-/// All checks when verbose or when one fails; else one word.
+/// Lists all checks if `verbose` is set or one of them fails. Otherwise it returns `ok`.
 fn report(checks: &[Check], verbose: bool) -> (StatusCode, String) {
     let ready = checks.iter().all(|check| check.failure.is_none());
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

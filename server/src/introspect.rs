@@ -1,4 +1,4 @@
-//! Introspect: what does the node know of the cluster, and which limits hold?
+//! Serves the node's status and the limits that it enforces.
 
 use api::limits;
 use api::service::Service;

@@ -1,30 +1,27 @@
-//! A node's client doors: sockets, TLS, HTTP, rights, `/command`, REST, gRPC, health, metrics.
+//! A node's client APIs: listener, TLS, HTTP, auth, `/command`, REST, gRPC, health and metrics.
 //!
-//! Everything here is generic over [`api::service::Service`]: a door turns
-//! bytes into checked requests and answers back into bytes, and decides nothing
-//! about data.
+//! The crate is generic over [`api::service::Service`]. It parses and validates requests, and
+//! renders responses, but makes no decision about data.
 //!
 //! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `dispatch`, which
-//! finds its `route` and has `auth` say who asks. `command`, `rest`, `grpc`, `cluster`, `backups`,
-//! `ravel` or `dkv` validates it, and `call` hands it to the service through its `auth::Guard`.
-//! Requests from the gateway arrive through [`relayed`] and take the same routes. Every failure
-//! becomes a `Refused`, which says whether the request took effect. [`options`] has the settings.
+//! finds its `route` and has `auth` identify the principal. A front end validates the request, and
+//! `call` passes it to the service through its `auth::Guard`. Requests from the gateway arrive
+//! through [`relayed`] and take the same routes. Every error becomes an `HttpError`, which says
+//! whether the request took effect. [`options`] has the settings.
+//!
+//! Leadership, sharding and durability are implemented in `raft` and `control`. Flags and
+//! configuration files are read in `cmd`.
 //!
 //! # Invariants
 //!
-//! * H1: a request that the door refuses never reaches the service.
-//! * H2: a call of the service that may change something, once begun, runs to its end
-//!   whether or not its client still waits.
+//! * H1: a request that the server rejects never reaches the service.
+//! * H2: a call to the service that may change something runs to completion once it has begun,
+//!   even if its client disconnects.
 //! * H3: every failed `/command` says in `Rdb-Applied` whether it took effect.
-//! * H4: a refusal of what another node may have carried out is `unknown`.
-//! * H5: bytes of one request are never taken for another one, however it is framed.
-//! * H6: the proxy's names for requests and clients, and its word that it repeats a request,
-//!   count from nobody else.
-//!
-//! # Not here
-//!
-//! Which node leads, where a key lives, how a write is made durable: `raft`'s.
-//! Which files and flags there are: `cmd`'s.
+//! * H4: an error for a request that another node may have executed reports `unknown`.
+//! * H5: bytes of one request are never taken for another request, however it is framed.
+//! * H6: request ids, client identities and retry marks in the proxy's headers are accepted from
+//!   the proxy only.
 
 pub mod counters;
 pub mod expiry;

@@ -1,19 +1,17 @@
-//! Metrics: what does the node tell a monitoring system?
+//! Serves `GET /metrics` in the Prometheus formats.
 //!
-//! `GET /metrics`, for Prometheus and whoever reads its formats. Nothing is
-//! pushed or kept for it: whoever does something counts it, and a scrape reads
-//! the counts.
+//! Each component keeps its own counts, and a scrape reads them. Nothing is pushed.
 //!
-//! * [`catalogue`]: every metric's name, type, labels and meaning; the one
-//!   place where names are decided. docs/metrics.md repeats it.
-//! * [`page`]: which figure is shown under which name.
-//! * [`exposition`]: the two text formats.
-//! * [`requests`]: what each interface counts of its requests.
-//! * [`process`]: what the system says about this process.
+//! * [`catalogue`] defines every metric's name, type, labels and help text. The table in the
+//!   manual mirrors it.
+//! * [`page`] maps the node's measurements to those metrics.
+//! * [`exposition`] writes the two text formats.
+//! * [`requests`] counts and times the requests of each API.
+//! * [`process`] reads this process's statistics from the operating system.
 //!
 //! # Limits
 //!
-//! [`SCRAPES_MAX`] scrapes at once; beyond, busy. Labels have few values, all
+//! Up to [`SCRAPES_MAX`] scrapes run at once, and further ones get 503. Labels have few values, all
 //! known to the node: never a key, a collection or a client.
 
 mod catalogue;
@@ -33,17 +31,17 @@ use crate::door::Door;
 use crate::reply::Reply;
 use exposition::Dialect;
 
-/// Scrapes at once. Each holds a thread, and a disk that stands still holds it long.
+/// The most concurrent scrapes. Each holds a thread, for a long time if the disk stalls.
 pub(crate) const SCRAPES_MAX: usize = 2;
 
 /// `GET /metrics`.
 pub(crate) async fn scrape<S: Service>(door: Arc<Door<S>>, headers: &HeaderMap) -> Reply {
     let Ok(permit) = Arc::clone(&door.scrapes).try_acquire_owned() else {
-        let text = "busy: other scrapes have not ended yet";
+        let text = "busy: too many concurrent scrapes";
         return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);
     };
     let dialect = Dialect::accepted(headers);
-    // Some figures are read from the disk.
+    // Some metrics are read from the disk.
     let written = spawn_blocking(move || {
         let page = page::write(&door, dialect);
         drop(permit);
@@ -52,7 +50,7 @@ pub(crate) async fn scrape<S: Service>(door: Arc<Door<S>>, headers: &HeaderMap) 
     match written.await {
         Ok(page) => Reply::of(dialect.content_type(), page),
         Err(panic) => {
-            error!(%panic, "read the figures");
+            error!(%panic, "failed to collect metrics");
             Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)
         }
     }

@@ -1,7 +1,6 @@
-//! Options: what may an operator set of the doors, and within which bounds?
+//! The server's settings and fixed limits.
 //!
-//! The bounds that nobody sets stand beside them as constants. Zero never
-//! means "no limit": [`Options::validate`] refuses it.
+//! Zero never means "no limit": [`Options::validate`] rejects it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,52 +11,53 @@ use api::limits::{
     VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
 };
 
-/// Connections at once by default. Each costs a task, two buffers and a descriptor.
+/// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
 pub const CONNECTIONS_DEFAULT: usize = 10_000;
 
-/// Connections at once from one peer by default: a proxy needs many, but no one
-/// peer may take all places.
+/// The default limit on connections from one peer. A proxy needs many, but no single peer may
+/// take them all.
 pub const CONNECTIONS_PER_PEER_DEFAULT: usize = 5_000;
 
-/// Requests inside the service at once by default. Beyond: busy.
+/// The default limit on concurrent calls to the service. Further requests get `busy`.
 pub const REQUESTS_DEFAULT: usize = 8_192;
 
-/// How long a stopping node lets requests finish by default.
+/// The default time for which a stopping node lets requests finish.
 pub const DRAIN_TIME_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Bytes of request bodies in memory at once, over all connections. Beyond: busy.
+/// The memory for request bodies, over all connections. Further requests get `busy`.
 pub const BODY_BYTES_IN_FLIGHT: usize = 256 << 20;
 
-/// Bytes of answers in memory at once that their clients have not taken, over all
-/// connections. Beyond: busy.
+/// The memory for responses that clients have not read yet, over all connections. Further requests
+/// get `busy`.
 pub const ANSWER_BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// The longest request head (HTTP/1.1) or header list (HTTP/2). Real ones need 2 KiB.
 pub const HEADER_BYTES_MAX: usize = 32 << 10;
 
-/// Requests at once on one HTTP/2 connection.
+/// The most concurrent requests on one HTTP/2 connection.
 pub const STREAMS_MAX: u32 = 256;
 
-/// Streams of requests (gRPC) at once, over all connections. Each costs a task and some
-/// hundred KiB of answers that wait. Beyond: busy.
+/// The most open gRPC request streams, over all connections. Each costs a task and a few hundred
+/// KiB of queued responses. Further streams get `busy`.
 pub const CONVERSATIONS_MAX: usize = 1024;
 
-/// Streams a peer may have reset before the node accepted them. More is rapid reset.
+/// The most streams that a peer may reset before the node accepts them. More count as a rapid reset
+/// attack.
 pub const RESET_STREAMS_MAX: usize = 20;
 
-/// Streams the node itself may have reset because the peer broke the protocol.
+/// The most streams that the node resets for a peer's protocol errors before it disconnects.
 pub const ERROR_RESET_STREAMS_MAX: usize = 256;
 
-/// How often a quiet HTTP/2 connection is asked whether its peer is there.
+/// How often a quiet HTTP/2 connection is pinged.
 pub const PING_INTERVAL: Duration = Duration::from_secs(20);
 
-/// How long the peer may take to answer that.
+/// How long the peer may take to acknowledge a ping.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the door waits past a call's deadline for the service's own answer.
+/// How long the server waits past a call's deadline for the service's own result.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
-/// How long a connection that is to close may take for the requests at hand.
+/// How long a closing connection may take to finish its open requests.
 pub const CLOSE_GRACE: Duration = Duration::from_secs(15);
 
 const _: () = assert!(
@@ -66,55 +66,55 @@ const _: () = assert!(
 );
 const _: () = assert!(
     CLOSE_GRACE.as_millis() > REQUEST_TIMEOUT_MAX.as_millis() + ANSWER_GRACE.as_millis(),
-    "a connection that ages does not cut its last request short"
+    "a connection that reaches its maximum age can finish its last request"
 );
 
-/// What an operator may set.
+/// The server's settings.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The node's name, for `Rdb-Served-By`.
     pub node: String,
     /// The longest value a client may write.
     pub value_bytes_max: usize,
-    /// How long a request may take. A client may ask for less.
+    /// How long a request may take. A client may request a shorter timeout.
     pub request_timeout: Duration,
-    /// Requests inside the service at once.
+    /// The most concurrent calls to the service.
     pub requests_max: usize,
-    /// Connections at once.
+    /// The most open connections.
     pub connections_max: usize,
-    /// Connections at once from one peer: an IPv4 address or an IPv6 /64.
+    /// The most open connections from one peer, which is an IPv4 address or an IPv6 /64.
     pub connections_per_peer_max: usize,
-    /// How long a stopping node says "not ready" before it stops accepting, so
-    /// that a proxy looks elsewhere first. May be zero.
+    /// How long a stopping node reports "not ready" before it stops accepting connections, so that
+    /// a proxy can reroute first. May be zero.
     pub drain_notice: Duration,
     /// Origins of web pages on other hosts that may read and write (CORS).
     pub allowed_origins: Vec<String>,
-    /// Where clients reach the nodes, by name. Only dkv's status shows it.
+    /// The client address of each node, by name. Only dkv's status uses it.
     pub advertised: BTreeMap<String, String>,
-    /// Where the operator's one-time code goes, if no certificate can show who that is.
+    /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
-    /// How long a stopping node then lets requests finish.
+    /// How long a stopping node lets requests finish, after `drain_notice`.
     pub drain_time: Duration,
-    /// How long a peer may take for each part of a conversation.
+    /// The timeouts of a connection.
     pub timeouts: Timeouts,
 }
 
-/// How long a peer may take for each part of a conversation.
+/// The timeouts for each phase of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     /// The TLS handshake.
     pub handshake: Duration,
-    /// A request's head, from its first byte.
+    /// A request's headers, counted from their first byte.
     pub header: Duration,
-    /// A request's body, from its head.
+    /// A request's body, counted from the end of its headers.
     pub body: Duration,
     /// An idle connection. Longer than clients keep theirs, because closing first could drop a
     /// request that is already on its way.
     pub idle: Duration,
-    /// Not one byte either way while a request is being served, or not one piece
-    /// of an answer taken.
+    /// How long a request may go without traffic in either direction, or a response without the
+    /// peer reading any of it.
     pub stall: Duration,
-    /// A whole connection, so that an old certificate is not served for ever.
+    /// The maximum age of a connection, so that an old certificate is not used forever.
     pub age: Duration,
 }
 
@@ -125,25 +125,25 @@ impl Default for Timeouts {
             header: Duration::from_secs(10),
             body: Duration::from_secs(30),
             idle: Duration::from_secs(360),
-            // Longer than the service and the door may take together.
+            // Longer than the longest request timeout plus its grace period.
             stall: Duration::from_secs(30),
             age: Duration::from_secs(3600),
         }
     }
 }
 
-/// A setting that no node can run with; the operator changes it.
+/// An invalid setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name} {problem}")]
 pub struct BadOption {
     /// The setting.
     pub name: &'static str,
-    /// What is wrong with it and what would be right.
+    /// What is wrong with the value, and what is allowed.
     pub problem: String,
 }
 
 impl Options {
-    /// The defaults, for the node of that name.
+    /// Returns the default options for the node with this name.
     #[must_use]
     pub fn new(node: impl Into<String>) -> Self {
         Self {
@@ -162,7 +162,7 @@ impl Options {
         }
     }
 
-    /// The longest request body worth reading.
+    /// Returns the size limit of a request body, which follows from that of a value.
     #[must_use]
     pub fn body_bytes_max(&self) -> usize {
         body_bytes_max(self.value_bytes_max)
@@ -181,7 +181,7 @@ impl Options {
             ("connections_max", self.connections_max),
             ("connections_per_peer_max", self.connections_per_peer_max),
         ] {
-            check(count > 0, name, "must be at least 1; no value means \"no limit\"")?;
+            check(count > 0, name, "must be at least 1; it cannot be unlimited")?;
         }
         for (name, duration) in [
             ("request_timeout", self.request_timeout),
@@ -193,7 +193,7 @@ impl Options {
             ("stall timeout", self.timeouts.stall),
             ("connection age", self.timeouts.age),
         ] {
-            check(!duration.is_zero(), name, "must be longer than zero")?;
+            check(!duration.is_zero(), name, "must be positive")?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Cross-origin requests from browsers: rejects foreign writes, and serves allowed origins (CORS).
+//! Checks cross-origin requests: rejects foreign writes, and serves allowed origins (CORS).
 //!
 //! Any web page can make a browser POST to any address that it reaches, including a cluster on
 //! localhost. The header `Origin` names that page's site. A write is accepted if the site is the
@@ -87,7 +87,7 @@ impl Origin {
     }
 }
 
-/// The host that the client asked for. `None` if the gateway of release 0.1.0 has replaced it.
+/// The host that the client requested. `None` if the gateway of release 0.1.0 has replaced it.
 fn host<'r, B>(caller: &Caller, request: &'r Request<B>) -> Option<&'r str> {
     let headers = request.headers();
     if caller.is_proxy && [PROXY_HOST, PROXY_REQUEST].iter().any(|it| headers.contains_key(it)) {

@@ -1,11 +1,10 @@
-//! Plain: what does a client get that speaks HTTP where TLS is spoken?
+//! Rejects plain HTTP on a TLS port with an explanation.
 //!
-//! An answer that says so: without it, it would have to guess from a closed
-//! connection. Nothing of its request is looked at but the method.
+//! Otherwise the client would only see a closed connection. Only the request's method is inspected.
 //!
 //! # Limits
 //!
-//! The rest of its request is read for as long as [`linger`] reads.
+//! The rest of the request is read and discarded, within the limits of [`linger`].
 
 use std::io;
 
@@ -21,19 +20,18 @@ const ANSWER: &str = "HTTP/1.1 400 Bad Request\r\n\
     \r\n\
     plain HTTP on a TLS port: use https://\n";
 
-/// Whether the other end speaks plain HTTP. Waits for its first bytes, and
-/// leaves them to be read.
+/// Returns whether the peer sends plain HTTP. Waits for its first bytes, without consuming them.
 pub(crate) async fn is_spoken(socket: &TcpStream) -> io::Result<bool> {
     let mut opening = Opening::default();
     socket.peek(&mut opening).await?;
     Ok(is_plain_http(&opening))
 }
 
-/// Says what is wrong and closes.
+/// Sends the error response, and closes the connection.
 pub(crate) async fn turn_away(mut socket: TcpStream) -> io::Result<()> {
     socket.write_all(ANSWER.as_bytes()).await?;
     socket.shutdown().await?;
-    // Closed over unread bytes, the connection would reset and the answer be lost.
+    // Closing with unread bytes would reset the connection, and the response could be lost.
     linger::read_rest(&mut socket).await;
     Ok(())
 }

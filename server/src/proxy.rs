@@ -1,4 +1,4 @@
-//! Proxy: recognises requests from the proxy, and reads the ids that it gives them.
+//! Recognizes requests from the proxy, and reads the ids that it gives them.
 //!
 //! The proxy gives every request an id, so that a write that it retries at another node happens
 //! once. The id counts only on a connection with the proxy's certificate; otherwise a client
@@ -18,21 +18,21 @@ use rustls::ServerConnection;
 use crate::header;
 use crate::refused::Refused;
 
-/// The longest name: HAProxy's are a time stamp and a UUID.
+/// The longest proxy request id. HAProxy's consist of a timestamp and a UUID.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Who is at the other end of a connection.
+/// The peer of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// It has shown the proxy's certificate.
+    /// Whether the peer presented the proxy's certificate.
     pub(crate) is_proxy: bool,
-    /// Of the certificate that it has shown.
+    /// The subject of the peer's certificate.
     pub(crate) certificate: Option<Arc<Subject>>,
     pub(crate) address: IpAddr,
 }
 
 impl Caller {
-    /// Reads the certificate that the handshake verified, if one was shown.
+    /// Reads the certificate that the handshake verified, if the peer presented one.
     pub(crate) fn of(address: IpAddr, session: Option<&ServerConnection>) -> Self {
         let leaf = session.and_then(|session| session.peer_certificates()?.first());
         let certificate = leaf.and_then(|leaf| subject(leaf).ok()).map(Arc::new);
@@ -40,13 +40,13 @@ impl Caller {
         Self { is_proxy, certificate, address: address.to_canonical() }
     }
 
-    /// Whether it sends requests of many clients on the stream that it asks for.
+    /// Returns whether the request opens the gateway's stream, which relays many clients' requests.
     pub(crate) fn relays(&self, headers: &HeaderMap) -> bool {
         self.is_proxy && headers.get(PROXY_REQUEST).is_some_and(|name| name == MANY)
     }
 
-    /// Whether another node may have carried the request out already: the proxy
-    /// passed it there, and got no answer.
+    /// Returns whether this is a retry by the proxy. Another node got the request first and did not
+    /// respond, so it may have executed it.
     pub(crate) fn repeats(&self, headers: &HeaderMap) -> bool {
         self.is_proxy && headers.contains_key(PROXY_REPEAT)
     }

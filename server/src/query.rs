@@ -1,4 +1,4 @@
-//! Query: the parameters of a route, each known to it and given once, and percent-encoding. Pure.
+//! Parses query strings, and decodes percent-encoding.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -11,11 +11,11 @@ use crate::refused::Refused;
 
 const BAD_ESCAPE: &str = "has a % without two hex digits; write % itself as %25";
 
-/// Decoded values by name; `None` for a name alone.
+/// The decoded parameters, by name. A parameter without `=` has the value `None`.
 pub(crate) struct Query<'q>(BTreeMap<&'q str, Option<Bytes>>);
 
 impl<'q> Query<'q> {
-    /// As in forms, `+` is a space.
+    /// Parses a query whose parameters must be `known` and unique. As in forms, `+` is a space.
     pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, Refused> {
         let mut values = BTreeMap::new();
         for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -44,7 +44,7 @@ impl<'q> Query<'q> {
         value.transpose().map_err(|_| wrong(name, "is not UTF-8"))
     }
 
-    /// A name alone is true.
+    /// The value as a boolean. A parameter without a value is true.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Refused> {
         match self.0.get(name).map(Option::as_deref) {
             Some(None | Some(b"true" | b"1")) => Ok(true),
@@ -54,11 +54,11 @@ impl<'q> Query<'q> {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Refused> {
-        self.parsed(name, "must be a whole number from 0 on")
+        self.parsed(name, "must be a non-negative integer")
     }
 
     pub(crate) fn signed(&self, name: &str) -> Result<Option<i64>, Refused> {
-        self.parsed(name, "must be a whole number of 64 bits, such as 1 or -5")
+        self.parsed(name, "must be a 64-bit integer, such as 1 or -5")
     }
 
     pub(crate) fn consistency(&self) -> Result<Consistency, Refused> {
@@ -66,7 +66,7 @@ impl<'q> Query<'q> {
         Ok(named.transpose()?.unwrap_or_default())
     }
 
-    /// The space that a `+` before a number has become is left out.
+    /// Parses a number. A leading `+` was decoded to a space, which is skipped.
     fn parsed<T: FromStr>(&self, name: &str, why_not: &str) -> Result<Option<T>, Refused> {
         let number = self.text(name)?.map(|text| text.strip_prefix(' ').unwrap_or(text).parse());
         number.transpose().map_err(|_| wrong(name, why_not))
@@ -77,18 +77,18 @@ fn wrong(name: &str, why: &str) -> Refused {
     Refused::bad_request(format!("query parameter {name:.80} {why}"))
 }
 
-/// The bytes that a part of a path stands for.
+/// Decodes a part of a path. `what` names it in the error.
 pub(crate) fn path(text: &str, what: &str) -> Result<Vec<u8>, Refused> {
     decode(text).ok_or_else(|| Refused::bad_request(format!("{what} in the path {BAD_ESCAPE}")))
 }
 
-/// The same for a name, which is text.
+/// Like [`path`], for a name, which must be UTF-8.
 pub(crate) fn segment(text: &str, what: &str) -> Result<String, Refused> {
     let not_text = |_| Refused::bad_request(format!("{what} in the path is not UTF-8"));
     String::from_utf8(path(text, what)?).map_err(not_text)
 }
 
-/// Decodes once. A stray `%` is refused, because readers differ on what it means.
+/// Decodes once. A stray `%` is rejected, because readers differ on what it means.
 pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     let mut pieces = text.as_bytes().split(|byte| *byte == b'%');
     let mut bytes = pieces.next()?.to_vec();

@@ -1,4 +1,4 @@
-//! Ravel: `/put`, `/get` and `/delete`. A row holds the JSON text of its value, as it was sent.
+//! Serves Ravel's `/put`, `/get` and `/delete`. A row stores its value's JSON text verbatim.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ use crate::query::Query;
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// Where its rows are.
+/// The collection that holds Ravel's rows.
 const COLLECTION: &str = "ravel";
 
 const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
 
-/// What a path asks for.
+/// The operation that a path names.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verb {
     Put,
@@ -57,7 +57,7 @@ fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>
     Box::deserialize(json).map(Some)
 }
 
-/// What `GET /` answers.
+/// Returns the response to `GET /`.
 pub(crate) fn greeting() -> Reply {
     Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
 }
@@ -97,7 +97,7 @@ pub(crate) async fn answer<S: Service>(
     door.carry_out(timeout, writes, hold, performed).await?.private().held(guard.answers(), writes)
 }
 
-/// The body, whatever its `Content-Type`, with the key from there or from the query.
+/// Parses the body, whatever its `Content-Type`. The key is in the body or in the query.
 fn read(head: &Parts, body: &[u8]) -> Result<Asked, Refused> {
     let mut asked: Asked = form::row(body, EXAMPLE)?;
     match Query::parse(head.uri.query(), &["key"])?.text("key")? {
@@ -147,7 +147,7 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
         return Ok(reply);
     };
     let val = serde_json::from_slice(&row.value).map_err(|_| {
-        let text = format!("the row holds no JSON; read it at /v1/kv/{COLLECTION}, or put it anew");
+        let text = format!("the value is not JSON; read it at /v1/kv/{COLLECTION}, or replace it");
         Refused::new(StatusCode::CONFLICT, "not_json", text)
     })?;
     Ok(Reply::json(&Found { key, val }).of_row(found.route.as_ref(), row.version))

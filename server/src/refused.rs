@@ -1,8 +1,8 @@
-//! Refused: every failure's one shape, as text or as a problem body.
+//! The error type of all front ends, and its HTTP response.
 //!
-//! rdbv2's clients get plain text; who accepts `application/problem+json` gets
-//! RFC 9457 with a stable `code`, whether the request was `applied`, whether it
-//! is `retryable`, and the `limit` and `setting` behind it where there is one.
+//! rdbv2's clients get plain text. Clients that accept `application/problem+json` get RFC 9457,
+//! with a stable `code`, whether the request was `applied`, whether it is `retryable`, and the
+//! `limit` and `setting` behind the error, if any.
 
 use std::borrow::Cow;
 
@@ -15,35 +15,35 @@ use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
 use crate::reply::Reply;
 use crate::{auth, grpc, header};
 
-/// Seconds after which a retry has a chance: elections take less.
+/// The shortest `Retry-After`. An election takes less time than this.
 const RETRY_SECONDS_MIN: u64 = 1;
 
-/// Why a request has no answer, in the words of HTTP.
+/// A failed request, with its HTTP status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub(crate) status: StatusCode,
     pub(crate) code: &'static str,
     pub(crate) text: Cow<'static, str>,
     pub(crate) applied: Applied,
-    /// The same request may do better later, here or at another node.
+    /// Whether the same request may succeed later, at this node or another.
     pub(crate) retryable: bool,
     /// How long a retry is certain to fail, in milliseconds. 0 if that is not known.
     pub(crate) retry_after_ms: u64,
     pub(crate) limit: Option<Limit>,
-    /// The right that its principal lacks.
+    /// The permission that the principal lacks.
     pub(crate) missing: Option<&'static str>,
 }
 
-/// The bound a request broke.
+/// The limit that a request exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) most: usize,
-    /// What an operator sets to change it.
+    /// The setting that changes the limit.
     pub(crate) setting: Option<&'static str>,
 }
 
 impl Refused {
-    /// A refusal that changed nothing and will be the same tomorrow.
+    /// An error for a request that was not applied, and that a retry cannot fix.
     pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
@@ -62,7 +62,7 @@ impl Refused {
         }
     }
 
-    /// The request makes no sense.
+    /// The request is invalid.
     pub(crate) fn bad_request(text: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
     }
@@ -78,7 +78,7 @@ impl Refused {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "http method not allowed")
     }
 
-    /// Something is longer than `most` bytes, a bound that follows from the longest value.
+    /// Something exceeds `max` bytes, a limit that follows from the value size limit.
     pub(crate) fn too_large(text: &str, most: usize) -> Self {
         let setting = "limits.value_bytes_max";
         let text = format!("{text} (setting {setting})");
@@ -86,13 +86,13 @@ impl Refused {
         Self { limit: Some(Limit { most, setting: Some(setting) }), ..refused }
     }
 
-    /// As many requests are inside as may be.
+    /// The node is overloaded, and the client should retry later.
     pub(crate) fn busy(text: impl Into<Cow<'static, str>>) -> Self {
         let refused = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
         Self { retryable: true, ..refused }
     }
 
-    /// What the service refused, for a request that changes rows or not.
+    /// Converts an error of the service. `writes` says whether the request may change anything.
     pub(crate) fn by_service(failure: &RequestError, writes: bool) -> Self {
         if let RequestError::ValueTooLarge { limit } = failure {
             return Self::too_large(&failure.to_string(), *limit);
@@ -119,7 +119,7 @@ impl Refused {
         }
     }
 
-    /// The same, of a request that may have been carried out elsewhere.
+    /// Marks the outcome as unknown, for a request that may have been executed elsewhere.
     pub(crate) fn unknown(self) -> Self {
         Self { applied: Applied::Unknown, ..self }
     }
@@ -143,7 +143,7 @@ impl Refused {
         }
     }
 
-    /// What `Rdb-Applied` says of it.
+    /// Returns the value of `Rdb-Applied`.
     pub(crate) fn applied_text(&self) -> &'static str {
         match self.applied {
             Applied::No => "no",
@@ -166,11 +166,10 @@ impl Refused {
     }
 }
 
-/// The status of a failure, and whether the same request may do better later.
+/// Returns the HTTP status of an error, and whether the same request may succeed later.
 ///
-/// A full disk is 507, not 503: no proxy should take the node out for it, since
-/// reads and deletes go on. A full catalogue is 409: the client's collections
-/// are in each other's way, not the node's disk.
+/// A full disk is 507, not 503: reads and deletes still work, so a proxy should keep using the
+/// node. Too many collections is 409, because the cause is the client's data, not the node's disk.
 fn status_of(failure: &RequestError) -> (StatusCode, bool) {
     match failure {
         RequestError::Unavailable(refusal) => match refusal {

@@ -1,11 +1,11 @@
-//! Relayed: requests of many clients that the gateway sends on one stream.
+//! Serves the gateway's stream, which multiplexes the requests of many clients.
 //!
-//! Each is answered as if it had come alone. The stream ends when the gateway has nothing
-//! more to send, as when this node stops, and all that it has sent is answered.
+//! Each request is handled as if it had arrived alone. The stream ends once the gateway has closed
+//! its side, as it does when this node stops, and every request has its response.
 //!
 //! # Limits
 //!
-//! 4,096 requests of one stream at once; then it is not read until some are done.
+//! A stream runs up to 4,096 requests at once, and is then not read until some finish.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -26,22 +26,22 @@ use tonic::{Response, Status, Streaming};
 /// Where the gateway opens its stream.
 pub const PATH: &str = "/rdb.gateway.v1.Node/Relay";
 
-/// As many as the proxy lets one node have, with room for what is repeated.
+/// The proxy's limit on requests per node, plus headroom for retries.
 const REQUESTS_OPEN_MAX: usize = 4096;
 
-/// Bytes in one piece, so that a long one lets others pass.
+/// The largest piece of a response, so that a large response does not block the others.
 const PIECE_BYTES_MAX: usize = 32 << 10;
 
-/// Pieces of answers that may wait for the connection.
+/// The most pieces that may be queued for the connection.
 const PIECES_WAITING: usize = 64;
 
 type Outbox = mpsc::Sender<Result<Answer, Status>>;
 
-/// Answers one request.
+/// The relay service, which calls `F` for each request.
 #[derive(Clone, Debug)]
 struct Each<F>(F);
 
-/// The service behind [`PATH`], which has `answer` answer each request.
+/// Returns the service for [`PATH`], which passes each request to `handler`.
 pub fn service<F, A, B>(answer: F) -> NodeServer<impl Node>
 where
     F: Fn(HttpRequest<Bytes>) -> A + Clone + Send + Sync + 'static,
@@ -69,7 +69,7 @@ where
         let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
         tokio::spawn(async move {
             while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-                // It may have broken off; then nobody waits for answers either.
+                // If the stream was interrupted, the gateway no longer waits for responses either.
                 let Ok(Some(request)) = requests.message().await else { return };
                 let (number, outbox) = (request.number, outbox.clone());
                 let Some(request) = unpacked(request) else {
@@ -103,7 +103,7 @@ fn not_http(number: u64) -> Answer {
     Answer { number, status, headers, body, ..<_>::default() }
 }
 
-/// Sends an answer piece by piece.
+/// Sends a response in pieces.
 async fn send<B>(number: u64, answer: HttpResponse<B>, outbox: &Outbox)
 where
     B: Body<Data = Bytes, Error: Debug> + Unpin,
@@ -115,7 +115,7 @@ where
     let (mut data, mut has_ended) = (Bytes::new(), false);
     loop {
         if data.is_empty() {
-            let frame = body.frame().await.map(|frame| frame.expect("answers are in memory"));
+            let frame = body.frame().await.map(|frame| frame.expect("responses are in memory"));
             has_ended = frame.is_none() || body.is_end_stream();
             match frame.map(Frame::into_data) {
                 Some(Ok(all)) => data = all,

@@ -1,4 +1,4 @@
-//! Reply: an answer that is in memory as a whole, whichever route gives it.
+//! Builds HTTP responses whose whole body is in memory.
 
 mod pieces;
 
@@ -22,26 +22,26 @@ use pieces::Pieces;
 /// One JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 
-/// An answer.
+/// A buffered response.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// What metrics call this result.
+    /// The label `code` in metrics.
     pub(crate) code: &'static str,
     /// The body's share of the memory budget, until it is sent.
     hold: Reservation,
 }
 
 impl Reply {
-    /// Without a body.
+    /// A response without a body.
     pub(crate) fn bare(status: StatusCode) -> Self {
         let headers = HeaderMap::with_capacity(headers::USUAL);
         Self { status, headers, body: Bytes::new(), code: OK, hold: Reservation::default() }
     }
 
-    /// 200, with a body of this media type.
+    /// A 200 response with a body of this media type.
     pub(crate) fn of(media_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::bare(StatusCode::OK) }.with(CONTENT_TYPE, media_type)
     }
@@ -72,19 +72,19 @@ impl Reply {
         self
     }
 
-    /// No cache may keep it.
+    /// Forbids caching.
     pub(crate) fn private(self) -> Self {
         self.with(CACHE_CONTROL, "no-store")
     }
 
-    /// Says where the row is, and its version.
+    /// Adds the headers for a row's location and version.
     pub(crate) fn of_row(mut self, route: Option<&Route>, version: u64) -> Self {
         route.into_iter().for_each(|route| header::insert_route(&mut self.headers, route));
         self.headers.insert(header::VERSION, header::unindexed(version));
         self
     }
 
-    /// Says the same of a write, whether it had run before, and why a value is missing.
+    /// Like [`Self::of_row`] for a write. Also marks a replay, and says why a value is missing.
     pub(crate) fn of_write(self, written: &Written, shown: Shown) -> Self {
         let reply = self.of_row(written.route.as_ref(), written.result.version());
         match (shown, written.result.value()) {
@@ -99,16 +99,16 @@ impl Reply {
         if replay { self.with(header::REPLAY, "true") } else { self }
     }
 
-    /// Reserves memory for the body until it is sent. Over budget the answer is dropped, and a
+    /// Reserves memory for the body until it is sent. Over budget the response is dropped, and a
     /// request that `writes` is told that its outcome is unknown.
     pub(crate) fn held(mut self, budget: &MemoryBudget, writes: bool) -> Result<Self, Refused> {
         if budget.grow(&mut self.hold, self.body.len()) {
             return Ok(self);
         }
         if !writes {
-            return Err(Refused::busy("busy: too many answers wait to be taken; try again"));
+            return Err(Refused::busy("busy: too many unsent responses; try again"));
         }
-        let text = "outcome unknown: too many answers wait to be taken";
+        let text = "outcome unknown: too many unsent responses";
         let refused = Refused::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
         Err(Refused { retryable: true, ..refused.unknown() })
     }

@@ -1,6 +1,6 @@
-//! Rest: `/v1/kv`, where a row is a resource and its value is the body.
+//! Serves `/v1/kv`, where a row is a resource and its value is the body.
 //!
-//! [`precondition`] reads `If-Match` and `If-None-Match`; [`list`] shows many rows.
+//! [`precondition`] parses `If-Match` and `If-None-Match`, and [`list`] serves pages of rows.
 
 mod list;
 mod precondition;
@@ -30,7 +30,7 @@ use crate::reply::Reply;
 
 const PATH: &str = "/v1/kv/";
 
-/// Answers a request below [`PATH`].
+/// Handles a request under [`PATH`].
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
@@ -69,13 +69,13 @@ pub(crate) async fn answer<S: Service>(
         let found = async move { read(&asking, call, get, &preconditions).await };
         door.carry_out(timeout, false, Reservation::default(), found).await
     };
-    // A cache must ask each time, and a browser must not take a value for a page.
+    // A cache must revalidate every time, and a browser must not render a value as a page.
     let reply =
         reply?.with(CACHE_CONTROL, "private, no-cache").with(X_CONTENT_TYPE_OPTIONS, "nosniff");
     reply.held(guard.answers(), writes)
 }
 
-/// The key, from the path behind the collection's slash or from the query.
+/// Reads the key from the path after the collection's slash, or from the query.
 fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, Refused> {
     let key = match (in_path.unwrap_or_default(), query.bytes("key")) {
         ("", key) => key.unwrap_or_default(),
@@ -85,15 +85,15 @@ fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, Refused> {
         }
     };
     if key.is_empty() {
-        let text = "the key is missing: give it behind the collection's slash, or as ?key=; \
-                    a list is read without that slash";
+        let text = "the key is missing: give it after the collection's slash, or as ?key=; \
+                    to list rows, omit the slash";
         return Err(Refused::bad_request(text));
     }
     bounds::key(key.len(), "the key")?;
     Ok(key)
 }
 
-/// What a writing request asks for.
+/// Parses a write request into its operation.
 async fn operation<S: Service>(
     guard: &Guard<S>,
     (head, body): (&Parts, RequestBody),
@@ -120,7 +120,7 @@ async fn operation<S: Service>(
         return Err(Refused::encoded());
     }
     if head.headers.contains_key(CONTENT_RANGE) {
-        return Err(Refused::bad_request("a value is written whole: send no Content-Range"));
+        return Err(Refused::bad_request("partial writes are not supported: omit Content-Range"));
     }
     let options = &guard.door.options;
     let (value, hold) = body::receive(body, guard.bodies(), body::Kind::Value, options).await?;
@@ -178,7 +178,7 @@ fn value(bytes: Bytes) -> Reply {
     Reply::of("application/octet-stream", bytes)
 }
 
-/// With the `ETag` of this version, if there is a row.
+/// Adds the `ETag` of this version, if there is a row.
 fn tagged(mut reply: Reply, version: u64) -> Reply {
     if let Ok(tag) = HeaderValue::try_from(format!("\"{version}\"")).map(header::unindexed)
         && version > 0

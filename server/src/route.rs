@@ -1,6 +1,6 @@
-//! Route: which paths a node serves, with which methods, and for whom. Pure.
+//! The route table: each path with its methods, required permissions and handler.
 //!
-//! `api/openapi.json` describes exactly these, and gRPC's own services are the only others.
+//! `api/openapi.json` describes exactly these routes. gRPC's standard services are the only others.
 
 use api::cluster::AdminOp;
 use api::wire::{dkv, kv};
@@ -11,10 +11,10 @@ use crate::auth::routes::Resource as Auth;
 use crate::cluster::Resource as Cluster;
 use crate::ravel::Verb;
 
-/// The description of every route.
+/// The OpenAPI document.
 pub(crate) const OPENAPI: &str = include_str!("../../api/openapi.json");
 
-/// Who answers a request.
+/// The handler of a route.
 #[derive(Debug)]
 pub(crate) enum Target {
     Command,
@@ -25,7 +25,7 @@ pub(crate) enum Target {
     Node(Resource),
 }
 
-/// What a path names that is not about rows.
+/// A resource other than rows.
 #[derive(Debug)]
 pub(crate) enum Resource {
     Live,
@@ -37,7 +37,7 @@ pub(crate) enum Resource {
     Snapshots,
     Greeting,
     DkvStatus,
-    /// All of them, or the one with this id.
+    /// The collection of backups, or the backup with this id.
     Backups(Option<String>),
     Cluster(Cluster),
     Auth(Auth),
@@ -46,13 +46,13 @@ pub(crate) enum Resource {
 /// One path.
 #[derive(Debug)]
 pub(crate) struct Route {
-    /// `{key}` stands for all the rest, another name in braces for one segment.
+    /// `{key}` matches the rest of the path, and any other name in braces one segment.
     path: &'static str,
-    /// As the header `Allow` lists them.
+    /// The methods, formatted for the header `Allow`.
     pub(crate) methods: &'static str,
-    /// What `GET` and `HEAD` need, and what other methods do.
+    /// The requirement for `GET` and `HEAD`, and the one for other methods.
     needs: (Need, Need),
-    /// Is given the first segment in braces.
+    /// Picks the handler, given the segment that matched the first placeholder.
     target: fn(&str) -> Target,
 }
 
@@ -64,14 +64,14 @@ const DATA: (Need, Need) = (Any, Any);
 const CLUSTER: (Need, Need) = (Monitor, Admin);
 const RIGHTS: (Need, Need) = (KnownAdmin, KnownAdmin);
 
-/// The calls of gRPC, by what their paths start with. Their library refuses other methods.
+/// The gRPC services, by path prefix. tonic rejects wrong methods itself.
 const GRPC: &[Route] = &[
     route(kv::PATH, "", DATA, |_| Target::Grpc),
     route(DKV_STATUS, "", (Monitor, Monitor), |_| Target::Grpc),
     route(dkv::PATH, "", DATA, |_| Target::Grpc),
 ];
 
-/// Where dkv's `ClusterService` is.
+/// The path prefix of dkv's `ClusterService`.
 pub(crate) const DKV_STATUS: &str = "/dkv.v0.ClusterService/";
 
 const ROUTES: &[Route] = &[
@@ -112,7 +112,7 @@ const ROUTES: &[Route] = &[
     route("/v1/backups/{id}", "GET, HEAD, DELETE", RIGHTS, |id| {
         Target::Node(Resource::Backups(Some(id.into())))
     }),
-    // It knows the operator by itself, also while rights are off.
+    // The handler authenticates the operator itself, even while auth is disabled.
     route("/v1/auth/enable", "POST", PUBLIC, |_| auth(Auth::Enable)),
     route("/v1/auth/roles", READ, RIGHTS, |_| auth(Auth::Roles)),
     route("/v1/auth/roles/{name}", "GET, HEAD, PUT, PATCH, DELETE", RIGHTS, |name| {
@@ -149,7 +149,7 @@ fn order(order: AdminOp) -> Target {
 }
 
 impl Route {
-    /// The route of a path, and who answers there.
+    /// Returns the route of a path, and its handler.
     pub(crate) fn at(path: &str) -> Option<(&'static Self, Target)> {
         if let Some(route) = GRPC.iter().find(|route| path.starts_with(route.path)) {
             return Some((route, (route.target)("")));
@@ -157,7 +157,7 @@ impl Route {
         ROUTES.iter().find_map(|route| Some((route, (route.target)(route.matches(path)?))))
     }
 
-    /// The first segment in braces, if the path is this route's.
+    /// If the path matches this route, returns the segment for the first placeholder.
     fn matches<'p>(&self, path: &'p str) -> Option<&'p str> {
         let (mut given, mut first) = (path.split('/'), None);
         for wanted in self.path.split('/') {
@@ -171,7 +171,7 @@ impl Route {
         given.next().is_none().then(|| first.unwrap_or_default())
     }
 
-    /// What the method needs; `None` if the route does not have it.
+    /// Returns the requirement for a method, or `None` if the route does not support it.
     pub(crate) fn need(&self, method: &Method) -> Option<Need> {
         let has = self.methods.is_empty() || self.methods.split(", ").any(|it| method == it);
         has.then_some(if method.is_safe() { self.needs.0 } else { self.needs.1 })

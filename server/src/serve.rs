@@ -1,13 +1,13 @@
-//! Serve: accepts connections within their limits, and drains them at shutdown.
+//! Accepts connections within their limits, and drains them at shutdown.
 //!
-//! [`Server::run`] owns a listener until it is told to stop. One server may run
-//! several listeners, say one with TLS and one without: they share its bounds.
+//! [`Server::run`] owns a listener until shutdown. One server may run several listeners, such as
+//! one with TLS and one without, which then share its limits.
 //!
 //! # Limits
 //!
-//! [`Options::connections_max`] connections, of which one peer has at most
-//! [`Options::connections_per_peer_max`]. Beyond, a connection is closed at
-//! once, counted, and logged at most once a second.
+//! Up to [`Options::connections_max`] connections are open, and up to
+//! [`Options::connections_per_peer_max`] from one peer. A further connection is closed at once and
+//! counted, and this is logged at most once a second.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,16 +32,16 @@ use crate::expiry::Expiries;
 use crate::options::{BadOption, Options};
 use crate::tls::Tls;
 
-/// The first pause after an error of accepting; each further one doubles it.
+/// The first pause after an accept error. Each further error doubles it.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-/// The longest pause: descriptors come back as connections end.
+/// The longest pause. File descriptors become free again as connections end.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How long cut connections may take to notice.
+/// How long to wait for aborted connections to end.
 const CUT_TIME: Duration = Duration::from_secs(1);
 
-/// The doors of one node.
+/// The client API server of one node.
 #[derive(Debug)]
 pub struct Server<S> {
     door: Arc<Door<S>>,
@@ -54,14 +54,14 @@ pub struct Server<S> {
 /// How a listener ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drained {
-    /// Connections that were cut because draining took too long.
+    /// Connections that were aborted because draining took too long.
     pub cut: usize,
-    /// Writes that still ran when the draining time was over.
+    /// Writes that were still running when the drain time expired.
     pub abandoned: usize,
 }
 
 impl<S: Service> Server<S> {
-    /// Makes the doors of `service`.
+    /// Creates a server for `service`, or fails if an option is invalid.
     pub fn new(service: Arc<S>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
@@ -71,21 +71,21 @@ impl<S: Service> Server<S> {
         Ok(Self { door, routes, slots, slots_log, accept_log })
     }
 
-    /// What happened on the sockets so far.
+    /// Returns the counters of connections and calls.
     #[must_use]
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.door.counters)
     }
 
-    /// Where whoever loads certificates notes until when they are valid.
+    /// Returns the registry in which the code that loads certificates records their expiry.
     #[must_use]
     pub fn expiries(&self) -> Arc<Expiries> {
         Arc::clone(&self.door.expiries)
     }
 
-    /// Serves `listener` until `shutdown`, then drains: says "not ready" for
-    /// [`Options::drain_notice`], stops accepting, lets requests finish for at
-    /// most [`Options::drain_time`], cuts the rest. Dropping the future cuts at once.
+    /// Serves `listener` until `shutdown`, and then drains it: reports "not ready" for
+    /// [`Options::drain_notice`], stops accepting, lets requests finish for at most
+    /// [`Options::drain_time`], and aborts the rest. Dropping the future aborts all connections.
     pub async fn run(
         &self,
         listener: TcpListener,
@@ -140,7 +140,7 @@ impl<S: Service> Server<S> {
                 Err(error) => {
                     self.door.counters.accept_errors.add();
                     if let Some(left_out) = self.accept_log.pass(Instant::now()) {
-                        error!(%error, left_out, "accept no connections for a moment");
+                        error!(%error, left_out, "failed to accept a connection; pausing");
                     }
                     sleep(backoff).await;
                     backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -149,7 +149,7 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// A slot for a connection. Without one, the socket is dropped and thereby closed.
+    /// Takes a slot for a connection. Without one, the caller drops and thereby closes the socket.
     fn slot(&self, peer: SocketAddr) -> Option<Slot> {
         let counters = &self.door.counters;
         let no_slot = match self.slots.take(peer.ip()) {
@@ -165,7 +165,7 @@ impl<S: Service> Server<S> {
         };
         let refused = refused.add();
         if let Some(left_out) = self.slots_log.pass(Instant::now()) {
-            warn!(%peer, limit, refused, left_out, "close a connection at once");
+            warn!(%peer, limit, refused, left_out, "connection limit reached; closing connection");
         }
         None
     }
@@ -176,7 +176,7 @@ impl<S: Service> Server<S> {
         let calls = &self.door.calls;
         let finished = async {
             connections.wait().await;
-            // Another listener may still bring calls; then the time decides.
+            // Another listener may still add calls, in which case the timeout ends the wait.
             calls.close();
             calls.wait().await;
         };
@@ -185,15 +185,15 @@ impl<S: Service> Server<S> {
         }
         let drained = Drained { cut: connections.len(), abandoned: calls.len() };
         self.door.counters.cut_drain.add_many(drained.cut as u64);
-        info!(cut = drained.cut, abandoned = drained.abandoned, "cut what did not drain in time");
+        info!(cut = drained.cut, abandoned = drained.abandoned, "drain timed out; aborting");
         context.cut.cancel();
-        // Connections end at their next poll; one that does not is the process's to end.
+        // Connections end at their next poll. One that is stuck ends with the process.
         let _late = timeout(CUT_TIME, connections.wait()).await;
         drained
     }
 }
 
-/// Whether an accept error concerns one connection only, and is no lack of resources.
+/// Whether an accept error concerns one connection only, rather than a lack of resources.
 fn concerns_one_peer(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,7 +1,7 @@
-//! Snapshots: asks the node to take some.
+//! Serves requests to take snapshots.
 //!
-//! The request only sets a flag and is answered before the work begins, so it needs no permit.
-//! Its body is ignored.
+//! The request only sets a flag, and the response is sent before the work begins, so it needs no
+//! permit. Its body is ignored.
 
 use api::Unavailable;
 use api::service::{RequestError, Service};
@@ -13,7 +13,7 @@ use crate::reply::Reply;
 
 /// `POST /v1/snapshots`.
 pub(crate) fn ask<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
-    // A node that is told to stop promises nothing new.
+    // A stopping node accepts no new work.
     let noted = if door.draining.is_cancelled() {
         Err(RequestError::Unavailable(Unavailable::Stopping))
     } else {

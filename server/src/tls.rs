@@ -1,4 +1,4 @@
-//! TLS: what the client door shows, and whom it knows.
+//! The TLS configuration of the client port.
 //!
 //! Client certificates are optional, but one that is presented must be valid. Its subject
 //! identifies the proxy, the only caller whose request ids are trusted.
@@ -8,16 +8,16 @@ use std::sync::Arc;
 use certificates::{CertificateError, Clients, Files, Reloading};
 use rustls::ServerConfig;
 
-/// Protocols in the order of preference; the client's list decides what is possible.
+/// The ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// The setting that names the callers' authorities.
+/// The setting that names the CAs of client certificates.
 pub(crate) const TRUSTED: &str = "https.client_ca";
 
-/// What connections made from now on are served with; follows its files.
+/// The TLS configuration for new connections, which is reloaded when its files change.
 pub type Tls = Reloading<ServerConfig>;
 
-/// Reads the door's certificate, and the authorities of its callers' if there are any.
+/// Loads the server's certificate and, if configured, the CAs of client certificates.
 pub fn load(files: Files) -> Result<Arc<Tls>, CertificateError> {
     let clients = match files.authorities {
         Some(_) => Clients::AnyoneOrCertified,

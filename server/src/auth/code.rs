@@ -1,6 +1,7 @@
-//! Code: a secret in the node's data directory, which shows the operator where no certificate can.
+//! The one-time admin code, which identifies the operator where no client certificate can.
 //!
-//! It is good for one administrator's token. Then the file has the next one.
+//! The code is a secret in the node's data directory. It buys one admin token, after which the
+//! node writes a new code to the file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,7 +11,7 @@ use std::path::PathBuf;
 use api::auth::TokenHash;
 use parking_lot::Mutex;
 
-/// The code of one node.
+/// A node's one-time code.
 #[derive(Debug)]
 pub(crate) struct AdminCode {
     file: PathBuf,
@@ -18,24 +19,24 @@ pub(crate) struct AdminCode {
     known: Mutex<Known>,
 }
 
-/// Hashes of codes.
+/// The hashes of the codes that are accepted.
 #[derive(Debug, Default)]
 struct Known {
-    /// Of the one in the file.
+    /// The code in the file.
     fresh: Option<TokenHash>,
-    /// Of the one before, with the token that it was spent on: that request may be repeated.
+    /// The previous code and the token that it bought, so that the request can be retried.
     spent: Option<(TokenHash, TokenHash)>,
 }
 
 impl AdminCode {
-    /// Writes the first one. A node on a full disk starts without.
+    /// Writes the first code. If that fails, as on a full disk, the node starts without one.
     pub(crate) fn new(file: PathBuf) -> Self {
         let code = Self { file, known: Mutex::default() };
         code.renew(&mut code.known.lock());
         code
     }
 
-    /// Spends `code` on a token, if it is the right one. Blocks on the disk.
+    /// Spends `code` on a token, and returns whether it was valid. Blocks on the disk.
     pub(super) fn spend(&self, code: &[u8], token: TokenHash) -> bool {
         let (code, mut known) = (TokenHash::of(code), self.known.lock());
         if known.fresh == Some(code) {
@@ -54,7 +55,8 @@ impl AdminCode {
         }
     }
 
-    /// A new file, which nobody else can have open. A restart replaces it, so it needs no sync.
+    /// Creates a new file, so that no other process has it open. A restart replaces the file, so
+    /// it needs no sync.
     fn write(&self, code: &str) -> io::Result<()> {
         let _absent = fs::remove_file(&self.file);
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&self.file)?;

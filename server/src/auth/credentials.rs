@@ -1,4 +1,4 @@
-//! Credentials: what a request shows of who sends it. Nothing is judged here.
+//! Extracts the credentials from a request, without validating them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use certificates::Subject;
 use crate::proxy::Caller;
 use crate::{header, query};
 
-/// What one request shows.
+/// The credentials of one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
-    /// Of its bearer token.
+    /// The hash of the bearer token.
     pub(super) token: Option<TokenHash>,
-    /// Of the certificate that this node or the proxy has verified.
+    /// The subject of the client certificate that this node or the proxy has verified.
     pub(super) certificate: Option<Arc<Subject>>,
-    /// The client's.
+    /// The client's address.
     pub(crate) address: IpAddr,
 }
 
 impl Credentials {
-    /// On the proxy's connection, its headers speak for the client. Elsewhere they are ignored.
+    /// Reads the credentials. `X-Forwarded-*` headers are trusted on the proxy's connection only.
     pub(crate) fn of(caller: &Caller, headers: &HeaderMap) -> Self {
         let token = bearer(headers);
         if !caller.is_proxy {
@@ -43,7 +43,8 @@ impl Credentials {
     }
 }
 
-/// Other schemes are meant for something in between. Two tokens are one that nobody has.
+/// Hashes the bearer token. Other schemes are ignored, because they may be for an intermediary.
+/// Two tokens yield a hash that matches no token.
 fn bearer(headers: &HeaderMap) -> Option<TokenHash> {
     let mut secrets = headers.get_all(AUTHORIZATION).iter().filter_map(|value| {
         let (scheme, secret) = value.as_bytes().split_at_checked("bearer".len())?;

@@ -1,4 +1,4 @@
-//! Guard: the service, as one request may use it.
+//! Admits a request, and authorizes each call that it makes to the service.
 
 use std::sync::Arc;
 
@@ -21,30 +21,31 @@ use crate::clock::now_ms;
 use crate::door::Door;
 use crate::refused::Refused;
 
-/// One request's way to the service. It holds a place in its principal's share of the requests.
+/// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
 pub(crate) struct Guard<S> {
     pub(crate) door: Arc<Door<S>>,
     pub(crate) credentials: Credentials,
-    /// The proxy's id for the request is unique as it is, and stays the same for every principal.
+    /// Whether the client chose the request id, which then must be scoped to the principal. The
+    /// proxy's ids are already unique, and stay the same for every principal.
     has_own_id: bool,
     /// Whether the response carries the values that the service returns. Only then do they count
     /// towards the byte rate.
     pub(crate) sends_values: bool,
-    /// `None` while rights are off.
+    /// `None` while auth is disabled.
     quota: Option<(Arc<Quota>, OwnedSemaphorePermit)>,
 }
 
-/// Whether the answer to a write may show the row's value.
+/// Whether the response to a write may include the row's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shown {
     Yes,
-    /// Its outcome has [`Value::Omitted`] in its place.
+    /// The principal may not read the row, so the result has [`Value::Omitted`] instead.
     Withheld,
 }
 
 impl<S: Service> Guard<S> {
-    /// Lets a request in, or refuses it; a wrong token waits for that.
+    /// Admits a request, or rejects it. The error for an unknown token is throttled.
     pub(crate) async fn admit(
         door: &Arc<Door<S>>,
         credentials: Credentials,
@@ -60,7 +61,7 @@ impl<S: Service> Guard<S> {
         }
     }
 
-    /// The same at once.
+    /// Like [`Self::admit`], but without throttling.
     pub(crate) fn new(
         door: &Arc<Door<S>>,
         credentials: Credentials,
@@ -89,7 +90,7 @@ impl<S: Service> Guard<S> {
         Ok(guard)
     }
 
-    /// Who asks, by the rights of this moment (Z2). `None`: they are off.
+    /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
     pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, Refused> {
         self.identify(self.door.service.enforcement(), read)
     }
@@ -99,10 +100,10 @@ impl<S: Service> Guard<S> {
         let not_ready = |reason| Err(of_read(Unavailable::NotReady { reason }.into()));
         match by {
             Enforcement::Off => Ok(None),
-            // Other calls need a majority of their group, and so cannot go on unnoticed for long.
+            // Other calls need a quorum of their group, so a partitioned node cannot serve them.
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
-                let text = "this node's rights may be old, so it answers no stale reads; ask \
-                            another node, or read linearizably";
+                let text = "this node's roles and tokens may be outdated, so it serves no stale \
+                            reads; use another node, or a linearizable read";
                 let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
                 Err(Refused { retryable: true, ..refused })
             }
@@ -110,14 +111,14 @@ impl<S: Service> Guard<S> {
             Enforcement::Pending if shown.operator().is_some() => {
                 Principal::of(shown, &AuthStore::default(), now_ms()).map(Some)
             }
-            Enforcement::Pending => not_ready("it is catching up with the rights".to_owned()),
+            Enforcement::Pending => not_ready("it is catching up on roles and tokens".to_owned()),
             Enforcement::Unknown => {
                 not_ready(self.door.service.status().reason.unwrap_or_default())
             }
         }
     }
 
-    /// The call as its principal's: with an id of its own, and its name for the audit log.
+    /// Scopes the call's request id to the principal, and names the principal for the audit log.
     fn sign(&self, call: Call, principal: &Principal) -> Call {
         let own = |id| if self.has_own_id { principal.own(id) } else { id };
         let request_id = call.request_id.map(own);
@@ -130,24 +131,24 @@ impl<S: Service> Guard<S> {
         Arc::new(Actor { principal: principal.to_owned(), address, node })
     }
 
-    /// Judges a change of the cluster or the rights once its body is there, and signs the call.
+    /// Authorizes an admin call once its body has arrived, and attributes it to the principal.
     pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, Refused> {
         let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
         principal.meets(need)?;
         Ok(self.sign(call, &principal))
     }
 
-    /// What its body may take.
+    /// Returns the memory budget for the request body.
     pub(crate) fn bodies(&self) -> &MemoryBudget {
         self.quota.as_ref().map_or(&self.door.body_bytes, |(quota, _)| &quota.bodies)
     }
 
-    /// What its answer may take.
+    /// Returns the memory budget for the response body.
     pub(crate) fn answers(&self) -> &MemoryBudget {
         self.quota.as_ref().map_or(&self.door.answer_bytes, |(quota, _)| &quota.answers)
     }
 
-    /// A place in its principal's share of the streams.
+    /// Takes a permit from the principal's share of the gRPC streams.
     pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, Refused> {
         self.take(|quota| &quota.streams, 1)
     }
@@ -170,7 +171,7 @@ impl<S: Service> Guard<S> {
         }
     }
 
-    /// [`api::service::Kv::write`].
+    /// Authorizes and makes a write. The result omits a value that the principal may not read (Z3).
     pub(crate) async fn write(
         &self,
         mut call: Call,
@@ -194,7 +195,7 @@ impl<S: Service> Guard<S> {
         Ok((written, if has_row { shown } else { Shown::Yes }))
     }
 
-    /// [`api::service::Kv::get`].
+    /// Authorizes and makes a read of one row.
     pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, Refused> {
         self.get_if(call, get, |_| true).await
     }
@@ -209,7 +210,7 @@ impl<S: Service> Guard<S> {
         self.read_row(call, get, true, is_sent).await
     }
 
-    /// The same for a row that is looked for by its value.
+    /// Like [`Self::get`], for a lookup by value. It requires `read` on the whole collection.
     pub(crate) async fn get_value(&self, call: Call, get: Get) -> Result<Found, Refused> {
         self.read_row(call, get, false, |_| true).await
     }
@@ -231,7 +232,7 @@ impl<S: Service> Guard<S> {
         Ok(found)
     }
 
-    /// [`api::service::Kv::scan`], of the rows that may be read (Z3).
+    /// Scans the rows that the principal may read (Z3).
     pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Refused> {
         let (service, collection) = (&*self.door.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
@@ -255,13 +256,13 @@ impl<S: Service> Guard<S> {
         page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
-    /// [`api::service::Kv::create_collection`].
+    /// Creates a collection, which requires `admin` on it.
     pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.create_collection(call, name).await.map_err(of_write)
     }
 
-    /// [`api::service::Kv::drop_collection`].
+    /// Drops a collection, which requires `admin` on it.
     pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
         let call = self.administer(call, &name)?;
         self.door.service.drop_collection(call, name).await.map_err(of_write)
@@ -273,7 +274,7 @@ impl<S: Service> Guard<S> {
         Ok(self.sign(call, &principal))
     }
 
-    /// [`api::service::Kv::list_collections`], of those in which it has a right.
+    /// Lists the collections in which the principal may read or write some row.
     pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, Refused> {
         let principal = self.principal(Consistency::Linearizable)?;
         let mut names = self.door.service.list_collections(call).await.map_err(of_read)?;

@@ -1,6 +1,6 @@
-//! Guesses: slows down the answers to an address that shows wrong secrets.
+//! Throttles failed authentication, per client address.
 //!
-//! A right secret is never held up: clients share addresses, and one must not lock out the others.
+//! A valid secret is never delayed: clients share addresses, and one must not lock out the others.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -15,19 +15,19 @@ use super::principal::TOO_MANY_GUESSES;
 use crate::admission::peer_of;
 use crate::refused::Refused;
 
-/// Answers a second, in the long run.
+/// The sustained rate of error responses to one address.
 const PER_SECOND: u64 = 5;
 
-/// So many seconds' worth are answered at once: a mistake costs nothing.
+/// The burst that is not delayed, as time at that rate, so that an honest mistake costs nothing.
 const BURST: Duration = Duration::from_secs(4);
 
-/// Beyond this wait the answer is 429, so that guesses hold few of the node's places.
+/// The longest delay. Beyond it the response is 429, so that guesses tie up few connections.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Addresses that are told apart. All further ones count as one.
+/// The most addresses that are tracked separately. All further ones share one limit.
 const ADDRESSES_MAX: usize = 4_096;
 
-/// The wrong secrets of each address, lately.
+/// The recent authentication failures of each address.
 #[derive(Debug, Default)]
 pub(crate) struct Guesses {
     /// Held for a look-up only.
@@ -35,10 +35,11 @@ pub(crate) struct Guesses {
 }
 
 impl Guesses {
-    /// Gives the refusal of a wrong secret when the address has its turn.
+    /// Returns the error for an invalid secret after the address's delay, or 429 at once.
     pub(super) async fn slow_down(&self, address: IpAddr, refused: Refused) -> Refused {
         let Some(wait) = self.wait(address, Instant::now()) else {
-            let text = "too many wrong secrets from this address; correct yours";
+            let text = "too many failed authentication attempts from this address; check your \
+                        token or code";
             return Refused::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_GUESSES, text);
         };
         sleep(wait).await;
@@ -48,7 +49,8 @@ impl Guesses {
     fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         let (mut paces, peer) = (self.paces.lock(), Some(peer_of(address)));
         let is_full = |paces: &HashMap<_, _>| paces.len() >= ADDRESSES_MAX;
-        // Only while the others have their turn, so that a flood does not make this pass each time.
+        // Evict only while the shared limit has capacity, so that a flood cannot force a full scan
+        // on every request.
         if is_full(&paces) && paces.get(&None).is_none_or(|others| others.debt(now) < BURST) {
             paces.retain(|_, pace| !pace.debt(now).is_zero());
         }

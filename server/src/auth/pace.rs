@@ -1,10 +1,10 @@
-//! Pace: a rate limit, kept as the time until which past use is paid for (GCRA). Pure.
+//! A rate limiter (GCRA), which stores the time until which past use is paid for.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// So many units a second.
+/// Limits use to a number of units per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     per_second: u64,
@@ -16,7 +16,7 @@ impl Pace {
         Self { per_second: per_second.max(1), paid_until: now }
     }
 
-    /// How far its use is ahead of its rate.
+    /// Returns how far the use is ahead of the rate.
     pub(super) fn debt(&self, now: Instant) -> Duration {
         self.paid_until.saturating_duration_since(now)
     }

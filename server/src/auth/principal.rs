@@ -1,4 +1,4 @@
-//! Principal: who sends a request, and what may they do? Pure.
+//! Maps credentials to a principal, and checks its permissions. This module does no I/O.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) const TOO_MANY_GUESSES: &str = "too_many_guesses";
 pub(super) const RATE_LIMITED: &str = "rate_limited";
 pub(super) const OVER_SHARE: &str = "over_share";
 
-/// The codes of all refusals that are about who asks.
+/// The error codes of authentication, authorization and quotas.
 pub(crate) const REFUSALS: [&str; 8] = [
     UNAUTHENTICATED,
     UNKNOWN_TOKEN,
@@ -33,22 +33,22 @@ pub(crate) const REFUSALS: [&str; 8] = [
     OVER_SHARE,
 ];
 
-/// What a route asks for before it reads a request's body.
+/// What a route requires before it reads a request's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Nothing: credentials are not looked at.
+    /// The route is public, and credentials are ignored.
     Nothing,
-    /// Any right. The call itself is judged when it is known.
+    /// Any permission. The call is authorized once it has been parsed.
     Any,
     /// `monitor` on everything.
     Monitor,
     /// `admin` on everything.
     Admin,
-    /// The same, and not as `anonymous`, or anybody could take the cluster over.
+    /// `admin` on everything, but not as `anonymous`: otherwise anyone could take over the cluster.
     KnownAdmin,
 }
 
-/// Who asks.
+/// The sender of a request, with its role.
 #[derive(Debug)]
 pub(super) struct Principal {
     kind: Kind,
@@ -56,7 +56,7 @@ pub(super) struct Principal {
     pub(super) name: String,
     pub(super) role_name: String,
     pub(super) role: Arc<Role>,
-    /// Its token, if it is time to note that it was used.
+    /// The principal's token, if its time of last use is due for an update.
     pub(super) use_to_note: Option<TokenId>,
 }
 
@@ -64,14 +64,14 @@ pub(super) struct Principal {
 enum Kind {
     Anonymous,
     Token,
-    /// While it `is_new`, its retries may be of requests that it sent as `anonymous`.
+    /// While the certificate `is_new`, it may be retrying requests that it sent as `anonymous`.
     Certificate {
         is_new: bool,
     },
 }
 
 impl Credentials {
-    /// The name of the operator, if that is who shows them.
+    /// Returns the operator's principal name, if these credentials are an operator's certificate.
     pub(super) fn operator(&self) -> Option<String> {
         let subject = self.certificate.as_ref().filter(|subject| subject.role == ROLE_ADMIN)?;
         Some(format!("operator:{}", subject.name))
@@ -79,7 +79,8 @@ impl Credentials {
 }
 
 impl Principal {
-    /// The operator's certificate counts first, then a token, then a client's certificate.
+    /// Identifies the principal. An operator's certificate takes precedence over a token, and a
+    /// token over a client certificate.
     pub(super) fn of(shown: &Credentials, auth: &AuthStore, now_ms: u64) -> Result<Self, Refused> {
         let certificate = |since_ms: u64| {
             let age_ms = u128::from(now_ms.saturating_sub(since_ms));
@@ -114,12 +115,12 @@ impl Principal {
         })
     }
 
-    /// Whether it is anybody but `anonymous`.
+    /// Returns whether the principal is not `anonymous`.
     pub(super) fn is_known(&self) -> bool {
         self.kind != Kind::Anonymous
     }
 
-    /// Refuses unless it has what a route needs.
+    /// Checks that the principal meets a route's requirement.
     pub(super) fn meets(&self, need: Need) -> Result<(), Refused> {
         match need {
             Need::Nothing => Ok(()),
@@ -128,7 +129,7 @@ impl Principal {
             }
             Need::Any => Ok(()),
             Need::KnownAdmin if !self.is_known() => {
-                Err(self.lacks(Permission::Admin, "the rights"))
+                Err(self.lacks(Permission::Admin, "roles, tokens and backups"))
             }
             Need::Monitor | Need::Admin | Need::KnownAdmin => {
                 let right =
@@ -139,7 +140,7 @@ impl Principal {
         }
     }
 
-    /// Refuses unless it has the right on the row, or with `None` on the whole collection.
+    /// Checks the permission on a row or, if `key` is `None`, on the whole collection.
     pub(super) fn may(
         &self,
         right: Permission,
@@ -153,7 +154,7 @@ impl Principal {
         Err(self.lacks(right, &format!("{part} of collection {collection:?}")))
     }
 
-    /// Refuses unless it may make the write. Returns whether it may read the row, too.
+    /// Checks that the principal may make the write. Returns whether it may also read the row.
     pub(super) fn may_write(&self, write: &Write) -> Result<bool, Refused> {
         let (collection, operation) = (write.collection(), write.operation());
         let key = &operation.key()[..];
@@ -167,7 +168,7 @@ impl Principal {
         Ok(self.role.allows(Permission::Read, collection, key))
     }
 
-    /// 403, or 401 for whoever has not said who they are.
+    /// Returns the error for a missing permission: 403, or 401 for `anonymous`.
     pub(super) fn lacks(&self, right: Permission, on: &str) -> Refused {
         let (right, Self { name, role_name, .. }) = (right.name(), self);
         let refused = match self.kind {
@@ -177,7 +178,7 @@ impl Principal {
         Refused { missing: Some(right), ..refused }
     }
 
-    /// The id under which its request runs, so that it meets no other principal's.
+    /// Scopes a request id to this principal, so that it cannot collide with another principal's.
     pub(super) fn own(&self, given: OutsideId) -> OutsideId {
         let (former, sent_at_ms) = match given {
             OutsideId::Client(id) | OutsideId::Quoted { id, .. } => (id, None),
@@ -205,11 +206,11 @@ pub(crate) fn challenge(code: &str) -> &'static str {
 }
 
 fn unauthorized(code: &'static str, why: &str) -> Refused {
-    let text = format!("{why}; an administrator makes one with `rdbctl auth token create`");
+    let text = format!("{why}; an administrator can create one with `rdbctl auth token create`");
     Refused::new(StatusCode::UNAUTHORIZED, code, text)
 }
 
-/// Of a request that shows nothing that counts.
+/// Returns the error for a request without usable credentials.
 fn unauthenticated(why: &str) -> Refused {
     let text = format!("{why}; send `Authorization: Bearer TOKEN`, or a certificate with a role");
     Refused::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)

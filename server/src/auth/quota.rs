@@ -1,7 +1,7 @@
-//! Quota: how much of a node one principal may take.
+//! Limits how much of a node one principal may use.
 //!
-//! Its role may limit requests and bytes a second. And of each of the node's bounded queues it has
-//! a share only, so that it is refused before the others are `busy`.
+//! A role may limit requests and bytes per second. Each principal also gets only a share of each
+//! bounded queue, so that it is rejected before other principals get `busy`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,33 +24,33 @@ use crate::door::Door;
 use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX};
 use crate::refused::Refused;
 
-/// So long a time's worth may be used at once.
+/// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);
 
-/// Beyond so many, those that nobody uses are forgotten: their principals may be gone.
+/// Above this many quotas, the unused ones are evicted: their principals may no longer exist.
 const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
 
-/// By principal and role. The lock is held for a look-up only.
+/// The quotas, by principal and role. The lock is held for a lookup only.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas(Mutex<HashMap<(String, String), Arc<Quota>>>);
 
-/// One principal's.
+/// The rate limiters and queue shares of one principal.
 #[derive(Debug)]
 pub(super) struct Quota {
-    /// What it was made from.
+    /// The role's limits when the quota was created.
     limits: BTreeMap<Limit, u64>,
     /// Held for an addition only.
     paces: Mutex<BTreeMap<Limit, Pace>>,
     pub(super) requests: Share,
     pub(super) scans: Share,
     pub(super) streams: Share,
-    /// Of the bytes that wait for a group's log.
+    /// The share of the bytes that are queued for a group's log.
     pub(super) writes: Share,
     pub(super) bodies: MemoryBudget,
     pub(super) answers: MemoryBudget,
 }
 
-/// Its part of one queue.
+/// A principal's share of one queue.
 #[derive(Debug)]
 pub(super) struct Share {
     of: &'static str,
@@ -59,7 +59,7 @@ pub(super) struct Share {
 }
 
 impl Quotas {
-    /// The principal's quota. It begins anew when its limits change.
+    /// Returns the principal's quota, which is reset when the role's limits change.
     pub(super) fn of<S: Service>(&self, door: &Door<S>, principal: Principal) -> Arc<Quota> {
         let (Principal { name, role_name, role, .. }, mut quotas) = (principal, self.0.lock());
         let key = (name, role_name);
@@ -80,13 +80,13 @@ impl Quota {
         let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
         let part = |whole: usize| match usize::try_from(*percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
-            // Then the queue itself says when it is full.
+            // At 100 percent, the queue's own limit applies.
             _ => usize::MAX,
         };
         let part = |whole| part(whole).min(Semaphore::MAX_PERMITS);
         let share =
             |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
-        // The longest body or page fits every share.
+        // Every share must fit the largest body or page.
         let bytes = |whole| part(whole).max(2 * door.options.body_bytes_max());
         let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
         let paces = rates.map(|(limit, rate)| (*limit, Pace::new(*rate, Instant::now())));
@@ -102,7 +102,7 @@ impl Quota {
         }
     }
 
-    /// Counts a request, unless the principal is ahead of a rate.
+    /// Counts a request, or rejects it if the principal is over a rate limit.
     pub(super) fn begin(&self) -> Result<(), Refused> {
         let mut paces = self.paces.lock();
         let worst = paces.iter().map(|(limit, pace)| (pace.debt(Instant::now()), limit)).max();
@@ -117,7 +117,7 @@ impl Quota {
         Ok(())
     }
 
-    /// Counts keys and values. Later requests pay for them, so one of any length passes.
+    /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
     pub(super) fn spend(&self, bytes: usize) {
         charge(&mut self.paces.lock(), Limit::BytesPerSecond, bytes as u64);
     }
@@ -130,11 +130,11 @@ fn charge(paces: &mut BTreeMap<Limit, Pace>, limit: Limit, units: u64) {
 }
 
 impl Share {
-    /// Takes so much of it, or all if it is smaller.
+    /// Takes `units` of the share, or the whole share if that is smaller.
     pub(super) fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, Refused> {
         let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);
         Arc::clone(&self.free).try_acquire_many_owned(units).map_err(|_| {
-            slow_down(OVER_SHARE, format!("this client has its whole share of the {}", self.of))
+            slow_down(OVER_SHARE, format!("this client has used up its share of the {}", self.of))
         })
     }
 }

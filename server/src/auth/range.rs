@@ -1,14 +1,14 @@
-//! Range: cuts a scan by key to the prefixes that its principal may read.
+//! Restricts a scan by key to the prefixes that its principal may read.
 //!
-//! Each prefix is a scan of its own, so no other row is read, whatever the cursor says. A cursor
-//! is the prefix in hex, a dot, and that scan's cursor.
+//! Each prefix is scanned separately, so no other row is read even with a forged cursor. A cursor
+//! consists of the prefix in hex, a dot, and the cursor of that prefix's scan.
 
 use api::limits::RANGE_BYTES_MAX;
 use api::service::{Bounds, Call, Page, Range, RequestError, Row, Scan, Service};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// The `allowed` prefixes within the `asked` one, in order, and none within another.
+/// Intersects the `allowed` prefixes with the requested one. The result is sorted and disjoint.
 pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, asked: &'a [u8]) -> Vec<Bytes> {
     let narrower = |allowed: &'a [u8]| match asked.starts_with(allowed) {
         true => Some(asked),
@@ -20,7 +20,7 @@ pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, asked: &'a [u8]) 
     prefixes.into_iter().map(Bytes::copy_from_slice).collect()
 }
 
-/// One page of the rows within `bounds` that have one of these prefixes.
+/// Reads one page of the rows within `bounds` that have one of these prefixes.
 pub(super) async fn page(
     service: &impl Service,
     call: Call,
@@ -53,7 +53,7 @@ pub(super) async fn page(
     Ok(Page { rows, cursor: None })
 }
 
-/// The place of a cursor's prefix, and its own cursor.
+/// Splits a cursor into the index of its prefix and the inner cursor.
 fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<String>)> {
     let (prefix, inner) = text.split_once('.')?;
     let prefix = hex::decode(prefix).ok()?;
@@ -61,7 +61,7 @@ fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<String>)> {
     Some((place, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
 }
 
-/// Of keys and values.
+/// Returns the total size of the keys and values.
 pub(super) fn bytes(rows: &[Row]) -> usize {
     rows.iter().map(|row| row.key.len() + row.value.len()).sum()
 }

@@ -1,4 +1,4 @@
-//! Routes: `/v1/auth`, where roles, tokens and certificates are shown and changed.
+//! Serves `/v1/auth`, which lists and changes roles, tokens and certificates.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::refused::Refused;
 use crate::reply::Reply;
 use crate::{form, header};
 
-/// What a path names. Names are as they stand there.
+/// The resource that a path names. Names are still percent-encoded.
 #[derive(Debug)]
 pub(crate) enum Resource {
     Enable,
@@ -57,19 +57,19 @@ struct NewBinding {
     role: String,
 }
 
-/// The answer to a change.
+/// The response to a change of roles, tokens or certificates.
 #[derive(Serialize)]
 struct Answer {
     #[serde(flatten)]
     changed: Changed,
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<TokenId>,
-    /// The secret, if the node has made it.
+    /// The new token's secret, if the request had no `hash`. It is shown only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
 }
 
-/// Answers a request for `resource`.
+/// Handles a request for `resource`.
 pub(crate) async fn answer<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
@@ -109,8 +109,8 @@ pub(crate) async fn answer<S: Service>(
     Ok(Reply::json(&Answer { changed, id, token: secret }).private())
 }
 
-/// The error for a retry of a request whose secret the node generates. Each attempt has another
-/// secret, so the meta group takes the retry for another request, and the first secret is not kept.
+/// The error for a retry of a request whose secret the node generates. Each attempt has a new
+/// secret, so the meta group sees a different request, and the first secret is not stored.
 fn secret_lost() -> Refused {
     let text = "this request id was used before, and a generated secret is shown only once; \
                 revoke the token if the first attempt created one, and send `hash` to make \
@@ -118,13 +118,13 @@ fn secret_lost() -> Refused {
     Refused::new(StatusCode::CONFLICT, "secret_lost", text).unknown()
 }
 
-/// While rights are off at this node, nobody is one.
+/// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
 fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, Refused> {
     let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
     signed.ok_or_else(|| Refused::by_service(&RequestError::AuthDisabled, false))
 }
 
-/// What a writing request asks for. If it brings no hash for a token, `secret` is made.
+/// Parses a write request. If it needs a token hash and has none, a new `secret` is generated.
 fn change(
     resource: Resource,
     method: &Method,
@@ -151,9 +151,9 @@ fn change(
             let NewToken { hash, role, name, ttl_ms } = form::object(body, example)?;
             Change::CreateToken { hash: or_new(hash), role, name, ttl_ms }
         }
-        // Not echoed: it may be the secret itself.
+        // The id is not echoed, because the client may have sent the secret by mistake.
         Resource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
-            Refused::bad_request("name a token by its id of 16 hex digits, as the list has it")
+            Refused::bad_request("invalid token id: give the 16 hex digits from the token list")
         })?),
         Resource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
         Resource::Certificate(name) => {
@@ -166,7 +166,7 @@ fn change(
     })
 }
 
-/// The name of the operator who asks for this token.
+/// Authenticates the operator who requests this token, and returns the principal's name.
 async fn operator<S: Service>(
     guard: &Guard<S>,
     head: &Parts,
@@ -175,8 +175,8 @@ async fn operator<S: Service>(
     if let Some(name) = guard.credentials.operator() {
         return Ok(name);
     }
-    let why = "only the operator switches rights on: show a certificate with the role admin or, \
-               where the node verifies none, the one-time code in its data directory";
+    let why = "only the operator can enable auth: present a certificate with the role admin or, \
+               if the node verifies no certificates, the one-time code in its data directory";
     let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
         return Err(match guard.principal(Consistency::Linearizable) {
             Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),

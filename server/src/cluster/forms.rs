@@ -1,4 +1,4 @@
-//! Forms: the JSON bodies of orders. Pure.
+//! Parses the JSON bodies of admin operations.
 
 use api::ShardSet;
 use api::cluster::{AdminOp, Setting};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use crate::form::{object, object_or_none, wrong};
 use crate::refused::Refused;
 
-/// The body of a change of settings. What is absent stays as it is.
+/// A change of the cluster settings. A setting that is absent keeps its value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Patch {
@@ -18,7 +18,7 @@ struct Patch {
     replace_after_ms: Option<Option<u64>>,
 }
 
-/// Keeps `null` apart from an absent field.
+/// Distinguishes `null` from an absent field.
 fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Option<T>, D::Error> {
     T::deserialize(json).map(Some)
 }
@@ -52,7 +52,7 @@ enum Shards {
     Several(Vec<u64>),
 }
 
-/// At least one shard.
+/// Parses a set of at least one shard.
 fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
     let list = match Shards::deserialize(json)? {
         Shards::List(list) => list,
@@ -88,7 +88,7 @@ pub(super) fn unpin(body: &[u8]) -> Result<AdminOp, Refused> {
     object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| AdminOp::Unpin(shards))
 }
 
-/// Checks the body of an order that path and query say in full.
+/// Checks that the body is empty, for an operation that the path and query fully specify.
 pub(super) fn nothing(body: &[u8]) -> Result<(), Refused> {
     if matches!(body.trim_ascii(), b"" | b"{}") {
         return Ok(());

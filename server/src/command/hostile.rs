@@ -1,4 +1,4 @@
-//! Hostile: any bytes in place of a client's request.
+//! Fuzzes the parsing and validation of `/command` bodies.
 
 use api::service::{Consistency, Range};
 use api::{Condition, Operation};
@@ -11,9 +11,9 @@ use crate::refused::Refused;
 
 const VALUE_BYTES_MAX: usize = 1000;
 
-/// Texts with escapes are copied, with the parser's buffer beside them, which
-/// doubles. [`Options::body_bytes_max`](crate::Options::body_bytes_max) bounds
-/// the body.
+/// The memory that parsing may use. Strings with escapes are copied through the parser's buffer,
+/// which grows by doubling. [`Options::body_bytes_max`](crate::Options::body_bytes_max) bounds the
+/// body.
 const BODY_MEMORY: fn(usize) -> usize = |bytes| 4 * bytes + 8192;
 
 fn read(body: &Bytes) -> Result<Request, Refused> {
@@ -22,7 +22,7 @@ fn read(body: &Bytes) -> Result<Request, Refused> {
     check(verb, fields, body, VALUE_BYTES_MAX, None)
 }
 
-/// The request as JSON of one spelling, if the dialect can say it so.
+/// Encodes the request as canonical JSON.
 fn spelled(request: &Request) -> String {
     let mut payload = serde_json::Map::new();
     let mut put = |name: &str, value: serde_json::Value| payload.insert(name.to_owned(), value);
@@ -92,7 +92,7 @@ fn spelled(request: &Request) -> String {
     serde_json::json!({ "action": action, "payload": payload }).to_string()
 }
 
-/// Puts the range into a payload and gives the action.
+/// Adds the range's fields to a payload, and returns the action.
 fn spell_range<R>(
     range: &Range,
     mut put: impl FnMut(&str, serde_json::Value) -> R,

@@ -1,10 +1,9 @@
-//! Parse: is the body a JSON object with the fields we know?
+//! Parses the JSON body of `/command` into its fields.
 //!
-//! Strict where leniency would let two readers of one request disagree: a
-//! field given twice, bytes after the object, bytes that are not UTF-8. Fields
-//! nobody knows are skipped, as rdbv2 does, but not below [`JSON_DEPTH_MAX`]; so is a byte
-//! order mark.
-//! Texts without escapes are borrowed from the body.
+//! The parser is strict where leniency would let two readers of one request disagree: it rejects
+//! duplicate fields, trailing bytes and invalid UTF-8. Like rdbv2, it skips unknown fields, down to
+//! [`JSON_DEPTH_MAX`]. It also skips a byte order mark. Strings without escapes are borrowed from
+//! the body.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,13 +17,13 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 use crate::form::NOT_JSON;
 use crate::refused::Refused;
 
-/// What editors of some systems begin a text with.
+/// The UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Fields of one object, known or not. Real requests have ten.
+/// The most fields in one object, known or not. Real requests have about ten.
 const FIELDS_MAX: usize = 64;
 
-/// What a body says, before any of it is judged.
+/// The fields of a request, before validation.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields<'b> {
     pub(crate) action: Option<Text<'b>>,
@@ -39,17 +38,17 @@ pub(crate) struct Fields<'b> {
     pub(crate) cursor: Option<Text<'b>>,
     pub(crate) consistency: Option<Text<'b>>,
     pub(crate) ttl_ms: bool,
-    /// Of any type, since actions other than `increment` ignore it.
+    /// May have any type, because actions other than `increment` ignore it.
     pub(crate) by: Skipped,
 }
 
-/// A text, borrowed from the body where it stands there without escapes.
+/// A string, which is borrowed from the body if it has no escapes.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Text<'b>(#[serde(borrow)] Cow<'b, str>);
 
 impl Text<'_> {
-    /// The text's bytes: of `body`, which it was read from, where it is borrowed.
+    /// Returns the string's bytes. A borrowed string shares the memory of `body`, its source.
     pub(crate) fn bytes(&self, body: &Bytes) -> Bytes {
         match &self.0 {
             Cow::Borrowed(text) => body.slice_ref(text.as_bytes()),
@@ -66,7 +65,7 @@ impl Deref for Text<'_> {
     }
 }
 
-/// The value a `cas` expects. Here null says something: that there is no row.
+/// The value that a `cas` expects. Unlike in other fields, null has a meaning: there is no row.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) enum Expected<'b> {
     #[default]
@@ -75,7 +74,7 @@ pub(crate) enum Expected<'b> {
     Value(Text<'b>),
 }
 
-/// Reads `body`.
+/// Parses `body`.
 pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, Refused> {
     let (mut fields, mut complaint) = (Fields::default(), None);
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
@@ -145,7 +144,7 @@ impl<'b> Object<'_, 'b> {
 
     fn complain<E: de::Error>(&mut self, text: String) -> E {
         *self.complaint = Some(text);
-        E::custom("refused")
+        E::custom("rejected")
     }
 }
 
@@ -190,7 +189,7 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
         let mut seen: Vec<Cow<'b, str>> = Vec::with_capacity(8);
         while let Some(Text(name)) = map.next_key()? {
             if seen.contains(&name) {
-                // The name is the client's own; escaped, since it may be anything.
+                // The client chose the name, so it is escaped.
                 let shown: String = name.chars().take(32).flat_map(char::escape_default).collect();
                 return Err(
                     self.complain(format!("field \"{shown}\" is given twice; give it once"))
@@ -209,14 +208,14 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
     }
 }
 
-/// Skips a value of any kind, down to a depth.
+/// Skips a value of any type, down to a maximum depth.
 #[derive(Clone, Copy)]
 struct Skip {
-    /// Of the value, if it is an array or object.
+    /// The value's depth, if it is an array or object.
     depth: usize,
 }
 
-/// What is kept of it.
+/// What is retained of a skipped value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Skipped {
     #[default]

@@ -1,4 +1,4 @@
-//! Perform: the request to the service, and what came of it.
+//! Executes a validated `/command` request.
 
 use api::service::{Call, Found, Get, RequestError, Scan, Service};
 
@@ -8,7 +8,7 @@ use crate::command::request::{Action, Request};
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// Asks the service and puts its answer into the dialect's shape.
+/// Calls the service, and renders its result in rdbv2's format.
 pub(crate) async fn perform<S: Service>(
     guard: &Guard<S>,
     call: Call,

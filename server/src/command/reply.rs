@@ -1,9 +1,9 @@
-//! Reply: answers in rdbv2's shape, with the rest in headers.
+//! Renders responses in rdbv2's format, with all further information in headers.
 //!
-//! The body always has `collection`, `key` and `value`; a row that is not there
-//! has an empty key and value. Values are JSON strings: bytes that another door
-//! wrote and that are no text are never shown cut or changed. A read of them is
-//! refused; a write has happened, so its answer leaves them out and says so.
+//! The body always has `collection`, `key` and `value`. A missing row has an empty key and value.
+//! Values are JSON strings, but other APIs can store bytes that are not UTF-8. Those are never
+//! truncated or altered: a read fails, and the response to a write, which has already taken effect,
+//! omits the value and says so in a header.
 
 use api::outcome::Value;
 use api::service::{Ack, Found, Page, Row, Write, WriteResult, Written};
@@ -16,7 +16,7 @@ use crate::metrics::requests::MISMATCH;
 use crate::refused::Refused;
 use crate::reply::Reply;
 
-/// The three fields that every answer has.
+/// The three fields that every response has.
 #[derive(Clone, Copy, Serialize)]
 struct Triple<'a> {
     collection: &'a str,
@@ -24,7 +24,7 @@ struct Triple<'a> {
     value: &'a str,
 }
 
-/// The answer to `list collections`.
+/// The response to `list collections`.
 #[derive(Serialize)]
 struct Collections<'a> {
     collection: &'static str,
@@ -33,7 +33,7 @@ struct Collections<'a> {
     collections: &'a [String],
 }
 
-/// The answer to `range` and `find`.
+/// The response to `range` and `find`.
 #[derive(Serialize)]
 struct Entries<'a> {
     collection: &'a str,
@@ -44,7 +44,7 @@ struct Entries<'a> {
     cursor: Option<&'a str>,
 }
 
-/// The answer to a write.
+/// Renders the result of a write.
 pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<Reply, Refused> {
     let (collection, operation, result) = (write.collection(), write.operation(), &written.result);
     let is_mismatch = matches!(result, WriteResult::Mismatch { .. });
@@ -73,7 +73,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
     Ok(reply)
 }
 
-/// The answer to a read of one row.
+/// Renders the result of a read of one row.
 pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, Refused> {
     let (row, version) = match &found.row {
         None => (absent(collection), 0),
@@ -82,7 +82,7 @@ pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, Refused> {
     Ok(Reply::json(&row).of_row(found.route.as_ref(), version))
 }
 
-/// The answer to a read of many rows.
+/// Renders a page of rows.
 pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, Refused> {
     let entries = page
         .rows
@@ -93,12 +93,12 @@ pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, Refused> {
     Ok(Reply::json(&Entries { collection, key: "", value: "", entries, cursor }))
 }
 
-/// The answer to a change of the catalogue.
+/// Renders the result of creating or dropping a collection.
 pub(crate) fn catalogue(collection: &str, done: &str, ran: Ack) -> Reply {
     Reply::json(&Triple { collection, key: "", value: done }).replay(ran.replay)
 }
 
-/// All collections: joined as rdbv2 does, and as a list, since names may hold commas.
+/// Renders the collections' names: joined as in rdbv2, and as a list, since they may have commas.
 pub(crate) fn collections(names: &[String]) -> Reply {
     let joined = names.join(", ");
     Reply::json(&Collections { collection: "", key: "", value: &joined, collections: names })
@@ -114,8 +114,8 @@ fn triple<'a>(collection: &'a str, key: &'a [u8], value: &'a [u8]) -> Result<Tri
         _ => Err(Refused::new(
             StatusCode::CONFLICT,
             "not_text",
-            "a row's key or value is not UTF-8, so JSON cannot show it: \
-             read it by the interface that wrote it",
+            "a row's key or value is not UTF-8, so JSON cannot represent it: read it with the API \
+             that wrote it",
         )),
     }
 }

@@ -1,8 +1,7 @@
-//! Request: do the fields make a request that the service may see?
+//! Validates the fields of a `/command` request.
 //!
-//! One validated form after this: every name and value is within its limit and
-//! every field that could change the request's meaning belongs to its action.
-//! A refusal names the field and what to do.
+//! In a [`Request`], every name and value is within its limit, and every field that could change
+//! the meaning belongs to the action. An error names the field, and says how to fix it.
 
 use api::limits::KEY_BYTES_MAX;
 use api::service::{Bounds, Consistency, Range, Write};
@@ -22,7 +21,7 @@ pub(crate) struct Request {
     pub(crate) consistency: Consistency,
 }
 
-/// What a request wants.
+/// What a request does.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Write(Write),
@@ -115,8 +114,8 @@ impl Verb {
     }
 }
 
-/// Judges the `fields` of a request for `verb`, which were read from `body`.
-/// `asked` is what the query says.
+/// Validates the `fields` of a request for `verb`, which were parsed from `body`.
+/// `requested` is the consistency in the query.
 pub(crate) fn check(
     verb: &Verb,
     fields: Fields<'_>,
@@ -142,8 +141,8 @@ pub(crate) fn check(
     Ok(Request { collection: collection.to_owned(), action, consistency })
 }
 
-/// A field that would be ignored may be the one that mattered: `drop
-/// collection` with a key was meant for a row.
+/// Rejects fields that the action does not take. Ignoring one is dangerous: `drop collection` with
+/// a key was probably meant to delete a row.
 fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), Refused> {
     let given = [
         ("key", fields.key.is_some()),
@@ -275,13 +274,13 @@ impl Draft<'_> {
 
     fn scan(&self, range: Range) -> Result<Action, Refused> {
         let limit = bounds::rows(self.fields.limit, "payload.limit")?;
-        // Opaque: its maker judges it. Its length ends with the body's.
+        // The service validates the cursor, and the body limit bounds its length.
         let cursor = self.fields.cursor.as_deref().filter(|cursor| !cursor.is_empty());
         let cursor = cursor.map(str::to_owned);
         Ok(Action::Scan { range, limit, cursor })
     }
 
-    /// Which row: by key or by value, never both.
+    /// Selects the row by key or by value, never both.
     fn key_or_value(&self) -> Result<Wanted, Refused> {
         let value = self.fields.value.as_deref().unwrap_or_default();
         match (self.key()?, value.is_empty()) {
@@ -347,7 +346,7 @@ impl Draft<'_> {
     }
 }
 
-/// Which row an action means.
+/// How a request selects its row.
 enum Wanted {
     Key(Bytes),
     Value(Bytes),

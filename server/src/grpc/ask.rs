@@ -1,6 +1,7 @@
-//! Ask: every call of `rdb.v1`, from its message to the service and back.
+//! Implements the methods of `rdb.v1`: validates each message, calls the service, and converts
+//! the result.
 //!
-//! Whatever reaches the service is within all limits (H1).
+//! Every request that reaches the service is within all limits (H1).
 
 use api::outcome::Value;
 use api::service::{
@@ -25,7 +26,7 @@ use crate::refused::Refused;
 /// A message's `op` label in metrics, and its request to the service if it is valid.
 pub(super) type Checked<A> = (&'static str, Result<A, Refused>);
 
-/// An answer, and the place of the row that it is about.
+/// A response, and where its row was served.
 type Routed<A> = Result<(A, Option<Route>), Refused>;
 
 #[tonic::async_trait]
@@ -121,7 +122,7 @@ fn range(message: kv::RangeRequest) -> Result<Scan, Refused> {
 
 /// A validated request to the service.
 pub(super) trait Ask: Send + 'static {
-    /// The message that answers it.
+    /// The response message.
     type Answer: Send + 'static;
     /// Whether it may change anything.
     const WRITES: bool = false;
@@ -133,7 +134,7 @@ pub(super) trait Ask: Send + 'static {
         call: Call,
     ) -> impl Future<Output = Routed<Self::Answer>> + Send;
 
-    /// The answer's label `code` in metrics.
+    /// Returns the response's label `code` in metrics.
     fn code(_answer: &Self::Answer) -> &'static str {
         OK
     }

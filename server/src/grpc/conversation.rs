@@ -1,13 +1,13 @@
-//! Conversation: many requests on one connection, answered as they are done.
+//! Serves a stream of requests, and sends each response as soon as it is ready.
 //!
-//! One task reads requests, runs them concurrently, and batches the answers that are ready
-//! together. If the client stops reading answers, no more requests are read; those that have
+//! One task reads requests, runs them concurrently, and batches the responses that are ready
+//! together. If the client stops reading responses, no more requests are read; those that have
 //! started still finish (H2).
 //!
 //! # Limits
 //!
-//! [`REQUESTS_OPEN_MAX`] requests of one stream at once; then it is not read until some
-//! are done. [`REQUESTS_PER_MESSAGE_MAX`] in one message.
+//! A stream runs up to [`REQUESTS_OPEN_MAX`] requests at once, and is then not read until some
+//! finish. A message holds up to [`REQUESTS_PER_MESSAGE_MAX`] requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,26 +32,26 @@ use crate::grpc::intake::Intake;
 use crate::grpc::{status, stream_id};
 use crate::refused::Refused;
 
-/// Requests of one stream that are carried out at once.
+/// The most concurrent requests of one stream.
 const REQUESTS_OPEN_MAX: usize = 1024;
 
-/// Requests in one message.
+/// The most requests in one message.
 const REQUESTS_PER_MESSAGE_MAX: usize = 1024;
 
-/// Bytes of answers in one message, unless one alone is larger.
+/// The size at which a message of responses is full. A single response may be larger.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// After this much silence an empty message is sent, so that proxies keep the stream open.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 
-/// One stream, from its first request to its last answer.
+/// One stream, from its first request to its last response.
 pub(super) struct Conversation<S> {
     pub(super) door: Arc<Door<S>>,
     /// The client's name, if it gave one.
     pub(super) client: Option<Arc<[u8]>>,
-    /// What its head showed. Each request is judged by them anew.
+    /// The credentials in the stream's headers. Each request is authorized with them again (Z2).
     pub(super) credentials: Credentials,
-    /// When it was opened, by this node's clock.
+    /// When the stream was opened, by this node's clock.
     pub(super) opened_ms: u64,
     /// How long each request may take.
     pub(super) timeout: Duration,
@@ -60,7 +60,7 @@ pub(super) struct Conversation<S> {
 }
 
 impl<S: Service> Conversation<S> {
-    /// Answers until the client has nothing more to ask, or the node is to stop.
+    /// Serves requests until the client ends the stream, or the node shuts down.
     pub(super) async fn run(self, mut inbox: Streaming<kv::StreamRequests>) {
         let mut heard_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
@@ -72,11 +72,11 @@ impl<S: Service> Conversation<S> {
                 biased;
                 () = self.door.draining.cancelled(), if reads => {
                     reads = false;
-                    end = Some(Status::unavailable("this node stops: go on at another one"));
+                    end = Some(Status::unavailable("this node is stopping; use another one"));
                 }
                 Some(first) = open.next(), if !open.is_empty() => {
                     let answers = gather(first, &mut open);
-                    // Nobody listens any more: what is open is still to be finished.
+                    // If the client is gone, stop reading, but finish the open requests.
                     reads &= self.outbox.send(Ok(answers)).await.is_ok();
                     heard_at = Instant::now();
                 }
@@ -110,7 +110,8 @@ impl<S: Service> Conversation<S> {
     ) -> kv::StreamAnswer {
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, ..Call::within(self.timeout) };
-        // Older than this stream, it was on another one, and may have run as who it was then (H4).
+        // A request that is older than this stream was first sent on another one, where it may have
+        // been authorized and applied (H4).
         let is_repeat = request_id.is_some() && request.sent_at_ms < self.opened_ms;
         let ambiguous =
             |it: Refused| if is_repeat && REFUSALS.contains(&it.code) { it.unknown() } else { it };
@@ -119,7 +120,7 @@ impl<S: Service> Conversation<S> {
                 self.ask(call, write).await.map(Answered::Written).map_err(ambiguous)
             }
             Some(Either::Right(get)) => self.ask(call, get).await.map(Answered::Found),
-            None => Err(Refused::bad_request("a request without an action: give one")),
+            None => Err(Refused::bad_request("the request has no action: give one")),
         };
         let result = answered.unwrap_or_else(|refused| Answered::Refused(status::message(refused)));
         kv::StreamAnswer { sequence: request.sequence, result: Some(result) }
@@ -140,16 +141,16 @@ impl<S: Service> Conversation<S> {
     }
 }
 
-/// The requests of a message, unless there are too many.
+/// Returns the requests of a message, or an error if there are too many.
 fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
     if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
-        let text = format!("at most {REQUESTS_PER_MESSAGE_MAX} requests fit into a message");
+        let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
         return Err(status::of(&Refused::bad_request(text)));
     }
     Ok(message.requests)
 }
 
-/// The answer that is there, and what else is done by now, as far as it fits.
+/// Batches `first` with the other responses that are ready, until the message is full.
 fn gather<F: Future<Output = kv::StreamAnswer>>(
     first: kv::StreamAnswer,
     open: &mut FuturesUnordered<F>,

@@ -1,4 +1,4 @@
-//! Dkv: the calls of `dkv.v0`.
+//! Implements dkv's gRPC services, `dkv.v0`.
 
 use api::service::Service;
 use api::wire::dkv::cluster_service_server::ClusterService;

@@ -1,4 +1,4 @@
-//! Intake: bounds the memory and time that an incoming gRPC message takes.
+//! Bounds the memory and time that an incoming gRPC message takes.
 //!
 //! tonic buffers a whole message before our code sees it. This wrapper charges the bytes to the
 //! memory budget as they arrive, and ends a call whose message takes too long.
@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::body::RequestBody;
 
-/// What has been read of one call's messages and not yet been taken.
+/// The memory reservation and deadline of the message that a call is receiving.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Intake(Arc<Mutex<Read>>);
 
@@ -37,7 +37,7 @@ pub(super) struct Counted {
     patience: Duration,
 }
 
-/// The request, whose calls find their [`Intake`] in its extensions.
+/// Wraps the request's body, and adds its [`Intake`] to the extensions.
 pub(super) fn counted(
     request: Request<RequestBody>,
     budget: &MemoryBudget,
@@ -69,7 +69,7 @@ impl Body for Counted {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
-            let early = |_| Status::cancelled("the request ends early");
+            let early = |_| Status::cancelled("the request is incomplete");
             let Some(frame) = frame.transpose().map_err(early)? else { return Poll::Ready(None) };
             let bytes = frame.data_ref().map_or(0, Bytes::len);
             let fits = this.budget.grow(&mut this.intake.0.lock().hold, bytes);

@@ -1,7 +1,7 @@
-//! Standard: what gRPC's own tools expect of every server, whatever it serves.
+//! Serves gRPC's standard services: health checks and reflection.
 //!
-//! `grpc.health.v1` says what `/readyz` says, to load balancers and Kubernetes. Reflection
-//! describes `rdb.v1` to tools such as grpcurl, in both versions that they ask for.
+//! `grpc.health.v1` reports the same as `/readyz`, for load balancers and Kubernetes. Reflection
+//! describes `rdb.v1` to tools such as grpcurl, in both `v1` and `v1alpha`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
             .register_encoded_file_descriptor_set(kv::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let readable = "descriptors that the build made can be read";
+    let readable = "the descriptors that the build generated are valid";
     let health = HealthServer::new(Readiness(Arc::clone(door)));
     Router::new()
         .route_service("/grpc.health.v1.Health/{call}", health)
@@ -55,7 +55,7 @@ pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
         )
 }
 
-/// `/readyz` in the messages of gRPC.
+/// The health service, which runs the checks of `/readyz`.
 struct Readiness<S>(Arc<Door<S>>);
 
 impl<S: Service> Readiness<S> {

@@ -1,4 +1,4 @@
-//! Status: refusals in the words of gRPC. Pure.
+//! Converts errors to gRPC statuses.
 
 use api::Applied;
 use api::wire::kv;
@@ -9,19 +9,19 @@ use tonic::{Code, Status};
 use crate::header;
 use crate::refused::Refused;
 
-/// In an answer's head only if the call failed before there was anything else to say.
+/// The status is in the response headers only if the call failed before its first message.
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// `OUT_OF_RANGE`, which the library says of messages over the limit.
+/// `OUT_OF_RANGE`, which tonic returns for a message over the limit.
 const TOO_LARGE: &str = "11";
 
-/// The reason's stable name.
+/// The error code.
 const CODE: HeaderName = HeaderName::from_static("rdb-code");
 
 /// Milliseconds to wait before a retry, which gRPC's own retry policies obey.
 const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
-/// The status of a refused call.
+/// Returns the status of a failed call.
 pub(super) fn of(refused: &Refused) -> Status {
     let mut trailers = HeaderMap::new();
     trailers.insert(CODE, HeaderValue::from_static(refused.code));
@@ -48,7 +48,7 @@ pub(super) fn complete(headers: &mut HeaderMap, is_repeat: bool) {
     }
 }
 
-/// The answer to a refused request of a stream.
+/// Returns the response to a failed request on a stream.
 pub(super) fn message(refused: Refused) -> kv::Refused {
     kv::Refused {
         code: refused.code.to_owned(),
@@ -60,8 +60,8 @@ pub(super) fn message(refused: Refused) -> kv::Refused {
     }
 }
 
-/// Clients that retry by themselves do so after `UNAVAILABLE`; never say it of what may
-/// have taken effect, or of what waits for an operator.
+/// Returns the gRPC code of an error. Clients retry `UNAVAILABLE` automatically, so it is never
+/// used for a request that may have taken effect, or for an error that needs an operator.
 pub(crate) fn code(refused: &Refused) -> Code {
     match refused.status {
         StatusCode::NOT_FOUND => Code::NotFound,

@@ -1,34 +1,34 @@
-//! Catalogue: every metric's name, type, labels and meaning.
+//! Defines every metric's name, type, labels and help text.
 //!
-//! Names are stable: dashboards and alerts rely on them. The rules are those of
-//! prometheus.io/docs/practices/naming: base units, the unit as suffix, `_total`
-//! for what only grows.
+//! Names are stable, because dashboards and alerts rely on them. They follow
+//! prometheus.io/docs/practices/naming: base units, the unit as a suffix, and `_total` for
+//! counters.
 
 /// One metric.
 #[derive(Debug)]
 pub(crate) struct Metric {
-    /// What a query calls it. A histogram is asked by its three series.
+    /// The name in queries. A histogram's three series add a suffix to it.
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     pub(crate) labels: &'static [&'static str],
     pub(crate) meaning: &'static str,
 }
 
-/// What may be done with a metric's values.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It only grows while the process runs: take its rate.
+    /// A value that only grows while the process runs.
     Counter,
-    /// It goes up and down.
+    /// A value that goes up and down.
     Gauge,
-    /// Observations by size.
+    /// Observations, counted in buckets.
     Histogram,
-    /// Always 1: the labels say something.
+    /// The constant 1, with the information in its labels.
     Info,
 }
 
 impl Kind {
-    /// Its name in the formats.
+    /// Returns the name in `# TYPE` lines.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -40,7 +40,7 @@ impl Kind {
 }
 
 impl Metric {
-    /// The name without what its type adds: the family's name in OpenMetrics.
+    /// Returns the name without its type's suffix, which is the family's name in OpenMetrics.
     pub(crate) fn family(&self) -> &'static str {
         let suffix = match self.kind {
             Kind::Counter => "_total",
@@ -50,7 +50,7 @@ impl Metric {
         self.name.strip_suffix(suffix).unwrap_or(self.name)
     }
 
-    /// What it is counted in, if its name says so.
+    /// Returns the unit, if the name ends in one.
     pub(crate) fn unit(&self) -> Option<&'static str> {
         let unit = |unit: &&&str| self.family().rsplit('_').next() == Some(unit);
         ["bytes", "entries", "seconds"].iter().find(unit).copied()
@@ -74,16 +74,16 @@ macro_rules! metrics {
 
 metrics! {
     BUILD: Info "rdb_build_info" ["version"],
-        "The release that runs.";
+        "The version of the running build.";
     SERVER_START: Gauge "rdb_server_start_timestamp_seconds" [],
-        "When the server for clients was started, Unix time.";
+        "When the client API server started, in Unix time.";
     HEALTH: Gauge "rdb_healthcheck" ["type", "name"],
-        "1 if the check passes, else 0. Type readyz: the checks behind /readyz.";
+        "1 if the check passes, else 0. The type readyz marks the checks of /readyz.";
 
     REQUESTS: Counter "rdb_requests_total" ["api", "op", "code"],
-        "Requests answered, by interface, action and result: ok, mismatch, or the failure's code.";
+        "Requests handled, by API, operation and result: ok, mismatch, or the error code.";
     REQUEST_DURATION: Histogram "rdb_request_duration_seconds" ["api", "op"],
-        "Time from receiving a request's headers to its answer, whatever the result.";
+        "Time from receiving a request's headers to its response, whatever the result.";
     REQUESTS_IN_FLIGHT: Gauge "rdb_requests_in_flight" [],
         "Requests that the node is processing.";
     REQUEST_PANICS: Counter "rdb_request_panics_total" [],
@@ -92,43 +92,44 @@ metrics! {
         "Writes forwarded to the group's leader on another node.";
 
     AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
-        "1 if rights are on, else 0.";
+        "1 if auth is enabled, else 0.";
     AUTH_OPEN: Gauge "rdb_auth_open" [],
-        "1 if the client port is beyond loopback and everybody may do everything there, else 0.";
+        "1 if the client port listens beyond loopback and gives everyone full access, else 0.";
     AUTH_OLD: Gauge "rdb_auth_rights_old" [],
-        "1 if the node has not heard from a majority of the meta group for 30 s, else 0.";
+        "1 if the node has had no contact with a majority of the meta group for 30 s, else 0.";
     AUTH_REFUSED: Counter "rdb_auth_refused_total" ["code"],
-        "Requests refused for their credentials, their rights or their role's limits.";
+        "Requests rejected for their credentials, their permissions or their role's limits.";
 
     CONNECTIONS_ACCEPTED: Counter "rdb_connections_accepted_total" [],
         "Client connections accepted.";
     CONNECTIONS_REFUSED: Counter "rdb_connections_refused_total" ["reason"],
-        "Client connections refused at the total limit (full) or the limit per address (peer).";
+        "Client connections rejected at the total limit (full) or the limit per address (peer).";
     CONNECTIONS_CUT: Counter "rdb_connections_cut_total" ["reason"],
-        "Client connections cut: the peer was too slow (slow), or the node was stopping (drain).";
+        "Client connections aborted because the peer was too slow (slow) or at shutdown (drain).";
     ACCEPT_ERRORS: Counter "rdb_connection_accept_errors_total" [],
         "Errors while accepting connections, such as running out of file descriptors.";
     HANDSHAKES_FAILED: Counter "rdb_tls_handshakes_failed_total" [],
         "TLS handshakes of clients that failed or took too long.";
     CERTIFICATE_EXPIRY: Gauge "rdb_tls_cert_expiry_timestamp_seconds" ["role"],
-        "When the certificate in use expires, Unix time: the one for clients (https), the one \
-         for nodes (peer), the one that the proxy showed last (proxy).";
+        "When the certificate in use expires, in Unix time: the one for clients (https), the one \
+         for nodes (peer), and the one that the proxy presented last (proxy).";
 
     CLUSTER_VERSION: Gauge "rdb_cluster_version" [],
-        "Grows with every change of nodes, groups, replicas or settings that this node knows of.";
+        "The topology version that this node knows. It grows with every change of nodes, groups, \
+         replicas or settings.";
     NODES: Gauge "rdb_cluster_nodes" ["state"],
         "Nodes of the cluster by state, as this node knows them.";
     STEPS: Gauge "rdb_cluster_steps_pending" [],
-        "Steps that are left until every replica is where it should be.";
+        "Steps that remain until every replica is in its planned place.";
     GROUPS: Gauge "rdb_cluster_groups" ["state"],
         "Data groups of the cluster by state, as this node knows them.";
     SHARDS: Gauge "rdb_cluster_shards_pending" [],
-        "Shards that are moving to another group, or wait for their turn.";
+        "Shards that are moving to another group, or waiting to move.";
     WARNINGS: Gauge "rdb_cluster_warnings" ["code"],
-        "What an operator should see to, by kind; rdbctl status has the messages.";
+        "Conditions that need an operator, by code; rdbctl status shows the messages.";
 
     PEER_REACHABLE: Gauge "rdb_peer_reachable" ["peer"],
-        "1 if the other node answered this node's last hello message, else 0.";
+        "1 if the other node responded to this node's last hello message, else 0.";
     PEER_ROUND_TRIP: Gauge "rdb_peer_round_trip_seconds" ["peer"],
         "The shortest round trip to the other node in the last five seconds.";
     PEER_CLOCK_OFFSET: Gauge "rdb_peer_clock_offset_seconds" ["peer"],
@@ -150,11 +151,11 @@ metrics! {
     PROPOSALS_PENDING: Gauge "rdb_raft_proposals_pending" ["group"],
         "Writes that wait at this node to be proposed.";
     PROPOSALS_FAILED: Counter "rdb_raft_proposals_failed_total" ["group"],
-        "Writes whose batch was refused or got no answer. Most are tried again.";
+        "Writes whose batch was rejected or got no response. Most are retried.";
     WRITE_WAIT: Histogram "rdb_write_queue_duration_seconds" ["group"],
         "Time that a write waits in the queue before it joins a batch.";
     WRITE_BATCH: Histogram "rdb_write_batch_duration_seconds" ["group"],
-        "Time from submitting a batch of writes to its answers, forwarding included.";
+        "Time from submitting a batch of writes to its results, including forwarding.";
     COMMIT: Histogram "rdb_raft_commit_duration_seconds" ["group"],
         "On the group's leader: time from proposing an entry until a majority has it on disk.";
     READ_WAIT: Histogram "rdb_read_index_duration_seconds" ["group"],
@@ -192,12 +193,12 @@ metrics! {
     SCRUB_PASSES: Counter "rdb_scrub_passes_total" [],
         "Complete passes of the scrubber over all data.";
     SCRUB_LAST: Gauge "rdb_scrub_last_pass_timestamp_seconds" [],
-        "When the scrubber finished its last pass, Unix time; absent before the first.";
+        "When the scrubber finished its last pass, in Unix time; absent before the first.";
 
     CPU: Counter "process_cpu_seconds_total" [],
-        "Processor time that the process used, user and system.";
+        "User and system CPU time that the process has used.";
     MEMORY: Gauge "process_resident_memory_bytes" [],
-        "Memory of the process, cached pages of the mapped files included.";
+        "Resident memory of the process, including cached pages of mapped files.";
     DESCRIPTORS: Gauge "process_open_fds" [],
         "Open file descriptors.";
     DESCRIPTORS_MAX: Gauge "process_max_fds" [],
@@ -205,7 +206,7 @@ metrics! {
     THREADS: Gauge "process_threads" [],
         "Threads of the process.";
     PROCESS_START: Gauge "process_start_time_seconds" [],
-        "When the process started, Unix time.";
+        "When the process started, in Unix time.";
 }
 
 #[cfg(test)]
@@ -236,13 +237,13 @@ mod tests {
         let document = fs::read_to_string(path).unwrap();
         let rows = document.lines().filter(|line| line.starts_with("| `"));
         let documented: String = rows.map(|row| format!("{row}\n")).collect();
-        assert_eq!(documented, table(), "the table of {path} is to be:\n{}", table());
+        assert_eq!(documented, table(), "the table in {path} must be:\n{}", table());
     }
 
     #[test]
     fn names_follow_their_rules() {
         let names: BTreeSet<_> = ALL.iter().map(|metric| metric.name).collect();
-        assert_eq!(names.len(), ALL.len(), "a name stands twice");
+        assert_eq!(names.len(), ALL.len(), "duplicate name");
         for metric in ALL {
             let name = metric.name;
             assert!(name.starts_with("rdb_") || name.starts_with("process_"), "{name}");

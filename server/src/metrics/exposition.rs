@@ -1,8 +1,7 @@
-//! Exposition: metrics as text, in the two formats that Prometheus reads.
+//! Writes metrics in the two text formats that Prometheus reads.
 //!
-//! OpenMetrics 1.0 for whoever accepts it, Prometheus text 0.0.4 for everybody
-//! else, a person with curl included. They differ in the names of families and
-//! in the last line; names and values of samples are the same in both.
+//! Clients that accept OpenMetrics 1.0 get it, and all others get Prometheus text 0.0.4. The two
+//! differ in the names of families and in the last line. The samples are the same in both.
 
 use std::fmt::{Display, Write};
 
@@ -12,7 +11,7 @@ use axum::http::HeaderMap;
 use super::catalogue::{Kind, Metric};
 use crate::header;
 
-/// Which format is written.
+/// An exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     OpenMetrics,
@@ -20,7 +19,7 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    /// What a client that sends these headers is to get.
+    /// Picks the format for a request with these headers.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
         if header::accepts(headers, "application/openmetrics-text") {
             Self::OpenMetrics
@@ -56,8 +55,7 @@ impl Exposition {
         Self { dialect, text: String::new() }
     }
 
-    /// Begins the metric's part. Each metric has one, even if it has no samples
-    /// now: so a page shows all names there are.
+    /// Begins a metric family. It is written even without samples, so that a page lists all names.
     pub(crate) fn family(&mut self, metric: &'static Metric) -> Family<'_> {
         let (name, kind) = match self.dialect {
             Dialect::OpenMetrics => (metric.family(), metric.kind.name()),
@@ -72,7 +70,7 @@ impl Exposition {
         Family { metric, text }
     }
 
-    /// A metric without labels. It has no sample while its value is unknown.
+    /// Writes a metric without labels. It has no sample while its value is unknown.
     pub(crate) fn optional(&mut self, metric: &'static Metric, value: Option<impl Display>) {
         let mut family = self.family(metric);
         if let Some(value) = value {
@@ -80,7 +78,7 @@ impl Exposition {
         }
     }
 
-    /// The whole page.
+    /// Returns the whole page.
     pub(crate) fn finish(mut self) -> String {
         if self.dialect == Dialect::OpenMetrics {
             self.text.push_str("# EOF\n");
@@ -90,19 +88,18 @@ impl Exposition {
 }
 
 impl Family<'_> {
-    /// A value. `labels` are the labels' values, in the metric's order.
+    /// Writes a sample. `labels` has the labels' values, in the metric's order.
     pub(crate) fn sample(&mut self, labels: &[&str], value: impl Display) -> &mut Self {
         assert_ne!(self.metric.kind, Kind::Histogram, "{} has three series", self.metric.name);
         self.line("", labels, None, value);
         self
     }
 
-    /// The three series of a histogram.
+    /// Writes the three series of a histogram.
     pub(crate) fn distribution(&mut self, labels: &[&str], read: &Distribution) -> &mut Self {
         assert_eq!(self.metric.kind, Kind::Histogram, "{} has one series", self.metric.name);
         for (bound, count) in &read.buckets {
-            // 1.0 and not 1: OpenMetrics wants it so, and both formats are to
-            // make the same series.
+            // OpenMetrics requires 1.0 instead of 1, and both formats must yield the same series.
             self.line("_bucket", labels, Some(&format!("{bound:?}")), count);
         }
         self.line("_bucket", labels, Some("+Inf"), read.count);
@@ -113,7 +110,7 @@ impl Family<'_> {
 
     fn line(&mut self, suffix: &str, values: &[&str], le: Option<&str>, value: impl Display) {
         let Metric { name, labels, .. } = self.metric;
-        assert_eq!(labels.len(), values.len(), "{name} has other labels");
+        assert_eq!(labels.len(), values.len(), "wrong number of labels for {name}");
         put(self.text, format_args!("{name}{suffix}"));
         let pairs = labels.iter().copied().zip(values.iter().copied());
         let mut open = '{';
@@ -126,7 +123,7 @@ impl Family<'_> {
     }
 }
 
-/// A label's value as it may stand between quotes.
+/// Escapes a label's value for use between quotes.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

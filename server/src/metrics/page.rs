@@ -1,4 +1,4 @@
-//! Page: which figure is shown under which name?
+//! Maps the node's measurements to the metrics of the catalogue.
 
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::meter::Distribution;
@@ -15,7 +15,7 @@ use crate::counters::Counters;
 use crate::door::Door;
 use crate::health;
 
-/// Reads every figure and writes the whole page. Blocks on the disk, briefly.
+/// Collects all metrics, and writes the page. Blocks briefly on the disk.
 pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
     let metrics = door.service.metrics();
     let mut page = Exposition::new(dialect);
@@ -95,7 +95,7 @@ fn of_certificates<S: Service>(page: &mut Exposition, door: &Door<S>) {
 }
 
 fn of_cluster(page: &mut Exposition, status: &Status) {
-    // A removed node learns nothing more, so its view would raise alerts for ever.
+    // A removed node gets no more updates, so its view would raise alerts forever.
     let overview = status.cluster.as_ref();
     let overview = overview.filter(|it| it.nodes.iter().any(|node| node.node_id == status.node_id));
     page.optional(&metric::CLUSTER_VERSION, overview.map(|it| it.version));
@@ -222,7 +222,7 @@ fn of_process(page: &mut Exposition, process: Option<Process>) {
     page.optional(&metric::PROCESS_START, process.map(|it| it.start_seconds));
 }
 
-/// One whole number per group.
+/// Writes one integer sample per group.
 fn each_group(
     page: &mut Exposition,
     metric: &'static Metric,
@@ -235,7 +235,7 @@ fn each_group(
     }
 }
 
-/// One histogram per group.
+/// Writes one histogram per group.
 fn each_distribution(
     page: &mut Exposition,
     metric: &'static Metric,

@@ -1,28 +1,27 @@
-//! Process: what does the system say about this process?
+//! Reads this process's statistics from `/proc/self`, on each scrape.
 //!
-//! Read from `/proc/self` when asked. Where there is none, nothing is known.
+//! Without `/proc`, the process metrics have no samples.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Clock ticks per second in `/proc`: a constant of Linux's interface, whatever
-/// the kernel's own clock does.
+/// Clock ticks per second in `/proc`. Linux fixes this value, whatever the kernel's own tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What the system says.
+/// The statistics of this process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process {
     pub(crate) cpu_seconds: f64,
     pub(crate) resident_bytes: u64,
     pub(crate) descriptors: usize,
-    /// `None`: there is no limit.
+    /// `None` if there is no limit.
     pub(crate) descriptors_max: Option<u64>,
     pub(crate) threads: u64,
     pub(crate) start_seconds: f64,
 }
 
 impl Process {
-    /// Asks the system.
+    /// Reads the statistics, or returns `None` if any are unavailable.
     pub(crate) fn read() -> Option<Self> {
         let stat = Stat::parse(&fs::read_to_string("/proc/self/stat").ok()?)?;
         let status = fs::read_to_string("/proc/self/status").ok()?;
@@ -41,7 +40,7 @@ impl Process {
     }
 }
 
-/// The numbers of `/proc/self/stat` that are of use.
+/// The relevant fields of `/proc/self/stat`.
 struct Stat {
     cpu_ticks: u64,
     threads: u64,
@@ -50,8 +49,8 @@ struct Stat {
 
 impl Stat {
     fn parse(line: &str) -> Option<Self> {
-        // The name before it is in parentheses and may hold anything. The
-        // fields are numbered in proc(5); the first after the name is number 3.
+        // The process name is in parentheses, and may contain anything. The fields are numbered as
+        // in proc(5), where the first after the name is number 3.
         let (_, after_name) = line.rsplit_once(')')?;
         let field = |number: usize| after_name.split_whitespace().nth(number - 3)?.parse().ok();
         let (user, system): (u64, u64) = (field(14)?, field(15)?);

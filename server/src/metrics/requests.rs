@@ -1,4 +1,4 @@
-//! Requests: which were answered, how, and after how long?
+//! Counts and times requests, by operation and result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,33 +10,33 @@ use tokio::time::Instant;
 /// The `op` labels of the REST and gRPC APIs.
 pub(crate) const ROW_OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
 
-/// The action of a request that could not be read far enough to have one.
+/// The `op` label of a request that failed before its operation was known.
 const NO_OP: &str = "none";
 
-/// The result of a request that was answered as asked.
+/// The result of a successful request.
 pub(crate) const OK: &str = "ok";
 
 /// The result of a write whose condition did not hold.
 pub(crate) const MISMATCH: &str = "mismatch";
 
-/// The result of a request whose client went away before the answer.
+/// The result of a request whose client disconnected before the response.
 const CLIENT_GONE: &str = "client_gone";
 
-/// Every request of one interface, by action.
+/// The request metrics of one API, by operation.
 #[derive(Debug)]
 pub(crate) struct Requests {
     by_op: BTreeMap<&'static str, OfOp>,
 }
 
-/// The requests of one action.
+/// The request metrics of one operation.
 #[derive(Debug, Default)]
 struct OfOp {
     took: DurationHistogram,
-    /// By result. Held for an increment only.
+    /// The counts by result. Held for an increment only.
     by_code: Mutex<BTreeMap<&'static str, u64>>,
 }
 
-/// A request that is being answered; counted when it is dropped.
+/// Times one request, and records it on drop.
 #[derive(Debug)]
 pub(crate) struct Measured {
     requests: Arc<Requests>,
@@ -46,20 +46,20 @@ pub(crate) struct Measured {
 }
 
 impl Requests {
-    /// Starts each action's `ok` series at 0, so that its rate includes the first request.
+    /// Starts each operation's `ok` series at 0, so that its rate includes the first request.
     pub(crate) fn new(ops: impl IntoIterator<Item = &'static str>) -> Self {
         let zero = || OfOp { by_code: Mutex::new([(OK, 0)].into()), ..OfOp::default() };
         let by_op = ops.into_iter().map(|op| (op, zero())).chain([(NO_OP, OfOp::default())]);
         Self { by_op: by_op.collect() }
     }
 
-    /// A request's head has come.
+    /// Starts timing a request whose headers have arrived.
     pub(crate) fn begin(self: &Arc<Self>) -> Measured {
         let since = Instant::now();
         Measured { requests: Arc::clone(self), since, op: NO_OP, code: CLIENT_GONE }
     }
 
-    /// Calls `show` with each action, its results, and how long it took.
+    /// Calls `show` with each operation, its counts by result, and its durations.
     pub(crate) fn read(
         &self,
         mut show: impl FnMut(&str, &BTreeMap<&'static str, u64>, Distribution),
@@ -72,17 +72,17 @@ impl Requests {
 }
 
 impl Measured {
-    /// What it asks for.
+    /// Sets the request's operation.
     pub(crate) fn is(&mut self, op: &'static str) {
         self.op = op;
     }
 
-    /// What it asks for, as far as it is known.
+    /// Returns the request's operation, or `none` if it is not known yet.
     pub(crate) fn op(&self) -> &'static str {
         self.op
     }
 
-    /// How it ended.
+    /// Records the request with this result.
     pub(crate) fn ended(mut self, code: &'static str) {
         self.code = code;
     }
@@ -90,7 +90,7 @@ impl Measured {
 
 impl Drop for Measured {
     fn drop(&mut self) {
-        let op = self.requests.by_op.get(self.op).expect("every action is counted");
+        let op = self.requests.by_op.get(self.op).expect("every operation is registered");
         op.took.record(self.since.elapsed());
         *op.by_code.lock().entry(self.code).or_default() += 1;
     }

@@ -1,8 +1,8 @@
-//! Pieces: an answer's body, handed over bit by bit.
+//! Passes a response body to hyper in small pieces.
 //!
-//! hyper takes a piece when the peer can receive some of it. Given a long answer whole, it
-//! would buffer it where a stall cannot be seen. In pieces, the answer stays here and counts
-//! against the memory budget until it is sent.
+//! hyper takes a piece when the peer can receive some of it. Given a large body at once, it would
+//! buffer it where a stall cannot be detected. In pieces, the body stays here and counts against
+//! the memory budget until it is sent.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -12,15 +12,14 @@ use api::budget::Reservation;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 
-/// Bytes in one piece. So many, times the streams of a connection, lie in its
-/// buffers at most.
+/// The size of a piece. A connection buffers at most this much per stream.
 const PIECE_BYTES: usize = 32 << 10;
 
 /// The rest of a body.
 #[derive(Debug)]
 pub(crate) struct Pieces {
     rest: Bytes,
-    /// Given back with the last piece.
+    /// Released with the last piece.
     _hold: Reservation,
 }
 

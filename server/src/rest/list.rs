@@ -1,4 +1,4 @@
-//! List: many rows of a collection, by key, as JSON or as JSON lines. Pure.
+//! Parses a request to list rows by key, and renders the page as JSON or JSON lines.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ use crate::refused::Refused;
 use crate::reply::{JSON_LINES, Reply};
 use crate::{bounds, header};
 
-/// How the rows are written.
+/// The response format.
 #[derive(Clone, Copy)]
 pub(super) enum Form {
     Json,
@@ -33,12 +33,12 @@ struct Rows<'r> {
 struct Shown<'r> {
     key: Cow<'r, str>,
     value: Cow<'r, str>,
-    /// Of both: `text`, or `base64` if either is no UTF-8.
+    /// The encoding of both key and value: `text`, or `base64` if either is not UTF-8.
     encoding: &'static str,
     version: u64,
 }
 
-/// What the query asks for. An empty parameter is like none.
+/// Parses the query. An empty parameter counts as absent.
 pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), Refused> {
     let known = ["prefix", "start", "end", "limit", "cursor", "consistency", "format"];
     let query = Query::parse(head.uri.query(), &known)?;
@@ -62,7 +62,7 @@ pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), 
     Ok((Scan { collection, range, limit, cursor, consistency: query.consistency()? }, form))
 }
 
-/// The page. Its cursor is in a header too, since lines have no place for it.
+/// Renders the page. The cursor is also in a header, because JSON lines have no place for it.
 pub(super) fn reply(page: &Page, form: Form) -> Reply {
     let (rows, cursor) = (page.rows.iter().map(shown), page.cursor.as_deref());
     let mut reply = match form {

@@ -1,4 +1,4 @@
-//! Precondition: `If-Match` and `If-None-Match` (RFC 9110, 13.1) as a condition on versions. Pure.
+//! Converts `If-Match` and `If-None-Match` (RFC 9110, 13.1) to a condition on row versions.
 
 use api::Condition;
 use api::limits::CONDITION_VERSIONS_MAX;
@@ -7,19 +7,19 @@ use axum::http::{HeaderMap, HeaderName};
 
 use crate::refused::Refused;
 
-/// Both headers of a request.
+/// The `If-Match` and `If-None-Match` headers of a request.
 #[derive(Debug)]
 pub(super) struct Preconditions {
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
 }
 
-/// What one header names.
+/// The entity tags in one header.
 #[derive(Debug)]
 enum Tags {
     /// `*`: any row.
     Any,
-    /// The versions among its tags. No row has another tag.
+    /// The tags that are row versions. Other tags match no row.
     Versions(Vec<u64>),
 }
 
@@ -29,12 +29,12 @@ impl Preconditions {
         Ok(Self { if_match, if_none_match: Tags::of(headers, &IF_NONE_MATCH)? })
     }
 
-    /// Whether `If-Match` holds of this version; 0 is no row.
+    /// Whether `If-Match` holds for this version. Version 0 means no row.
     pub(super) fn matches(&self, version: u64) -> bool {
         self.if_match.as_ref().is_none_or(|tags| tags.have(version))
     }
 
-    /// Whether `If-None-Match` does.
+    /// Whether `If-None-Match` holds for this version.
     pub(super) fn none_matches(&self, version: u64) -> bool {
         self.if_none_match.as_ref().is_none_or(|tags| !tags.have(version))
     }
@@ -70,7 +70,7 @@ impl Preconditions {
 }
 
 impl Tags {
-    /// A version counts without its quotes too, which shells take away.
+    /// Parses a header. A version without quotes is accepted too, because shells strip them.
     fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, Refused> {
         let values = headers.get_all(name).iter();
         let tags = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));

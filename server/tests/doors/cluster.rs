@@ -1,4 +1,4 @@
-//! Cluster: the routes for nodes, groups, shards and settings.
+//! Tests the routes for nodes, groups, shards and settings.
 
 use std::time::Duration;
 

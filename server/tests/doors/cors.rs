@@ -1,4 +1,4 @@
-//! Requests from web pages of other origins.
+//! Tests requests from web pages of other origins.
 
 use api::auth::{Change, TokenHash};
 

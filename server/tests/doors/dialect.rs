@@ -1,4 +1,4 @@
-//! The dialect: rdbv2's acceptance cases R1 to R19, and our extensions.
+//! Tests `/command`: rdbv2's acceptance cases R1 to R19, and rdb's extensions.
 
 use api::{GroupId, Unavailable};
 use fake::Mishap;
@@ -21,7 +21,7 @@ async fn ask(node: &Node, action: &str, payload: Value) -> Answer {
     node.post(request(action, payload)).await
 }
 
-/// The body of an answer that must be 200.
+/// Sends a command that must succeed, and returns the response body.
 async fn ok(node: &Node, action: &str, payload: Value) -> Value {
     let answer = ask(node, action, payload).await;
     assert_eq!(answer.status, 200, "{answer:?}");

@@ -1,4 +1,4 @@
-//! Draining: what is at hand is finished, nothing new begins.
+//! Tests shutdown: open requests finish, and no new ones begin.
 
 use std::time::{Duration, Instant};
 

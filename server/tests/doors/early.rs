@@ -1,4 +1,4 @@
-//! Early: answers to requests that have not come to their end.
+//! Tests responses that are sent before the request body has arrived.
 
 use std::time::Instant;
 
@@ -10,10 +10,10 @@ use crate::harness::{read_to_close, read_until, start, start_tls};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
 
-/// More than sockets hold on the way, and than any body may have.
+/// Larger than the socket buffers, and than the body limit.
 const BODY_BYTES: usize = 32 << 20;
 
-/// Requests that are answered without their body, and the start of their answers.
+/// Requests whose body is not read, and the start of their responses.
 const EARLY: [(&str, &str); 5] = [
     ("POST /command", "HTTP/1.1 413 "),
     ("PUT /command", "HTTP/1.1 405 "),

@@ -1,4 +1,4 @@
-//! Failures: each says what it is, whether it applied, and what to do.
+//! Tests that each error has its code, says whether the request was applied, and what to do.
 
 use std::time::{Duration, Instant};
 

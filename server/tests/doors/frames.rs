@@ -1,4 +1,4 @@
-//! Frames: HTTP/2 of which the test decides about every byte.
+//! A raw HTTP/2 client, which lets a test control every byte.
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
@@ -32,25 +32,25 @@ pub const CONTINUATION: u8 = 9;
 pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 
-/// The setting of how much a stream may send before it is told to go on.
+/// The setting for a stream's initial flow control window.
 pub const INITIAL_WINDOW_SIZE: u16 = 4;
 
-/// The code of a stream that was not looked at.
+/// The error code of a stream that was not processed.
 pub const REFUSED_STREAM: u32 = 7;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a server sent.
+/// A summary of the frames that the server sent.
 #[derive(Debug, Default)]
 pub struct Heard {
     /// Frames by kind.
     pub frames: BTreeMap<u8, usize>,
-    /// Codes of streams it ended.
+    /// The error codes of the streams that it reset.
     pub resets: Vec<u32>,
-    /// The first byte of each answer's head: a status of the static table.
+    /// The first byte of each response's headers, which is a status in the static table.
     pub statuses: Vec<u8>,
-    /// The code with which it said good-bye.
+    /// The error code in its GOAWAY frame.
     pub goaway: Option<u32>,
 }
 
@@ -75,7 +75,7 @@ pub fn settings(settings: &[(u16, u32)]) -> Vec<u8> {
     frame(SETTINGS, 0, 0, &fields.collect::<Vec<_>>().concat())
 }
 
-/// The head of a `POST /command`, compressed not at all.
+/// The uncompressed headers of a `POST /command`.
 pub fn head() -> Vec<u8> {
     let mut block = vec![0x83, 0x87]; // :method POST, :scheme https
     block.extend(literal(0x04, "/command")); // :path
@@ -83,13 +83,13 @@ pub fn head() -> Vec<u8> {
     block
 }
 
-/// A field that stands in the static table by name, with this value.
+/// A header whose name is in the static table.
 fn literal(index: u8, value: &str) -> Vec<u8> {
     let length = u8::try_from(value.len()).unwrap();
     [&[index, length][..], value.as_bytes()].concat()
 }
 
-/// A field nobody knows.
+/// A header with a literal name.
 pub fn field(name: &str, value: &str) -> Vec<u8> {
     [vec![0], literal(0, name)[1..].to_vec(), literal(0, value)[1..].to_vec()].concat()
 }
@@ -101,7 +101,7 @@ pub fn request(stream: u32, body: &str) -> Vec<u8> {
 }
 
 impl Http2 {
-    /// Shakes hands, says hello and sends these settings.
+    /// Connects with TLS, and sends the preface and these settings.
     pub async fn open(node: &Node, folder: &Path, sent: &[(u16, u32)]) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(folder.join("chain.pem")).unwrap()).unwrap();
@@ -119,7 +119,7 @@ impl Http2 {
         this
     }
 
-    /// Sends bytes; whether the server still takes any.
+    /// Sends bytes, and returns whether the connection is still open.
     pub async fn send(&mut self, bytes: &[u8]) -> bool {
         let sent = async {
             self.writing.write_all(bytes).await?;
@@ -128,7 +128,7 @@ impl Http2 {
         matches!(timeout(PATIENCE, sent).await, Ok(Ok(()))) && !self.reading.is_finished()
     }
 
-    /// Sends the same until the server has enough; how often.
+    /// Sends the bytes repeatedly until the server closes, and returns how often it sent them.
     pub async fn flood(&mut self, bytes: &[u8], most: usize) -> usize {
         for sent in 0..most {
             if !self.send(bytes).await {
@@ -138,12 +138,12 @@ impl Http2 {
         most
     }
 
-    /// Waits until the server closes, at most so long; whether it did.
+    /// Returns whether the server closes the connection within `limit`.
     pub async fn closes_within(&mut self, limit: Duration) -> bool {
         timeout(limit, &mut self.reading).await.is_ok()
     }
 
-    /// Waits until `enough` was heard.
+    /// Waits until the received frames satisfy `enough`.
     pub async fn hears(&self, what: &str, enough: impl Fn(&Heard) -> bool) {
         let waiting = async {
             while !enough(&self.heard.lock()) {
@@ -155,7 +155,7 @@ impl Http2 {
     }
 }
 
-/// Reads frames to the end, and keeps nothing of them but what is counted.
+/// Reads frames until the connection ends, and keeps only their summary.
 async fn listen(mut stream: ReadHalf<TlsStream<TcpStream>>, heard: Arc<Mutex<Heard>>) {
     loop {
         let mut head = [0; 9];

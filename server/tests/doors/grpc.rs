@@ -1,4 +1,4 @@
-//! Grpc: `rdb.v1` on a real socket.
+//! Tests `rdb.v1` on a real socket.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn told(status: &Status) -> (Code, &str, &str) {
     (status.code(), trailer("rdb-code"), trailer("rdb-applied"))
 }
 
-/// A stream, and the node's greeting taken from it.
+/// Opens a stream, and reads the node's first message.
 async fn converse(
     client: &KvClient<Channel>,
     name: Option<&'static str>,
@@ -157,7 +157,7 @@ async fn an_idle_stream_stays_open_on_a_lively_connection() {
     let node = start_with(|options| options.timeouts.stall = stall).await;
     let mut client = client(&node).await;
     let (requests, mut answers, _) = converse(&client, None).await;
-    // Together longer than a node waits for an answer to be taken.
+    // In total, this takes longer than the stall timeout.
     for _ in 0..5 {
         sleep(stall / 3).await;
         client.put(put("other", "v")).await.unwrap();

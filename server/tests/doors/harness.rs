@@ -1,4 +1,4 @@
-//! Harness: a server on a real socket with the fake behind it.
+//! Starts a server on a real socket, with a fake node behind it.
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// A server that runs.
+/// A running server.
 pub struct Node {
     pub address: SocketAddr,
     pub fake: Arc<Fake>,
@@ -30,7 +30,7 @@ pub struct Node {
     scheme: &'static str,
 }
 
-/// An answer, read whole.
+/// A fully read response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -47,7 +47,7 @@ impl Answer {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 
-    /// Its status, and the code of a failure.
+    /// Returns the status, and the error code if there is one.
     pub fn told(&self) -> (u16, &str) {
         (self.status, self.header("rdb-error").unwrap_or_default())
     }
@@ -76,7 +76,7 @@ pub async fn start_tls(folder: &Path) -> (Node, Arc<Tls>) {
     start_tls_with(folder, |_| {}).await
 }
 
-/// The same with other options.
+/// Like [`start_tls`], with other options.
 pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) -> (Node, Arc<Tls>) {
     let certificate = certify(folder);
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
@@ -86,7 +86,7 @@ pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) ->
     (node, tls)
 }
 
-/// A server with TLS that knows its callers by the authority at `ca.pem`.
+/// A server with TLS that verifies client certificates against the CA in `ca.pem`.
 pub async fn start_mutual(folder: &Path) -> Node {
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
     let authorities = Some(folder.join("ca.pem"));
@@ -122,7 +122,7 @@ async fn launch(
     Node { address, fake, counters, shutdown, task, http, scheme }
 }
 
-/// The client library takes the process's provider.
+/// Installs the process-wide crypto provider, which reqwest uses.
 pub fn install_provider() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -177,7 +177,7 @@ impl Node {
     }
 }
 
-/// Everything up to the end of the connection, be it an orderly one or not.
+/// Reads until the connection ends, gracefully or not.
 pub async fn read_to_close(socket: &mut TcpStream) -> String {
     let mut all = Vec::new();
     let mut buffer = [0; 4096];
@@ -196,7 +196,7 @@ pub async fn read_until(socket: &mut TcpStream, needle: &str) -> String {
     let mut buffer = [0; 4096];
     while !String::from_utf8_lossy(&all).contains(needle) {
         let reading = timeout(Duration::from_secs(10), socket.read(&mut buffer));
-        match reading.await.expect("the server answers").unwrap() {
+        match reading.await.expect("the server responds").unwrap() {
             0 => break,
             read => all.extend_from_slice(&buffer[..read]),
         }

@@ -1,4 +1,4 @@
-//! Health and introspection.
+//! Tests health checks, status and limits.
 
 use crate::harness::start;
 

@@ -1,4 +1,4 @@
-//! Hostile input: refused quickly, with a reason, before the service sees it.
+//! Tests that malformed input is rejected quickly, with a reason, before it reaches the service.
 
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ async fn malformed_http_is_refused() {
     assert_eq!(node.fake.calls(), 0);
 }
 
-/// Whoever read the other framing would take the tail for a request of its own.
+/// A parser that used the other framing would take the tail for a separate request.
 #[tokio::test]
 async fn two_framings_of_one_body_smuggle_nothing_in() {
     let node = start().await;

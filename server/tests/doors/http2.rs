@@ -1,8 +1,7 @@
-//! HTTP/2: floods and stalls that are no requests.
+//! Tests HTTP/2 frame floods and stalled streams.
 //!
-//! Each attack ends by itself in bounded time and memory, and another client is
-//! served meanwhile. Server, attacker and bystander share one thread, whose
-//! allocations are counted.
+//! Each attack must end in bounded time and memory, while another client is served. Server,
+//! attacker and bystander share one thread, whose allocations are counted.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -21,13 +20,13 @@ const GET: &str = r#"{"action":"get","payload":{"collection":"c","key":"k"}}"#;
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"b","value":"v"}}"#;
 const ALL: &str = r#"{"action":"range","payload":{"collection":"c","key":""}}"#;
 
-/// What all of it may take: two clients, a server, and TLS between them.
+/// The memory limit for two clients, a server, and the TLS between them.
 const MEMORY_MAX: u64 = 24 << 20;
 
 /// `:status: 200` in the static table.
 const OK: u8 = 0x88;
 
-/// Runs an attack on a server whose patience is short.
+/// Runs an attack on a server with short timeouts, and returns the peak memory.
 fn attacked(attack: impl AsyncFnOnce(&Node, &Path)) -> u64 {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -49,7 +48,7 @@ fn impatient(options: &mut Options) {
     options.timeouts.stall = Duration::from_millis(800);
 }
 
-/// A bystander gets an answer, and soon.
+/// Checks that a bystander gets a timely response.
 async fn serves(node: &Node) {
     let started = Instant::now();
     assert_eq!(node.post(PUT).await.status, 200);
@@ -75,7 +74,7 @@ fn streams_that_are_reset_at_once_end_the_connection() {
                 serves(node).await;
             }
         }
-        assert!(sent < 20_000, "nobody minded");
+        assert!(sent < 20_000, "the server never closed the connection");
         assert!(http2.closes_within(Duration::from_secs(5)).await);
         assert!(node.fake.calls() < 1_000, "{} calls", node.fake.calls());
     });
@@ -103,14 +102,14 @@ fn a_head_of_nothing_but_empty_frames_ends_the_connection() {
         assert!(http2.send(&frame(HEADERS, 0, 1, &head())).await);
         let empty = frame(CONTINUATION, 0, 1, &[]).repeat(100);
         let sent = http2.flood(&empty, 100_000).await;
-        assert!(sent < 100_000, "nobody minded");
+        assert!(sent < 100_000, "the server never closed the connection");
         assert!(http2.closes_within(Duration::from_secs(5)).await);
         assert_eq!(node.fake.calls(), 0);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }
 
-/// Frames that must be answered, by who never asks for anything and by who did.
+/// Floods frames that need an acknowledgement, with and without an earlier request.
 #[test]
 fn floods_of_settings_and_pings_end_with_the_time_for_a_request() {
     let floods = [settings(&[(INITIAL_WINDOW_SIZE, 65_535)]), frame(PING, 0, 0, &[7; 8])];
@@ -120,14 +119,14 @@ fn floods_of_settings_and_pings_end_with_the_time_for_a_request() {
                 let mut http2 = Http2::open(node, folder, &[]).await;
                 if asks {
                     assert!(http2.send(&request(1, GET)).await);
-                    http2.hears("an answer", |heard| heard.statuses == [OK]).await;
+                    http2.hears("a response", |heard| heard.statuses == [OK]).await;
                 }
                 let started = Instant::now();
                 while http2.send(&flood).await && http2.heard.lock().goaway.is_none() {
                     assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
                     serves(node).await;
                 }
-                // Who has asked is sent away in good order, and cut off if it stays.
+                // After a request, the server sends GOAWAY first and aborts only later.
                 assert!(asks || http2.closes_within(Duration::from_secs(5)).await);
             });
             assert!(memory < MEMORY_MAX, "{memory} bytes");
@@ -149,10 +148,10 @@ fn a_head_that_is_too_long_is_refused_and_the_connection_goes_on() {
             let flags = if number + 1 == rest.len() { END_HEADERS } else { 0 };
             assert!(http2.send(&frame(CONTINUATION, flags, 1, piece)).await);
         }
-        http2.hears("a refusal", |heard| heard.statuses.len() + heard.resets.len() > 0).await;
+        http2.hears("a rejection", |heard| heard.statuses.len() + heard.resets.len() > 0).await;
         assert_ne!(http2.heard.lock().statuses, [OK]);
         assert!(http2.send(&request(3, GET)).await);
-        http2.hears("an answer", |heard| heard.statuses.last() == Some(&OK)).await;
+        http2.hears("a response", |heard| heard.statuses.last() == Some(&OK)).await;
         assert_eq!(node.fake.calls(), 1);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
@@ -165,13 +164,13 @@ fn streams_beyond_the_limit_are_refused_and_those_within_it_time_out() {
         let open = |stream| frame(HEADERS, END_HEADERS, stream, &head());
         let streams: Vec<_> = (0..300).flat_map(|n| open(2 * n + 1)).collect();
         assert!(http2.send(&streams).await);
-        http2.hears("refusals", |heard| heard.resets.len() >= 44 || heard.goaway.is_some()).await;
+        http2.hears("resets", |heard| heard.resets.len() >= 44 || heard.goaway.is_some()).await;
         let refused =
             |heard: &crate::frames::Heard| heard.resets.iter().all(|code| *code == REFUSED_STREAM);
         assert!(refused(&http2.heard.lock()), "{:?}", http2.heard.lock());
         serves(node).await;
         http2.hears("time-outs", |heard| heard.statuses.len() == 256).await;
-        assert_eq!(node.fake.calls(), 1, "but for the bystander nobody asked for anything");
+        assert_eq!(node.fake.calls(), 1, "only the bystander's request reaches the service");
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }
@@ -191,7 +190,7 @@ fn a_body_of_nothing_but_empty_frames_ends_with_its_time() {
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }
 
-/// Who asks for much, takes nothing of it and keeps the connection lively.
+/// The client requests large responses, reads none of them, and keeps the connection active.
 #[test]
 fn answers_that_are_not_taken_end_the_connection() {
     for window in [0, 1] {
@@ -213,7 +212,7 @@ fn answers_that_are_not_taken_end_the_connection() {
     }
 }
 
-/// The same, by who makes further requests all the while.
+/// The client leaves one response unread, while it keeps making and reading other requests.
 #[test]
 fn one_answer_that_is_not_taken_is_enough_to_end_the_connection() {
     let memory = attacked(async |node, folder| {

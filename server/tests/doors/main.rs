@@ -1,4 +1,4 @@
-//! Doors: the server on real sockets, with a node in memory behind it.
+//! Tests the server on real sockets, with an in-memory node behind it.
 
 #![allow(
     clippy::indexing_slicing,

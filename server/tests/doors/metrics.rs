@@ -1,4 +1,4 @@
-//! Metrics: what a scrape shows of the requests and the node behind the door.
+//! Tests what a scrape shows of the requests and the node.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Proxy: whose names for requests are believed?
+//! Tests that request ids and retry marks are trusted from the proxy only.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::harness::{Node, start_mutual};
 
 const APPEND: &str = r#"{"action":"append","payload":{"collection":"c","key":"k","value":"x"}}"#;
 
-/// The same over gRPC.
+/// [`APPEND`] as a gRPC message.
 const APPEND_CALL: &[u8] = b"\0\0\0\0\x09\x0a\x01c\x12\x01k\x1a\x01x";
 
 struct Authority {
@@ -63,7 +63,7 @@ async fn mutual(folder: &Path) -> (Node, Authority) {
     (start_mutual(folder).await, authority)
 }
 
-/// What the row holds after the same named request came twice.
+/// Sends an append twice with the same proxy id, and returns the last response body.
 async fn after_two(node: &Node, http: &reqwest::Client, name: &str) -> String {
     let mut last = String::new();
     for _ in 0..2 {
@@ -133,7 +133,7 @@ async fn an_order_that_the_proxy_repeats_keeps_its_id_and_may_have_been_applied(
     }
 }
 
-/// Sends a call, and says how it was refused, if it was.
+/// Makes a gRPC call. If it fails, returns its `grpc-status` and `rdb-applied`.
 async fn call(
     node: &Node,
     http: &reqwest::Client,

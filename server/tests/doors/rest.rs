@@ -1,4 +1,4 @@
-//! Rest: rows as resources below `/v1/kv`.
+//! Tests the REST API under `/v1/kv`.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Rights: what does a principal get of what it is let in to?
+//! Tests authentication, authorization and quotas.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::grpc::{append, client, written};
 use crate::harness::{Answer, Node, read_until, start_with};
 
-/// A closed node. The token `admin` may do everything, and `app` what `role` says.
+/// Starts a node that rejects anonymous requests, with the tokens `admin` and `app`, which has
+/// `role`.
 async fn closed(role: Value) -> Node {
     let node = start_with(|options| options.requests_max = 8).await;
     let (change, name) = (serde_json::from_value(role).unwrap(), "app".to_owned());

@@ -1,4 +1,4 @@
-//! Snapshots: asked for, noted, refused.
+//! Tests requests for snapshots.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,7 +28,7 @@ async fn a_request_is_noted_and_says_what_the_snapshots_will_hold() {
     assert_eq!(answer.text, expected);
     assert_eq!(answer.header("content-type"), Some("application/json"));
     assert_eq!(answer.header("rdb-served-by"), Some("n1"));
-    assert_eq!(ask(&node).await.text, expected, "it may be asked again");
+    assert_eq!(ask(&node).await.text, expected, "the request may be repeated");
     assert_eq!(node.fake.snapshots_asked.load(Ordering::SeqCst), 2);
 }
 

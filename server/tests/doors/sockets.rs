@@ -1,4 +1,4 @@
-//! Sockets: slow, absent and numerous peers.
+//! Tests slow, silent and numerous peers.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::harness::{Node, http1, read_to_close, read_until, start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
 
-/// Sends one byte now and then, until the server has enough.
+/// Sends one byte at a time until the server closes the connection.
 async fn trickle(node: &Node, bytes: &str) -> Duration {
     let mut socket = node.connect().await;
     let started = Instant::now();

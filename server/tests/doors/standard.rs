@@ -1,4 +1,4 @@
-//! Standard: what load balancers, Kubernetes and grpcurl ask any server of gRPC.
+//! Tests gRPC health checks and reflection.
 
 use tokio_stream::once;
 use tonic::Code;

@@ -1,4 +1,4 @@
-//! TLS: what is negotiated, refused and replaced.
+//! Tests TLS negotiation, failed handshakes and certificate reloading.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ async fn what_is_no_tls_is_refused_and_counted() {
     }
 }
 
-/// A whole request, and more than the door reads of it.
+/// Sends a small request, and one that is larger than the server reads.
 #[tokio::test]
 async fn plain_http_is_told_to_use_tls_and_reaches_nothing() {
     let folder = tempfile::tempdir().unwrap();

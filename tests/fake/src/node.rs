@@ -29,11 +29,11 @@ pub struct Fake {
     world: Mutex<World>,
     plan: Mutex<VecDeque<Mishap>>,
     calls: AtomicUsize,
-    /// Why it is not ready, if it is not.
+    /// The reason why the node is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
-    /// What it says of the cluster, instead of next to nothing.
+    /// The status to report instead of the minimal default.
     pub known: Mutex<Option<Status>>,
-    /// The rest of its status.
+    /// The diagnostics to report.
     pub diagnostics: Mutex<Diagnostics>,
     /// The metrics that it reports.
     pub metrics: Mutex<Metrics>,
@@ -41,23 +41,23 @@ pub struct Fake {
     pub snapshots_asked: AtomicUsize,
     /// The error that snapshot requests get.
     pub snapshots_refused: Mutex<Option<RequestError>>,
-    /// The orders that it took, and whether each was a dry run.
+    /// The admin operations received, and whether each was a dry run.
     pub orders: Mutex<Vec<(AdminOp, bool)>>,
-    /// Its only shard map.
+    /// The only shard map that the node has.
     pub map: Mutex<Map>,
     /// The shard moves that it reports.
     pub moves: Mutex<Moves>,
-    /// What the last call carried.
+    /// The id, timeout and actor of the last call.
     pub last_call: Mutex<Option<Call>>,
     /// The consistency of the last read.
     pub last_consistency: Mutex<Option<Consistency>>,
-    /// The scans that it was asked for.
+    /// The scans received.
     pub scans: Mutex<Vec<Scan>>,
-    /// Its roles and tokens.
+    /// The roles and tokens.
     pub auth: Mutex<Arc<AuthStore>>,
-    /// What it judges by instead of those.
+    /// Overrides the enforcement that follows from `auth`.
     pub enforcement: Mutex<Option<Enforcement>>,
-    /// The nodes that never confirm a change of them.
+    /// The nodes to report as unconfirmed after an auth change.
     pub unconfirmed: Mutex<Vec<String>>,
     audit: Mutex<Vec<Record>>,
 }
@@ -69,39 +69,39 @@ struct World {
     seen: HashMap<RequestId, (Fingerprint, Outcome)>,
 }
 
-/// What goes wrong with the next call.
+/// A fault to inject into one call.
 #[derive(Clone, Debug)]
 pub enum Mishap {
-    /// Nothing.
+    /// The call runs normally.
     Smooth,
-    /// It fails and does nothing.
+    /// The call fails without effect.
     Fail(RequestError),
-    /// It does what it should, and then fails.
+    /// The call takes effect, and then fails.
     RunThenFail(RequestError),
-    /// It takes this long first.
+    /// The call is delayed by this long.
     Slow(Duration),
-    /// It panics.
+    /// The call panics.
     Panic,
 }
 
 impl Fake {
-    /// How often it was asked for data.
+    /// Returns the number of calls so far.
     pub fn calls(&self) -> usize {
         self.calls.load(Ordering::SeqCst)
     }
 
-    /// Plans mishaps for the next calls, one each.
+    /// Queues faults for the next calls, one per call.
     pub fn plan(&self, mishaps: impl IntoIterator<Item = Mishap>) {
         self.plan.lock().extend(mishaps);
     }
 
-    /// Nothing goes wrong any more.
+    /// Clears the queued faults.
     pub fn forget_plan(&self) {
         self.plan.lock().clear();
     }
 
-    /// It is node `n1`, in this state, in an overview of the next version. While it drains or
-    /// leaves, a step is left.
+    /// Reports an overview with the next version, in which this node is `n1` and has `state`. While
+    /// the node is draining or leaving, one step remains.
     pub fn becomes(&self, state: cluster::NodeState) {
         let mut status = self.status();
         let version = status.cluster.map_or(1, |overview| overview.version + 1);
@@ -115,7 +115,7 @@ impl Fake {
         *self.known.lock() = Some(status);
     }
 
-    /// Writes a row past all doors.
+    /// Writes a row directly, bypassing the server.
     pub fn plant(&self, collection: &str, key: &[u8], value: &[u8]) {
         let mut world = self.world.lock();
         world.version += 1;
@@ -124,7 +124,7 @@ impl Fake {
         rows.insert(Bytes::copy_from_slice(key), (Bytes::copy_from_slice(value), version));
     }
 
-    /// The value under a key, past all doors.
+    /// Reads a value directly, bypassing the server.
     pub fn value(&self, collection: &str, key: &[u8]) -> Option<Bytes> {
         let world = self.world.lock();
         world.collections.get(collection)?.get(key).map(|(value, _)| value.clone())
@@ -135,7 +135,7 @@ impl Fake {
         self.world.lock().collections.contains_key(collection)
     }
 
-    /// Changes the rights past all doors, now.
+    /// Applies an auth change directly, bypassing the server.
     pub fn grant(&self, change: &auth::Change) -> Result<(), Verdict> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         let now_ms = now.as_millis().try_into().unwrap();
@@ -280,7 +280,7 @@ impl Kv for Fake {
 }
 
 impl Admin for Fake {
-    /// Answers with what [`Self::known`] says, and changes nothing of it. A new group is its last.
+    /// Builds the plan from [`Self::known`], without changing it. `AddGroup` names its last group.
     async fn administer(
         &self,
         call: Call,
@@ -370,7 +370,7 @@ impl Auth for Fake {
         Ok(self.auth.lock().clone())
     }
 
-    /// Two at a time.
+    /// Returns pages of two records.
     async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
         self.mishap(call).await?;
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())

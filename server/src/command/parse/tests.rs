@@ -1,4 +1,4 @@
-//! What the parser takes, what it refuses, and that nothing makes it panic.
+//! Tests what the parser accepts and rejects, and that no input makes it panic.
 
 use axum::http::StatusCode;
 use proptest::prelude::*;

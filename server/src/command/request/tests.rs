@@ -1,4 +1,4 @@
-//! Which fields make which request, and what is said of the others.
+//! Tests which fields make which request, and the errors for invalid ones.
 
 use api::limits::{RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
 use axum::http::StatusCode;
