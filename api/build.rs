@@ -1,12 +1,12 @@
-//! Generates the messages of clients, peers and the gateway with protox, so that no protoc
-//! is needed, and describes those of clients to them.
+//! Generates the protobuf messages and services with protox, so that a build needs no protoc. It
+//! also writes the descriptors of the client APIs, for gRPC reflection.
 
 use std::path::Path;
 use std::{env, fs};
 
 use protox::prost::Message;
 
-/// What clients may be told of.
+/// The files that reflection describes to clients.
 const PUBLIC: [&str; 2] = ["proto/dkv.proto", "proto/kv.proto"];
 
 const FILES: [&str; 4] =

@@ -1,9 +1,9 @@
-//! Rights: who may do what?
+//! Role-based access control: roles, tokens and certificates.
 //!
-//! A *principal* is whoever asks: the holder of a token or of a certificate, or else `anonymous`.
-//! Each has one [`Role`], whose [`Rule`]s allow things; nothing forbids. The meta group keeps the
-//! [`AuthStore`], changes them by one [`Change`] at a time, and notes that in the [`audit`] log.
-//! Their form in the log, on disks and at the HTTP routes is JSON.
+//! A *principal* is the sender of a request: the holder of a token or of a certificate, or else
+//! `anonymous`. Each has one [`Role`], whose [`Rule`]s grant permissions; there are no deny rules.
+//! The meta group holds the [`AuthStore`], applies one [`Change`] at a time, and records each in
+//! the [`audit`] log. These types are encoded as JSON in the log, on disk and in the HTTP API.
 
 pub mod audit;
 mod change;
@@ -29,142 +29,144 @@ pub use token::{Listed, Token, TokenHash, TokenId};
 #[doc(hidden)]
 pub use crate::version::AUTH as LEVEL;
 
-/// The role that may do everything. It cannot be changed.
+/// The role that has every permission. It cannot be changed.
 pub const ADMIN: &str = "admin";
 
-/// The role of whoever shows no token, and no certificate that has a role.
+/// The role of requests without a token, and without a certificate that has a role.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// In a rule, the name of all collections.
+/// The collection name in a rule that matches all collections.
 pub const EVERYTHING: &str = "*";
 
-/// Roles and who has them, as of one entry of the meta group.
+/// The roles, tokens and certificates, as of one entry of the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthStore {
-    /// `None` while rights are off.
+    /// `None` while auth is disabled.
     pub switch: Option<Switch>,
-    /// By name.
+    /// The roles, by name.
     pub roles: BTreeMap<String, Arc<Role>>,
-    /// Those that are not revoked.
+    /// The tokens that have not been revoked.
     pub tokens: BTreeMap<TokenId, Arc<Token>>,
-    /// By the common name of a client's certificate.
+    /// The roles of client certificates, by common name.
     pub certificates: BTreeMap<String, Binding>,
 }
 
-/// That rights are on.
+/// The state of auth in a cluster that has enabled it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switch {
-    /// Since when, in milliseconds since 1970.
+    /// When auth was enabled, in milliseconds since 1970.
     pub since_ms: u64,
-    /// Grows with every change of who may do what.
+    /// The version of the auth store, which grows with every change of access.
     pub version: u64,
-    /// Whether [`ANONYMOUS`] has lost the rule that it began with.
+    /// Whether `anonymous` has lost its initial rule, which allowed everything.
     pub narrowed: bool,
 }
 
-/// The role of a certificate.
+/// The role of a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
-    /// Its name.
+    /// The role's name.
     pub role: String,
-    /// Since when the certificate has any.
+    /// When the certificate first got a role, in milliseconds since 1970.
     pub since_ms: u64,
 }
 
-/// What its principals may do, and how much of it.
+/// The permissions and limits of a set of principals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// Ordered by collection and prefix, which are unique together.
+    /// The rules, ordered by collection and prefix, which are unique together.
     pub rules: Vec<Rule>,
-    /// For each of its principals, at each node.
+    /// The limits, which apply to each principal at each node.
     pub limits: BTreeMap<Limit, u64>,
 }
 
-/// Rights on some rows.
+/// Grants permissions on the rows of a collection that have a key prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// A collection's name, or [`EVERYTHING`].
+    /// A collection's name, or `*` for all collections.
     pub collection: String,
-    /// What their keys start with.
+    /// The prefix of the keys. If it is empty, the rule covers the whole collection.
     #[serde(default)]
     pub prefix: String,
-    /// The rights.
+    /// The permissions. `monitor` is valid only on `*`, without a prefix.
     pub allow: BTreeSet<Permission>,
 }
 
-/// Something that a rule allows.
+/// An action that a rule can allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
-    /// To see rows.
+    /// Allows reading rows.
     Read,
-    /// To change them.
+    /// Allows changing rows.
     Write,
-    /// All other rights, and to create and drop collections. On everything: to run the cluster.
+    /// Includes all other permissions, and allows creating and dropping collections. On `*`, it
+    /// also allows administering the cluster.
     Admin,
-    /// On everything: to see status and metrics.
+    /// On `*`, allows reading status and metrics.
     Monitor,
 }
 
-/// A bound on one principal at one node.
+/// A limit on one principal at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
-    /// None by default.
+    /// The request rate. It is unlimited by default.
     RequestsPerSecond,
-    /// Of keys and values, both ways. None by default.
+    /// The rate of key and value bytes, sent and received. It is unlimited by default.
     BytesPerSecond,
-    /// Its share of each queue; [`QUEUE_PERCENT_DEFAULT`](crate::limits::QUEUE_PERCENT_DEFAULT).
+    /// The principal's share of each of the node's queues. The default is 50.
     QueuePercent,
 }
 
-/// What a node judges requests by.
+/// The rules by which a node authorizes requests.
 #[derive(Clone, Debug)]
 pub enum Enforcement {
-    /// Everybody may do everything.
+    /// Auth is disabled, so every request is allowed.
     Off,
-    /// These rights.
+    /// Auth is enabled.
     On {
-        /// As far as they are applied here.
+        /// The auth store, as far as this node has applied it.
         auth: Arc<AuthStore>,
-        /// It has not heard from a majority of the meta group for
+        /// Whether the node has had no contact with a majority of the meta group for
         /// [`AUTH_STALE_AFTER`](crate::limits::AUTH_STALE_AFTER).
         may_be_old: bool,
     },
-    /// Rights are on, and the node does not have them yet.
+    /// Auth is enabled, but the node does not have the auth store yet.
     Pending,
-    /// It has not found its cluster, so it cannot tell. It shows its status and serves nothing.
+    /// The node has not found its cluster, so it does not know whether auth is enabled. It shows
+    /// its status, and serves no data.
     Unknown,
 }
 
-/// The answer to a [`Change`].
+/// The result of a change of roles, tokens or certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
-    /// The version of the rights that has it.
+    /// The version of the auth store that includes the change.
     pub version: u64,
-    /// The nodes that have not said that they judge by it.
+    /// The nodes that have not yet confirmed that they enforce the change.
     pub unconfirmed: Vec<String>,
 }
 
-/// A role or a binding, as lists show it.
+/// A role or a certificate with its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named<T> {
-    /// Of the role or the certificate.
+    /// The role's name, or the certificate's common name.
     pub name: String,
-    /// The rest.
+    /// The role or the binding.
     #[serde(flatten)]
     pub it: T,
 }
 
 impl AuthStore {
-    /// 0 while rights are off.
+    /// Returns the store's version, which is 0 while auth is disabled.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.switch.map_or(0, |switch| switch.version)
     }
 
-    /// The token that has this hash.
+    /// Returns the token with this hash.
     #[must_use]
     pub fn token(&self, hash: &TokenHash) -> Option<&Token> {
         self.tokens.get(&hash.id()).map(|token| &**token).filter(|token| token.hash == *hash)
@@ -172,27 +174,27 @@ impl AuthStore {
 }
 
 impl Role {
-    /// The role that has every right.
+    /// Returns the role that has every permission.
     #[must_use]
     pub fn admin() -> Self {
         let (collection, allow) = (EVERYTHING.to_owned(), [Permission::Admin].into());
         Self { rules: vec![Rule { collection, prefix: String::new(), allow }], ..Self::default() }
     }
 
-    /// Whether it has the right on all keys that start with `prefix`, and so on that key. With
-    /// [`EVERYTHING`], in all collections.
+    /// Returns whether the role has the permission on all keys that start with `prefix`, including
+    /// that key itself. Pass [`EVERYTHING`] to check all collections.
     #[must_use]
     pub fn allows(&self, right: Permission, collection: &str, prefix: &[u8]) -> bool {
         self.prefixes(right, collection).any(|allowed| prefix.starts_with(allowed))
     }
 
-    /// What the keys of a collection start with on which it has the right.
+    /// Returns the key prefixes in a collection on which the role has the permission.
     pub fn prefixes(&self, right: Permission, collection: &str) -> impl Iterator<Item = &[u8]> {
         let rules = self.rules.iter().filter(move |it| it.is_on(collection) && it.grants(right));
         rules.map(|rule| rule.prefix.as_bytes())
     }
 
-    /// Whether it has a right on any row of the collection.
+    /// Returns whether the role may read or write any row of the collection.
     #[must_use]
     pub fn sees(&self, collection: &str) -> bool {
         [Permission::Read, Permission::Write]
@@ -212,10 +214,10 @@ impl Rule {
 }
 
 impl Permission {
-    /// All of them.
+    /// All permissions.
     pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
 
-    /// What rules call it.
+    /// Returns the permission's name in rules.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -1,6 +1,6 @@
-//! Hostile: any bytes in place of what the log and the peers hold.
+//! Fuzzes the decoders of log entries, peer messages and ids.
 //!
-//! These forms are canonical: what is read is, byte for byte, what is written.
+//! The binary formats are canonical: whatever decodes must encode to the same bytes again.
 
 mod auth;
 mod resharding;
@@ -20,9 +20,9 @@ const VALUE: Bytes = Bytes::from_static(b"value");
 
 /// Commands share their entry's memory.
 const COMMAND_MEMORY: fn(usize) -> usize = |_| 512;
-/// A member in memory is at most so many times its form.
+/// A decoded member takes a bounded multiple of its encoded size.
 const MEMBERS_MEMORY: fn(usize) -> usize = |bytes| 16 * bytes + 512;
-/// As many commands or answers as one entry may have, in a vector that doubles.
+/// Enough for the most commands or results of one entry, in a vector that grows by doubling.
 const BATCH_MEMORY: fn(usize) -> usize = |_| 256 << 10;
 
 fn commands() -> Vec<Bytes> {

@@ -1,7 +1,7 @@
-//! Wire: the generated messages of clients, peers and the gateway, and what goes into them.
+//! The generated protobuf messages of clients, peers and the gateway, and their conversions.
 //!
-//! Conversions of ids, refusals and headers live here only. Raft's own messages are
-//! converted in the `raft` crate, the one that knows openraft.
+//! Ids, errors and headers are converted only here. Raft's own messages are converted in the `raft`
+//! crate, which is the only one that knows openraft.
 
 pub mod error;
 pub mod headers;
@@ -27,7 +27,7 @@ mod generated {
     pub mod dkv {
         tonic::include_proto!("dkv.v0");
 
-        /// What the paths of its calls start with.
+        /// The path prefix of its methods.
         pub const PATH: &str = "/dkv.v0.";
     }
 
@@ -40,10 +40,10 @@ mod generated {
     pub mod kv {
         tonic::include_proto!("rdb.v1");
 
-        /// Where its calls are: the service's name, before theirs.
+        /// The path prefix of its methods.
         pub const PATH: &str = "/rdb.v1.Kv/";
 
-        /// Its service and those of dkv, for clients that have no `.proto` files.
+        /// The encoded descriptors of `kv.proto` and `dkv.proto`, for gRPC reflection.
         pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/kv.bin"));
     }
 
@@ -53,11 +53,11 @@ mod generated {
     }
 }
 
-/// A peer message without a field it must have, or with one of a wrong length.
+/// A peer message in which a required field is missing or has the wrong length.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("peer message has no valid {field}")]
 pub struct BadMessage {
-    /// Which field.
+    /// The field's name.
     pub field: &'static str,
 }
 
@@ -128,8 +128,8 @@ impl From<&Unavailable> for peer::Refused {
 }
 
 impl From<peer::Refused> for Unavailable {
-    /// A reason this release does not know counts as an unknown outcome: the
-    /// only claim that is true whatever it means.
+    /// A reason that this release does not know becomes an unknown outcome, which is the only claim
+    /// that is true whatever the reason means.
     fn from(refused: peer::Refused) -> Self {
         use peer::refused::Reason;
         let group = GroupId(refused.group);

@@ -1,7 +1,7 @@
-//! Backup: what a backup says of its cluster, and how that goes into a new one.
+//! The manifest of a backup, and the steps that restore it into a new cluster.
 //!
-//! Rows travel and are stored as *frames*: `length:4 | part`, with the [`Part`] of a move. A frame
-//! of length 0 ends a sequence of them. The crate `backup` has the file around them.
+//! Rows are transferred and stored as *frames*: `length:4 | part`, with the [`Part`] of a move. A
+//! frame of length 0 ends a sequence. The crate `backup` defines the file that contains them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,82 +17,82 @@ use crate::id::byte_id;
 use crate::moves::Part;
 use crate::reshard::Watermark;
 
-/// What a restore adds to the last version of each shard: more than the old cluster can have
-/// given out after the backup.
+/// The amount that a restore adds to each shard's last row version. It is more than the old cluster
+/// can have assigned after the backup.
 pub const VERSION_JUMP: u64 = 1 << 40;
 
-/// A backup that is not read for so long gives its slot to one that waits: its client may have
-/// been killed. Half of the default timeout, within which the waiting one retries.
+/// A backup that is not read for this long loses its slot to a waiting one, because its client may
+/// have been killed. This is half the default timeout, within which the waiting client retries.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
 /// The frame that ends a sequence.
 pub const LAST_FRAME: [u8; 4] = [0; 4];
 
 byte_id!(
-    /// Names one backup.
+    /// Identifies one backup.
     BackupId,
     16
 );
 
-/// All that a backup holds beside its shards.
+/// Everything in a backup except the shards' data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Of the backup.
+    /// The backup's id.
     pub id: BackupId,
-    /// The cluster that it was taken of.
+    /// The cluster that was backed up.
     pub cluster: ClusterId,
-    /// When, in milliseconds since 1970.
+    /// When the backup was taken, in milliseconds since 1970.
     pub taken_ms: u64,
     /// The live collections. Every other id below `next_collection` is fenced.
     pub collections: Vec<Collection>,
     /// The id that the next collection gets.
     pub next_collection: u32,
-    /// How far groups got whose shards are not in the backup.
+    /// The highest row version and request time of removed groups whose rows were deleted.
     pub watermark: Watermark,
-    /// `None` if rights were off.
+    /// The state of auth, or `None` if it was disabled.
     pub switch: Option<Switch>,
-    /// By name.
+    /// The roles, by name.
     pub roles: BTreeMap<String, Role>,
-    /// Hashes, never secrets.
+    /// The tokens, with their hashes but never their secrets.
     pub tokens: Vec<Token>,
-    /// By common name.
+    /// The roles of client certificates, by common name.
     pub certificates: BTreeMap<String, Binding>,
 }
 
 /// A live collection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Collection {
-    /// Its name.
+    /// The collection's name.
     pub name: String,
-    /// Its id in the keys of rows.
+    /// The collection's id, as used in the stored keys of its rows.
     pub id: u32,
-    /// Whether it is searched by value.
+    /// Whether the collection has a value index.
     pub indexed: bool,
 }
 
-/// The cluster at one instant.
+/// The state of the whole cluster at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// What the meta group had.
+    /// The state of the meta group.
     pub manifest: Manifest,
-    /// Where the data groups' frames wait.
+    /// Where the frames of each data group can be read.
     pub spools: Vec<Spool>,
 }
 
 /// The frames of one group, on the disk of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spool {
-    /// The group.
+    /// The group's id.
     pub group: u32,
     /// The node's id.
     pub node: u64,
 }
 
-/// A step of a restore in the meta group. Its form in the log is JSON. Each may be repeated.
+/// A step of a restore in the meta group. It is encoded as JSON in the log, and is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Restore {
-    /// Comes before the founding: the cluster serves nothing until `Finish`.
+    /// Precedes the bootstrap. The cluster serves nothing until `Finish`.
     Begin(BackupId),
     /// Adds collections.
     Collections {
@@ -107,15 +107,15 @@ pub enum Restore {
     Tokens(Vec<Token>),
     /// Adds the roles of certificates.
     Certificates(Vec<(String, Binding)>),
-    /// The cluster serves, with rights on if there is a switch.
+    /// Starts serving, with auth enabled if there is a [`Switch`].
     Finish(Option<Switch>),
 }
 
-/// The frame of a part.
+/// Encodes a part as a frame.
 ///
 /// # Panics
 ///
-/// If the part has 4 GiB, which no limit of the system allows.
+/// If the part has 4 GiB or more, which the limits rule out.
 #[must_use]
 pub fn frame(part: &Part) -> Bytes {
     let mut form = BytesMut::with_capacity(part.bytes());

@@ -1,7 +1,7 @@
-//! Cluster: what an operator sees of nodes, groups and shards, and may ask for.
+//! The operator's view of nodes, groups and shards, and the operations that change them.
 //!
-//! The JSON of `/v1/cluster` and `/v1/nodes`. A field or a word may be added; a reader ignores
-//! fields that it does not know, and takes such words for `unknown`.
+//! These types are the JSON of `/v1/cluster` and `/v1/nodes`. A later release may add fields and
+//! enum values. A reader ignores unknown fields, and reads unknown values as `unknown`.
 
 mod shards;
 
@@ -13,13 +13,13 @@ pub use shards::{Map, MapGroup, Moves, Progress, Transfer};
 
 use crate::ShardSet;
 
-/// What the meta group keeps for the whole cluster.
+/// The cluster-wide settings, which the meta group stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// How many replicas a group has, if there are so many nodes. `None`: the cluster is from
-    /// release 0.1.0, and keeps its voters until this is set or its nodes change.
+    /// The number of replicas per group, if there are enough nodes. `None` in a cluster from
+    /// release 0.1.0, which keeps its voters until this is set or its nodes change.
     pub replicas: Option<usize>,
-    /// After how long a silent node is replaced. `None`: never.
+    /// How long a node may be unreachable before it is replaced. `None` means never.
     pub replace_after_ms: Option<u64>,
 }
 
@@ -33,127 +33,129 @@ impl Default for Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Setting {
-    /// From 1 to [`NODES_MAX`](crate::limits::NODES_MAX).
+    /// Sets [`Settings::replicas`], from 1 to [`NODES_MAX`](crate::limits::NODES_MAX).
     Replicas(usize),
-    /// At least [`REPLACE_AFTER_MIN_MS`](crate::limits::REPLACE_AFTER_MIN_MS).
+    /// Sets [`Settings::replace_after_ms`], to `None` or at least
+    /// [`REPLACE_AFTER_MIN_MS`](crate::limits::REPLACE_AFTER_MIN_MS).
     ReplaceAfterMs(Option<u64>),
 }
 
-/// What an operator asks for. Asking twice is asking once, but for `AddGroup`.
+/// An operation that changes the cluster. All are idempotent, except `AddGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOp {
-    /// Moves leaders and replicas away from the node of this name.
+    /// Moves leaders and replicas away from the node with this name.
     Drain(String),
-    /// The same, even if groups are left with fewer than three voters.
+    /// Drains the node, even if that leaves groups with fewer than three voters.
     Shrink(String),
-    /// Lets it hold replicas again.
+    /// Lets a drained node hold replicas again.
     Undrain(String),
-    /// Ends the id of a node that is drained or does not answer.
+    /// Removes a node that is drained or unreachable. Its id is never used again.
     Remove(String),
-    /// Changes settings, all or none.
+    /// Changes settings atomically.
     Set(Vec<Setting>),
-    /// Makes one more data group, which takes its share of the shards.
+    /// Adds a data group, which takes its share of the shards.
     AddGroup {
-        /// How many replicas it has; `None`: `cluster.replicas`.
+        /// The number of replicas, or `None` for `cluster.replicas`.
         replicas: Option<usize>,
     },
-    /// Moves a group's shards away, and ends it.
+    /// Moves a group's shards away, and then removes the group.
     RemoveGroup {
-        /// The group.
+        /// The group's id.
         gid: u32,
-        /// The cluster's id, as consent that every row is deleted if this is the last group.
+        /// The cluster's id, to confirm that every row is deleted if this is the last group.
         last: Option<String>,
     },
-    /// Takes that back.
+    /// Cancels the removal of a group.
     KeepGroup(u32),
     /// Moves shards to a group, and keeps them there.
     Pin {
-        /// The shards.
+        /// The shards to pin.
         shards: ShardSet,
-        /// The group.
+        /// The target group's id.
         to: u32,
     },
-    /// Lets them move again.
+    /// Unpins shards, so that they may move again.
     Unpin(ShardSet),
-    /// Spreads the leaders over the machines at once.
+    /// Balances the leaders across the machines immediately.
     BalanceLeaders,
 }
 
-/// The answer to an [`AdminOp`].
+/// The response to an admin operation: the work that the cluster has left to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// An [`Overview`] of this version or a later one knows of the order.
+    /// A cluster overview with this version or a later one reflects the operation.
     pub version: u64,
-    /// Nothing was changed: the steps are what would be done.
+    /// If true, nothing was changed, and the plan shows what would be done.
     pub dry_run: bool,
-    /// The id of the node that the order names.
+    /// The id of the node that the operation names, if any.
     pub node_id: Option<u64>,
-    /// What is left to do in the cluster.
+    /// The replica changes that remain in the whole cluster.
     pub steps: Vec<Step>,
-    /// As `version`, for the number of the map.
+    /// A shard map with this number or a later one reflects the operation.
     #[serde(default)]
     pub config: u64,
-    /// The group that the order makes or names.
+    /// The id of the group that the operation creates or names, if any.
     #[serde(default)]
     pub group: Option<u32>,
-    /// The shards that are left to move in the cluster.
+    /// The shard moves that remain in the whole cluster.
     #[serde(default)]
     pub transfers: Vec<Transfer>,
-    /// The leaders that the order changes.
+    /// The leadership transfers that the operation causes.
     #[serde(default)]
     pub handovers: Vec<Handover>,
 }
 
-/// A group that another node shall lead.
+/// A planned leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
-    /// The group.
+    /// The group's id.
     pub gid: u32,
-    /// The node that leads it.
+    /// The name of the current leader.
     pub from: String,
-    /// The one that shall.
+    /// The name of the next leader.
     pub to: String,
 }
 
-/// One thing that will happen to a replica.
+/// A planned change to one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its group.
+    /// The id of the replica's group.
     pub gid: u32,
-    /// Its node.
+    /// The name of the replica's node.
     pub node: String,
-    /// The node's id: a wiped node has two for a while.
+    /// The node's id. A wiped node has two for a while.
     pub node_id: u64,
-    /// What happens.
+    /// What happens to the replica.
     pub action: Action,
 }
 
-/// Nodes and replicas, as the node that answers knows them.
+/// The cluster's nodes, groups and pending work, as the responding node knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
-    /// Grows with every change of nodes, replicas or settings.
+    /// The topology version, which grows with every change of nodes, replicas or settings.
     pub version: u64,
-    /// Which forms the cluster uses: 0 while a node may run release 0.1.0.
+    /// The cluster version, which determines the formats in use. It is 0 while a node may run
+    /// release 0.1.0.
     pub level: u32,
     /// The cluster's settings.
     pub settings: Settings,
-    /// Its nodes, by id.
+    /// The nodes, ordered by id.
     pub nodes: Vec<Node>,
-    /// The ids that have ended.
+    /// The nodes that were removed.
     pub removed: Vec<Removed>,
-    /// All groups, also those without a replica on the node that answers.
+    /// All groups, including those without a replica on the responding node.
     pub groups: Vec<Group>,
-    /// What is left to do with replicas.
+    /// The replica changes that remain.
     pub steps: Vec<Step>,
-    /// What an operator should see to.
+    /// The conditions that need an operator.
     pub warnings: Vec<Warning>,
-    /// The number of the latest [`Map`].
+    /// The number of the latest shard map.
     #[serde(default)]
     pub config: u64,
     /// The shards that are moving or will move.
     #[serde(default)]
     pub transfers: Vec<Transfer>,
-    /// What would spread the leaders over the machines.
+    /// The leadership transfers that would balance the leaders across the machines.
     #[serde(default)]
     pub handovers: Vec<Handover>,
 }
@@ -161,60 +163,60 @@ pub struct Overview {
 /// A node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub node_id: u64,
-    /// The peer address with which it joined.
+    /// The peer address with which the node joined.
     pub address: String,
-    /// The boot id of its machine, if it was heard.
+    /// The boot id of the node's machine, if known.
     pub machine: Option<String>,
-    /// What it is to the cluster.
+    /// The node's state in the cluster.
     pub state: NodeState,
-    /// Whether it answered lately.
+    /// Whether the node has responded recently.
     pub reachable: bool,
-    /// What it holds.
+    /// The replicas that the node holds.
     pub replicas: Vec<Replica>,
 }
 
-/// A node whose id has ended. A later node may have its name.
+/// A node that was removed. A later node may have the same name, but not the same id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removed {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub node_id: u64,
 }
 
-/// What a node holds of one group.
+/// A node's replica of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// The group.
+    /// The group's id.
     pub gid: u32,
-    /// What the replica is to it.
+    /// The replica's role in the group.
     pub role: Role,
 }
 
 /// A group of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its id; 0 is the meta group.
+    /// The group's id. 0 is the meta group.
     pub gid: u32,
-    /// The name of the node that leads it, if known.
+    /// The name of the group's leader, if known.
     pub leader: Option<String>,
-    /// Shards it owns.
+    /// The number of shards that the group owns.
     pub shards: usize,
-    /// Whether it comes, stays or goes.
+    /// The group's lifecycle state.
     #[serde(default)]
     pub state: GroupState,
 }
 
-/// Something that does not mend itself.
+/// A problem that the cluster cannot fix by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
-    /// Its kind.
+    /// The kind of problem.
     pub code: WarningCode,
-    /// What is wrong and who acts next, in a sentence.
+    /// A sentence that says what is wrong, and what to do about it.
     pub message: String,
 }
 
@@ -224,14 +226,14 @@ macro_rules! words {
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         pub enum $name {
             $(#[doc = $meaning] #[serde(rename = $word)] $variant,)*
-            /// A word of a later release.
+            /// A value from a later release.
             #[default]
             #[serde(other, rename = "unknown")]
             Unknown,
         }
 
         impl $name {
-            /// All that this release says.
+            /// All values that this release knows, without `Unknown`.
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
         }
 
@@ -247,90 +249,90 @@ macro_rules! words {
 }
 
 words! {
-    /// What a node is to the cluster.
+    /// The state of a node in the cluster.
     NodeState {
-        Joining "joining" "It is taking replicas.";
-        Active "active" "It holds replicas of data groups, or votes in the meta group.";
-        Spare "spare" "No group needs it. It follows the meta group and answers requests.";
-        Draining "draining" "Its replicas are moving away.";
-        Drained "drained" "It only follows the meta group, and takes no replicas.";
-        Leaving "leaving" "It was removed or wiped, and some group still has it.";
-        Dead "dead" "It has been silent for `cluster.replace_after`, or since it was replaced.";
+        Joining "joining" "The node is receiving replicas.";
+        Active "active" "The node holds replicas of data groups, or votes in the meta group.";
+        Spare "spare" "No group needs the node. It follows the meta group and serves requests.";
+        Draining "draining" "The node's replicas are moving away.";
+        Drained "drained" "The node only follows the meta group, and takes no replicas.";
+        Leaving "leaving" "The node was removed or wiped, but is still a member of some group.";
+        Dead "dead" "The node has been down for `cluster.replace_after`, or since it was replaced.";
     }
 }
 
 words! {
-    /// Whether a group comes, stays or goes.
+    /// The lifecycle state of a group.
     GroupState {
-        Forming "forming" "It is new, and has had no leader yet.";
-        Active "active" "It takes its share of the shards.";
-        Leaving "leaving" "Its shards are moving away.";
-        Closing "closing" "It was among the last groups, and its rows are being deleted.";
+        Forming "forming" "The group is new, and has had no leader yet.";
+        Active "active" "The group takes its share of the shards.";
+        Leaving "leaving" "The group is being removed, and its shards are moving away.";
+        Closing "closing" "The group was among the last ones, and its rows are being deleted.";
     }
 }
 
 words! {
-    /// How far a [`Transfer`] is.
+    /// The stage of a shard move.
     Stage {
-        Waiting "waiting" "It has not begun.";
-        Copying "copying" "The shards are copied; their source still owns them.";
-        Clearing "clearing" "The target owns them, and the source deletes its rows.";
+        Waiting "waiting" "The move has not begun.";
+        Copying "copying" "The shards are being copied, and the source still owns them.";
+        Clearing "clearing" "The target owns the shards, and the source is deleting its rows.";
     }
 }
 
 words! {
-    /// What a replica is to its group.
+    /// The role of a replica in its group.
     Role {
-        Voter "voter" "It counts in majorities.";
-        Learner "learner" "It has the group's data and no vote.";
-        Waiting "waiting" "Its node is taking another replica first.";
-        Copying "copying" "It is taking the group's data.";
+        Voter "voter" "The replica counts towards majorities.";
+        Learner "learner" "The replica has the group's data, but no vote.";
+        Waiting "waiting" "The replica waits until its node has copied another one.";
+        Copying "copying" "The replica is copying the group's data.";
     }
 }
 
 words! {
-    /// What happens to a replica.
+    /// A change to a replica.
     Action {
-        Copy "copy" "The node takes the group's data.";
-        Promote "promote" "It becomes a voter.";
-        Demote "demote" "It stops voting, and stays as a learner.";
-        Drop "drop" "It leaves the group.";
+        Copy "copy" "The node copies the group's data.";
+        Promote "promote" "The replica becomes a voter.";
+        Demote "demote" "The replica stops voting, and becomes a learner.";
+        Drop "drop" "The replica leaves the group.";
     }
 }
 
 words! {
-    /// The kinds of [`Warning`].
+    /// The kind of a warning.
     WarningCode {
-        NoSpare "no_spare" "No node can take the replicas of one that is dead or going.";
-        NoMajority "no_majority" "Too few voters of a group answer: it cannot serve or heal.";
-        SingleVoter "single_voter" "Of several nodes one votes: if it is lost, nothing heals.";
+        NoSpare "no_spare" "No node can take over the replicas of one that is dead or leaving.";
+        NoMajority "no_majority" "A group has lost its majority, and cannot serve or recover.";
+        SingleVoter "single_voter" "Only one of several nodes votes, so its loss is unrecoverable.";
         UpgradePending "upgrade_pending" "Changes wait for nodes that may run release 0.1.0.";
         LoneSeeds "lone_seeds" "A node's `peer.seeds` names no other node of the cluster.";
-        NoGroups "no_groups" "The cluster has no data group, and refuses writes.";
+        NoGroups "no_groups" "The cluster has no data group, and rejects writes.";
         MovesFail "moves_fail" "Moves between two groups were aborted several times in a row.";
     }
 }
 
 impl Overview {
-    /// The newest node of this name.
+    /// Returns the newest node with this name.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().rfind(|node| node.name == name)
     }
 
-    /// Whether it is from after the order that was answered with `plan`.
+    /// Returns whether this overview reflects the operation that returned `plan`.
     #[must_use]
     pub fn knows(&self, plan: &Plan) -> bool {
         self.version >= plan.version && self.config >= plan.config
     }
 
-    /// Whether the order that was answered with `plan` is carried out.
+    /// Returns whether the operation that returned `plan` is complete.
     #[must_use]
     pub fn has_done(&self, order: &AdminOp, plan: &Plan) -> bool {
         let node = self.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
         let gid = plan.group.unwrap_or_default();
         let group = self.groups.iter().find(|group| group.gid == gid);
-        // What is held up elsewhere does not keep an order open.
+        // An unrelated move that is blocked does not keep the operation open.
         let rests = |concerns: &dyn Fn(&Transfer) -> bool| {
             self.transfers.iter().all(|it| it.obstacle.is_some() && !concerns(it))
         };
@@ -344,7 +346,7 @@ impl Overview {
                     !plan.steps.iter().any(|step| self.steps.contains(step))
                 }
                 AdminOp::AddGroup { .. } | AdminOp::KeepGroup(_) => {
-                    // One that could not form is replaced by a later one.
+                    // A group that fails to form is replaced by one with a higher id.
                     let heir = self.groups.iter().find(|group| group.gid >= gid);
                     heir.is_none_or(|group| group.state != GroupState::Forming)
                         && self.groups.iter().all(|group| group.state != GroupState::Closing)

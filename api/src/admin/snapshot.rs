@@ -1,17 +1,16 @@
-//! Snapshot: what a node answers when it is asked to take snapshots; the JSON
-//! of `/v1/snapshots`.
+//! The response to a snapshot request, which is the JSON of `/v1/snapshots`.
 //!
-//! The answer comes before the snapshots do. Whether they are there, the status
-//! says ([`GroupStatus::snapshot`](crate::status::GroupStatus::snapshot)).
+//! The response is sent before the snapshots are taken.
+//! [`GroupStatus::snapshot`](crate::status::GroupStatus::snapshot) shows when they exist.
 
 use serde::{Deserialize, Serialize};
 
-/// The node has taken note, and will take the snapshots.
+/// Confirms that the node will take the snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRequested {
-    /// The name of the node that answers.
+    /// The name of the responding node.
     pub node: String,
-    /// Every group with a replica there to which anything was applied.
+    /// Every group with a replica on the node that has applied any entry.
     pub groups: Vec<Goal>,
 }
 
@@ -20,8 +19,7 @@ pub struct SnapshotRequested {
 pub struct Goal {
     /// The group's id.
     pub gid: u32,
-    /// The index that was applied when the node was asked: all up to it will be
-    /// in the snapshot.
+    /// The applied index at the time of the request. The snapshot will include at least this entry.
     pub index: u64,
 }
 
@@ -33,7 +31,7 @@ pub use self::SnapshotRequested as Noted;
 mod tests {
     use super::*;
 
-    /// The documented JSON (docs/api.md), field for field.
+    /// The JSON in docs/reference/admin-api.md, field for field.
     #[test]
     fn the_json_is_the_documented_one_and_is_read_back() {
         let goals = vec![Goal { gid: 0, index: 9 }, Goal { gid: 1, index: 1234 }];

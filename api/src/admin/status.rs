@@ -1,7 +1,7 @@
-//! Status: what one node knows of the cluster; the JSON of `/v1/status`.
+//! One node's view of the cluster, which is the JSON of `/v1/status`.
 //!
-//! Nodes write it, clients and tools read it. A field may be added; a reader
-//! ignores fields it does not know.
+//! Nodes write it, and clients and tools read it. A later release may add fields, and a reader
+//! ignores those that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,32 +11,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Overview;
 
-/// What one node knows of the cluster.
+/// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// The cluster's id; empty before there is one.
+    /// The cluster's id. It is empty until the node belongs to a cluster.
     pub cluster_id: String,
-    /// The name of the node that answers.
+    /// The name of the responding node.
     pub node: String,
-    /// Its id; 0 before it has one.
+    /// The node's id, or 0 until it has one.
     pub node_id: u64,
-    /// Whether it takes requests.
+    /// Whether the node serves requests.
     pub ready: bool,
-    /// Why not, if not.
+    /// Why the node is not ready, if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// What its disk holds and has left.
+    /// The node's disk usage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
     /// All nodes.
     pub nodes: Vec<NodeStatus>,
-    /// All groups with a replica there.
+    /// All groups with a replica on this node.
     pub groups: Vec<GroupStatus>,
-    /// Nodes and replicas of the whole cluster; `None` before the node belongs to one, and
-    /// from release 0.1.0.
+    /// The overview of the whole cluster. It is absent until the node belongs to a cluster, and in
+    /// release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Overview>,
-    /// Whom its client port lets in; `None` from release 0.1.0.
+    /// The state of access control on the node. It is absent only in release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthStatus>,
 }
@@ -49,8 +49,8 @@ pub struct Status {
 pub struct Diagnostics {
     /// The measurements of each reachable peer, by its name.
     pub peers: BTreeMap<String, PeerLatency>,
-    /// For each group with a replica on this node, by id: how many leaders the node saw take
-    /// office within the last [`ELECTIONS_WINDOW`].
+    /// The number of leader changes that the node saw in the last two minutes, by group id, for
+    /// each group with a replica on this node.
     pub recent_elections: BTreeMap<u32, u32>,
     /// The names of the nodes that hold no data group, because they have `node.controller` set.
     pub controllers: BTreeSet<String>,
@@ -70,33 +70,34 @@ pub struct PeerLatency {
 }
 
 impl PeerLatency {
-    /// A measurement.
+    /// Creates a measurement.
     #[must_use]
     pub fn new(round_trip: Duration, clock_offset_ms: i64) -> Self {
         let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
         Self { round_trip_us, clock_offset_ms }
     }
 
-    /// The round trip.
+    /// Returns the round trip time.
     #[must_use]
     pub const fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip_us)
     }
 }
 
-/// The rights at the node that answers.
+/// The state of access control on the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthStatus {
-    /// Whether they are on.
+    /// Whether auth is enabled.
     pub enabled: bool,
-    /// It listens beyond loopback, and whoever gets there may do everything.
+    /// Whether the node listens beyond loopback, and gives everyone full access.
     pub open: bool,
-    /// It has not heard from a majority of the meta group for a while.
+    /// Whether the node's roles and tokens may be outdated, because it has had no contact with a
+    /// majority of the meta group for a while.
     pub may_be_old: bool,
 }
 
 impl AuthStatus {
-    /// What the operator should know, to follow the node's name.
+    /// Returns warnings for the operator, phrased to follow the node's name.
     pub fn warnings(self) -> impl Iterator<Item = &'static str> {
         let open = match self.enabled {
             false => {
@@ -108,96 +109,96 @@ impl AuthStatus {
                  `rdbctl auth role put anonymous --allow none` closes it"
             }
         };
-        let old = "rights may be old, and stale reads are refused, until a majority of the meta \
-                   group is heard";
+        let old = "roles and tokens may be outdated, so stale reads are rejected until the node \
+                   reaches a majority of the meta group";
         self.open.then_some(open).into_iter().chain(self.may_be_old.then_some(old))
     }
 }
 
-/// The disk of the node that answers.
+/// The disk usage of the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageStatus {
-    /// Bytes of the log, of all groups; `None` before it was measured.
+    /// The size of the log, which all groups share. It is absent until it has been measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_bytes: Option<u64>,
-    /// What is free.
+    /// The free disk space.
     pub free_bytes: u64,
-    /// Below this, writes are refused.
+    /// The free space below which writes are rejected.
     pub reserve_bytes: u64,
 }
 
-/// One node, seen from the node that answers.
+/// One node, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id; 0 before it has one.
+    /// The node's id, or 0 until it has one.
     pub node_id: u64,
-    /// Whether it answered lately.
+    /// Whether the node has responded recently.
     pub reachable: bool,
 }
 
-/// One group, seen from the node that answers.
+/// One group, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
-    /// Its id; 0 is the meta group.
+    /// The group's id. 0 is the meta group.
     pub gid: u32,
-    /// The name of the node that leads it, if known.
+    /// The name of the group's leader, if known.
     pub leader: Option<String>,
     /// The current term.
     pub term: u64,
-    /// The last committed index known there.
+    /// The last index that this node knows to be committed.
     pub committed: u64,
-    /// The last index applied there.
+    /// The last index that this node has applied.
     pub applied: u64,
-    /// Shards it owns.
+    /// The number of shards that the group owns.
     pub shards: usize,
-    /// Bytes of its state there; `None` before it was measured.
+    /// The size of the group's state on this node. It is absent until it has been measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bytes: Option<u64>,
-    /// The newest snapshot there.
+    /// The group's newest snapshot on this node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotStatus>,
-    /// Its replicas.
+    /// The group's replicas.
     pub replicas: Vec<ReplicaStatus>,
 }
 
-/// A snapshot of a group, on the disk of the node that answers.
+/// A snapshot of a group, on the disk of the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotStatus {
-    /// The last index in it.
+    /// The last log index that the snapshot includes.
     pub index: u64,
-    /// Its size, compressed.
+    /// The snapshot's compressed size.
     pub bytes: u64,
-    /// Its name in the folder of the group's state: `state_<sha256>.gz`.
+    /// The file's name in the group's state directory: `state_<sha256>.gz`.
     pub file: String,
 }
 
-/// One replica of a group, seen from the node that answers.
+/// One replica of a group, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaStatus {
     /// The node's name.
     pub node: String,
-    /// The last index known to be applied there (replicated, for other nodes);
-    /// `None` if the node that answers cannot know.
+    /// The last applied index or, for another node, the last index known to be replicated there.
+    /// `None` if the responding node cannot know it.
     pub applied: Option<u64>,
-    /// What it does in the group.
+    /// The replica's Raft role.
     pub state: ReplicaState,
 }
 
-/// What a replica does in its group.
+/// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplicaState {
-    /// It orders the group's writes.
+    /// The replica leads the group.
     Leader,
-    /// It follows a leader.
+    /// The replica follows a leader.
     Follower,
-    /// It asks for votes.
+    /// The replica is campaigning for votes.
     Candidate,
-    /// It receives the log and has no vote.
+    /// The replica receives the log, but has no vote.
     Learner,
-    /// The node that answers cannot tell.
+    /// The responding node does not know the role.
     #[default]
     #[serde(other)]
     Unknown,
@@ -216,13 +217,13 @@ impl fmt::Display for ReplicaState {
 }
 
 impl Status {
-    /// The group of that id, if this node has a replica of it.
+    /// Returns the group with this id, if this node has a replica of it.
     #[must_use]
     pub fn group(&self, gid: u32) -> Option<&GroupStatus> {
         self.groups.iter().find(|group| group.gid == gid)
     }
 
-    /// The name of a group's leader, if the node knows one.
+    /// Returns the name of a group's leader, if the node knows it.
     #[must_use]
     pub fn leader(&self, gid: u32) -> Option<&str> {
         self.group(gid)?.leader.as_deref()
@@ -233,7 +234,7 @@ impl Status {
 mod tests {
     use super::*;
 
-    /// The documented JSON (docs/api.md), field for field.
+    /// The JSON in docs/reference/admin-api.md, field for field.
     #[test]
     fn the_json_is_the_documented_one_and_is_read_back() {
         let status = Status {

@@ -1,7 +1,7 @@
-//! Audit: who changed rights, nodes, groups and collections, when, and from where?
+//! The audit log, which records who changed auth, nodes, groups and collections.
 //!
-//! A meta command may name its [`Actor`]. The meta group keeps such a command in the transaction
-//! in which it takes effect, so there is one record of each change, whichever nodes die.
+//! A meta command may name its [`Actor`]. The meta group stores such a command in the transaction
+//! that applies it, so each change has exactly one record, whichever nodes fail.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,38 +13,38 @@ use crate::reshard::Reshard;
 use crate::topology::{self, State, Topology};
 use crate::{GroupId, MetaOperation};
 
-/// The last time that RFC 3339 can show.
+/// The latest time that RFC 3339 can represent.
 const TIME_MAX_MS: u64 = 253_402_300_799_999;
 
-/// Who asks for a change.
+/// The sender of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
     /// `token:NAME`, `cert:NAME`, `operator:NAME`, `node:NAME` or `anonymous`.
     pub principal: String,
-    /// From where: the client's address, also behind the proxy.
+    /// The client's address, even if it connected through the proxy.
     pub address: String,
-    /// The node that took the request.
+    /// The node that received the request.
     pub node: String,
 }
 
 /// One line of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Counts the records, from 1.
+    /// The record's sequence number, starting at 1.
     pub number: u64,
-    /// When, by the meta group's time.
+    /// The meta group's time of the change, in RFC 3339 format.
     pub time: String,
-    /// Who.
+    /// The sender of the change.
     #[serde(flatten)]
     pub actor: Actor,
-    /// What, such as `create_token`.
+    /// The kind of change, such as `create_token`.
     pub action: String,
-    /// To what. Never a secret or a whole hash.
+    /// The change's arguments. They never include a secret or a whole hash.
     pub detail: Value,
 }
 
 impl Record {
-    /// The record of an operation. `group` is the one that it made, if it made one.
+    /// Creates the record of an operation. `group` is the group that it created, if any.
     #[must_use]
     pub fn new(
         (number, time_ms): (u64, u64),
@@ -64,10 +64,10 @@ impl Record {
     }
 }
 
-/// Of steps that the cluster takes by itself, and that no node names an actor for.
+/// The action and detail of steps that the cluster takes by itself, which have no actor.
 const INTERNAL: (&str, Value) = ("internal", Value::Null);
 
-/// Milliseconds since 1970 as RFC 3339 writes them, in UTC.
+/// Formats milliseconds since 1970 as RFC 3339, in UTC.
 #[must_use]
 pub fn time_text(time_ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(time_ms.min(TIME_MAX_MS));
@@ -78,7 +78,7 @@ fn named(name: &str) -> Value {
     json!({"name": name})
 }
 
-/// The action and the detail of a change of the rights.
+/// Returns the action and the detail of a change of the auth store.
 #[must_use]
 pub fn of_rights(change: &Change) -> (&'static str, Value) {
     match change {

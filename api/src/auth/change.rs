@@ -1,7 +1,7 @@
-//! Change: what can happen to the rights, and under which conditions. Pure.
+//! Validates and applies changes to the auth store.
 //!
-//! [`AuthStore::apply`] is part of the log's format: replicas of the meta group must agree on it.
-//! [`Change::check`] and the wording of refusals are the proposer's.
+//! [`AuthStore::apply`] is part of the log's format, so all replicas of the meta group must agree
+//! on it. [`Change::check`] and the error messages run only on the proposing node, and may change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,72 +19,73 @@ use crate::limits::{
 };
 use crate::service::RequestError;
 
-/// One change of the rights.
+/// One change to the auth store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// Switches rights on, unless they are, and adds an administrator's token.
+    /// Enables auth if it is disabled, and adds an admin token.
     Enable {
-        /// Of the token.
+        /// The hash of the token's secret.
         hash: TokenHash,
-        /// Also takes every right from `anonymous`.
+        /// Whether to also remove every permission from `anonymous`.
         closed: bool,
     },
-    /// Makes a role, or changes it.
+    /// Creates or changes a role.
     PutRole {
-        /// The role.
+        /// The role's name.
         name: String,
-        /// What it gets.
+        /// The rules and limits to set.
         change: RoleChange,
-        /// Whether it first loses all rules and limits.
+        /// Whether to remove the existing rules and limits first.
         replace: bool,
     },
-    /// Deletes a role that nobody has.
+    /// Deletes a role that no token or certificate has.
     DeleteRole(String),
     /// Adds a token.
     CreateToken {
-        /// Of its secret.
+        /// The hash of the token's secret.
         hash: TokenHash,
-        /// Its role.
+        /// The name of the token's role.
         role: String,
-        /// Its principal; by default its id.
+        /// The name of the token's principal. The default is the token's id.
         name: Option<String>,
-        /// How long it lasts; by default for ever.
+        /// The token's lifetime. By default it never expires.
         ttl_ms: Option<u64>,
     },
-    /// Forgets a token.
+    /// Deletes a token.
     RevokeToken(TokenId),
-    /// Gives the clients' certificates of this common name a role.
+    /// Assigns a role to the client certificates with this common name.
     PutCertificate {
         /// The common name.
         name: String,
-        /// The role.
+        /// The role's name.
         role: String,
     },
-    /// Takes that back.
+    /// Removes the role from the certificates with this common name.
     DeleteCertificate(String),
-    /// A node has seen these tokens.
+    /// Records that these tokens were used.
     Used(BTreeSet<TokenId>),
 }
 
-/// Rules and limits for a role. It keeps those that are not named.
+/// Rules and limits to set on a role. Those that are not named stay, unless the role is replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RoleChange {
-    /// Each replaces the rule on its collection and prefix; without rights, it removes it.
+    /// Each rule replaces the one with the same collection and prefix. A rule without permissions
+    /// removes it.
     pub rules: Vec<Rule>,
-    /// `None` restores the default.
+    /// The limits to set. `None` restores a limit's default.
     pub limits: BTreeMap<Limit, Option<u64>>,
 }
 
-/// A part of the rights that is stored by itself.
+/// A part of the auth store that is persisted separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// [`AuthStore::switch`].
     Switch,
-    /// The role of this name.
+    /// The role with this name.
     Role(String),
-    /// The token of this id.
+    /// The token with this id.
     Token(TokenId),
     /// The binding of this common name.
     Certificate(String),
@@ -98,9 +99,9 @@ fn require(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
 }
 
 impl AuthStore {
-    /// Makes the change at `now_ms`, and returns the parts that differ. It makes nothing if rights
-    /// are off (`Mismatch`), what it names is not there (`NotFound`), something is in its way
-    /// (`Conflict`), or there would be too many (`TooLarge`).
+    /// Applies the change at `now_ms`, and returns the parts that changed. It fails without effect
+    /// if auth is disabled (`Mismatch`), something that it names does not exist (`NotFound`), it
+    /// conflicts with the store (`Conflict`), or it would exceed a limit (`TooLarge`).
     pub fn apply(&mut self, change: &Change, now_ms: u64) -> Applied {
         require(
             self.switch.is_some() || matches!(change, Change::Enable { .. }),
@@ -135,7 +136,7 @@ impl AuthStore {
     }
 
     fn enable(&mut self, hash: TokenHash, closed: bool, now_ms: u64) -> Applied {
-        // No number of tokens keeps the operator out.
+        // The token limit does not apply, so that the operator cannot be locked out.
         let mut parts = self.add_token(token(hash, ADMIN, Some(ADMIN), now_ms), usize::MAX)?;
         if self.switch.is_none() {
             self.switch = Some(Switch { since_ms: now_ms, version: 0, narrowed: false });
@@ -156,7 +157,8 @@ impl AuthStore {
         let old = self.roles.get(name);
         require(old.is_some() || self.roles.len() < ROLES_MAX, Verdict::TooLarge)?;
         let mut role = old.filter(|_| !replace).map(|it| Role::clone(it)).unwrap_or_default();
-        // Beside the rule that allows everything, another one would narrow nothing.
+        // The first rule for `anonymous` replaces the initial one, which would otherwise still
+        // allow everything.
         let narrows = name == ANONYMOUS
             && self.switch.is_some_and(|switch| !switch.narrowed)
             && (replace || !change.rules.is_empty());
@@ -197,7 +199,7 @@ impl AuthStore {
         require(self.roles.contains_key(role), Verdict::NotFound)
     }
 
-    /// Expired tokens stay listed until their places are needed.
+    /// Adds a token. Expired tokens stay listed until the limit is reached.
     fn add_token(&mut self, token: Token, most: usize) -> Applied {
         let id = token.hash.id();
         if let Some(old) = self.tokens.get(&id) {
@@ -243,7 +245,7 @@ fn token(hash: TokenHash, role: &str, name: Option<&str>, created_ms: u64) -> To
 }
 
 impl Change {
-    /// Says what is wrong with it, whatever the rights are.
+    /// Validates the change by itself, without the auth store. The error is a message for users.
     pub fn check(&self) -> Result<(), String> {
         match self {
             Self::PutRole { name, change, .. } => {
@@ -253,19 +255,19 @@ impl Change {
             Self::CreateToken { name, ttl_ms, .. } => {
                 name.iter().try_for_each(|name| check_name(name, "a token's name"))?;
                 let lasts = ttl_ms.is_none_or(|ms| (1..=TOKEN_TTL_MAX_MS).contains(&ms));
-                ensure(lasts, || "a token lasts from 1 ms to 100 years, or for ever".to_owned())
+                ensure(lasts, || "a token's lifetime must be from 1 ms to 100 years".to_owned())
             }
             Self::PutCertificate { name, .. } => {
                 let fits = (1..=PRINCIPAL_NAME_BYTES_MAX).contains(&name.len());
                 ensure(fits && !name.contains(char::is_control), || {
-                    format!("a common name has 1 to {PRINCIPAL_NAME_BYTES_MAX} bytes of text")
+                    format!("a common name must be 1 to {PRINCIPAL_NAME_BYTES_MAX} bytes of text")
                 })
             }
             _ => Ok(()),
         }
     }
 
-    /// What it means that [`AuthStore::apply`] has refused it with `verdict`.
+    /// Returns the error for a `verdict` with which [`AuthStore::apply`] rejected this change.
     #[must_use]
     pub fn refusal(&self, verdict: Verdict) -> RequestError {
         let missing =
@@ -283,8 +285,8 @@ impl Change {
                 | Self::PutCertificate { role, .. },
             ) => return missing("role", role),
             (Verdict::TooLarge, _) => format!(
-                "at most {ROLES_MAX} roles of {RULES_MAX} rules, {TOKENS_MAX} tokens and \
-                 {CERTIFICATES_MAX} certificates fit; delete some"
+                "the limit is {ROLES_MAX} roles with {RULES_MAX} rules each, {TOKENS_MAX} tokens \
+                 and {CERTIFICATES_MAX} certificates; delete some"
             ),
             (_, Self::PutRole { .. }) => format!("the role {ADMIN} cannot be changed"),
             (_, Self::DeleteRole(name)) if [ADMIN, ANONYMOUS].contains(&&**name) => {
@@ -296,25 +298,26 @@ impl Change {
             (_, Self::CreateToken { role, .. } | Self::PutCertificate { role, .. })
                 if role == ANONYMOUS =>
             {
-                format!("{ANONYMOUS} is the role of those who have none; name another")
+                format!("the role {ANONYMOUS} is for requests without credentials; name another")
             }
-            _ => "this token exists with another role or name; make a new one".to_owned(),
+            _ => "this token exists with another role or name; create a new one".to_owned(),
         })
     }
 }
 
 impl RoleChange {
     fn check(&self) -> Result<(), String> {
-        ensure(self.rules.len() <= RULES_MAX, || format!("a role has up to {RULES_MAX} rules"))?;
+        let has_few_rules = self.rules.len() <= RULES_MAX;
+        ensure(has_few_rules, || format!("a role may have at most {RULES_MAX} rules"))?;
         for Rule { collection, prefix, allow } in &self.rules {
             ensure((1..=COLLECTION_NAME_BYTES_MAX).contains(&collection.len()), || {
-                format!("a rule names a collection of 1 to {COLLECTION_NAME_BYTES_MAX} bytes, or *")
+                format!("a rule's collection must be 1 to {COLLECTION_NAME_BYTES_MAX} bytes, or *")
             })?;
             let fits = prefix.len() <= KEY_BYTES_MAX;
-            ensure(fits, || format!("a prefix has up to {KEY_BYTES_MAX} bytes"))?;
+            ensure(fits, || format!("a prefix may have at most {KEY_BYTES_MAX} bytes"))?;
             let is_on_all = collection == EVERYTHING && prefix.is_empty();
             ensure(is_on_all || !allow.contains(&Permission::Monitor), || {
-                "monitor is a right on the cluster: give it on *, without a prefix".to_owned()
+                "monitor applies to the whole cluster: grant it on *, without a prefix".to_owned()
             })?;
         }
         self.limits.iter().try_for_each(|(limit, most)| {
@@ -330,8 +333,8 @@ fn check_name(name: &str, what: &str) -> Result<(), String> {
     let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     ensure(is_plain && begins_well && name.len() <= PRINCIPAL_NAME_BYTES_MAX, || {
         format!(
-            "{what} has 1 to {PRINCIPAL_NAME_BYTES_MAX} ASCII letters and digits, and . _ - @ \
-             after the first"
+            "{what} must be 1 to {PRINCIPAL_NAME_BYTES_MAX} ASCII letters, digits or . _ - @, and \
+             start with a letter or digit"
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Tests: what rules allow, and what changes make of them.
+//! Tests what rules allow, and how changes affect the auth store.
 
 use serde_json::{Value, json};
 

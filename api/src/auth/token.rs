@@ -1,6 +1,6 @@
-//! Token: a secret of 256 random bits, of which the cluster keeps the SHA-256.
+//! Bearer tokens. A token is a secret of 256 random bits, of which the cluster stores the SHA-256.
 //!
-//! Nobody can guess so many bits, so a fast hash protects them as well as a slow one would.
+//! So many bits cannot be guessed, so a fast hash protects them as well as a slow one would.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,60 +16,60 @@ byte_id!(
     32
 );
 byte_id!(
-    /// Names a token in lists and logs: the beginning of its hash.
+    /// Identifies a token in lists and logs. It is the first 8 bytes of the token's hash.
     TokenId,
     8
 );
 
-/// What the cluster knows of a token. Times are milliseconds since 1970.
+/// A token as the cluster stores it. Times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Of the secret.
+    /// The hash of the secret.
     pub hash: TokenHash,
-    /// Its principal's name, which the tokens that replace it share.
+    /// The principal's name. A token that replaces this one can have the same name.
     pub name: String,
-    /// Its role.
+    /// The name of the token's role.
     pub role: String,
-    /// When it was made.
+    /// When the token was created.
     pub created_ms: u64,
-    /// From when on it is refused.
+    /// When the token expires, or `None` if it never does.
     pub expires_ms: Option<u64>,
-    /// When it was last used, to within [`TOKEN_USE_EVERY`](crate::limits::TOKEN_USE_EVERY).
+    /// When the token was last used, to within a minute, or `None` if it never was.
     pub last_used_ms: Option<u64>,
 }
 
-/// A token as lists show it: with its id in place of its hash.
+/// A token as lists show it, with its id instead of its hash. Times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
-    /// What revokes it.
+    /// The id with which the token can be revoked.
     pub id: TokenId,
-    /// [`Token::name`].
+    /// The principal's name. A token that replaces this one can have the same name.
     pub name: String,
-    /// [`Token::role`].
+    /// The name of the token's role.
     pub role: String,
-    /// [`Token::created_ms`].
+    /// When the token was created.
     pub created_ms: u64,
-    /// [`Token::expires_ms`].
+    /// When the token expires, or `None` if it never does.
     pub expires_ms: Option<u64>,
-    /// [`Token::last_used_ms`].
+    /// When the token was last used, to within a minute, or `None` if it never was.
     pub last_used_ms: Option<u64>,
 }
 
 impl Token {
-    /// What lists show of it.
+    /// Returns the token as lists show it.
     #[must_use]
     pub fn listed(&self) -> Listed {
         let Self { hash, name, role, created_ms, expires_ms, last_used_ms } = self.clone();
         Listed { id: hash.id(), name, role, created_ms, expires_ms, last_used_ms }
     }
 
-    /// The secret of these random bits.
+    /// Formats random bits as a secret.
     #[must_use]
     pub fn secret(bits: [u8; 32]) -> String {
         format!("rdb_{}", hex::encode(bits))
     }
 
-    /// Whether it is refused at this time.
+    /// Returns whether the token has expired at this time.
     #[must_use]
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|end_ms| end_ms <= now_ms)
@@ -77,13 +77,13 @@ impl Token {
 }
 
 impl TokenHash {
-    /// The hash of a secret.
+    /// Hashes a secret.
     #[must_use]
     pub fn of(secret: impl AsRef<[u8]>) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
-    /// The id of its token.
+    /// Returns the id of the token with this hash.
     #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId(*self.0.first_chunk().expect("a hash is longer than an id"))

@@ -1,4 +1,4 @@
-//! Rights: the forms of level 3.
+//! Samples of the encodings of cluster version 3, which pin their bytes and seed the fuzzer.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Resharding: one sample of each form of level 2, pinned here and a seed for fuzzing.
+//! Samples of the encodings of cluster version 2, which pin their bytes and seed the fuzzer.
 
 use fuzz::{Taken, Target};
 
@@ -37,7 +37,7 @@ pub(super) fn decisions() -> [MetaOperation; 12] {
     DECISIONS.map(|json| MetaOperation::Reshard(topology::decode(json.as_bytes()).expect(json)))
 }
 
-/// Each with its kind and its body in hex.
+/// Returns sample entries, each with its kind and its body in hex.
 pub(super) fn entries() -> [(Content, u8, String); 11] {
     let requests = ["i".into(), "c".into()];
     let part = Part {

@@ -1,14 +1,14 @@
-//! Budget: bounds the memory that all request or answer bodies take together.
+//! Bounds the memory that all request or response bodies take together.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The bytes that can still be reserved. Clones share them.
+/// A pool of bytes that can be reserved. Clones share the pool.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
     whole: Arc<Semaphore>,
-    /// How much of that its holders may take.
+    /// An additional limit on how much of the pool this budget's holders may take.
     share: Option<Arc<Semaphore>>,
 }
 
@@ -20,7 +20,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Whether it has never been grown.
+    /// Returns whether the reservation has never been grown.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.whole.is_none()
@@ -28,13 +28,13 @@ impl Reservation {
 }
 
 impl MemoryBudget {
-    /// A budget of `bytes`, all free.
+    /// Creates a budget of `bytes`, all free.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self { whole: Arc::new(Semaphore::new(bytes)), share: None }
     }
 
-    /// The same budget for some who may take `bytes` of it together.
+    /// Returns a budget on the same pool, whose holders may together take at most `bytes`.
     #[must_use]
     pub fn share(&self, bytes: usize) -> Self {
         Self { whole: Arc::clone(&self.whole), share: Some(Arc::new(Semaphore::new(bytes))) }

@@ -1,4 +1,4 @@
-//! Exit: the exit codes of `rdb` and `rdbctl`.
+//! The exit codes of `rdb` and `rdbctl`.
 //!
 //! Scripts rely on them: a code never changes its meaning, and means the same in both programs.
 
@@ -7,43 +7,43 @@ use std::process::ExitCode;
 /// How a run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Exit {
-    /// It did what it was asked.
+    /// The command succeeded.
     #[default]
     Success = 0,
-    /// Something unexpected failed; the message says what.
+    /// An unexpected error occurred, which the message describes.
     Failure = 1,
-    /// The command line, the configuration or the request is wrong.
+    /// The command line, the configuration or the request is invalid.
     Usage = 2,
-    /// What was asked for is not there.
+    /// The requested item does not exist.
     NotFound = 3,
-    /// No endpoint could be connected to, or none is trusted.
+    /// No endpoint is reachable and trusted.
     Unreachable = 4,
-    /// The cluster could not do it now; certainly not applied.
+    /// The cluster is temporarily unavailable. The request was not applied.
     Unavailable = 5,
-    /// The condition does not hold; nothing changed.
+    /// The condition does not hold. Nothing changed.
     Conflict = 6,
-    /// The cluster does not know who asks, or does not let them.
+    /// Authentication failed, or the principal lacks a permission.
     Denied = 7,
-    /// No answer in time: the write may have taken effect, or may yet.
+    /// The request timed out. A write may have taken effect, or may yet.
     Unknown = 8,
-    /// A limit of the cluster is in the way; certainly not applied.
+    /// The request exceeds a limit of the cluster, and was not applied.
     Limit = 9,
-    /// A check found something wrong, or a bench had failures.
+    /// A check found a problem, or a benchmark had errors.
     Unhealthy = 10,
-    /// Storage or an invariant is broken: look at the disk before starting again.
+    /// Storage failed or an invariant is violated. Inspect the disk before restarting.
     StorageFault = 20,
-    /// The disk is full: make room and start again.
+    /// The disk is full. Free some space and restart.
     DiskFull = 21,
-    /// The data directory is another node's or cluster's, damaged, or in use.
+    /// The data directory belongs to another node or cluster, is damaged, or is in use.
     Refused = 22,
-    /// The node was removed from its cluster: do not start it again on this directory.
+    /// The node was removed from its cluster. Do not restart it on this directory.
     Removed = 23,
-    /// Stopped by a signal before it was done.
+    /// A signal stopped the command before it finished.
     Interrupted = 130,
 }
 
 impl Exit {
-    /// The number the script sees.
+    /// Returns the numeric exit code.
     #[must_use]
     pub fn code(self) -> u8 {
         self as u8
@@ -56,7 +56,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// The section of `--help` that lists a program's codes with their meanings.
+/// Formats the section of `--help` that lists a program's exit codes with their meanings.
 #[must_use]
 pub fn help(codes: &[(Exit, &str)]) -> String {
     let lines = codes.iter().map(|(exit, meaning)| format!("\n  {:>3}  {meaning}", exit.code()));

@@ -1,90 +1,90 @@
-//! Meter: how often did it happen, how long did it take, how large was it?
+//! Lock-free counters and histograms.
 //!
-//! Counted with atomics where things happen, read by whoever shows them. A
-//! meter has no name and knows no reader: names are the server's.
+//! A component owns its meters and updates them with atomics. A meter has no name: the server
+//! assigns the names when it exports them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of [`DurationHistogram`], microseconds: 0.1 ms to 10 s in steps of 1, 2, 5.
+/// The bucket bounds of [`DurationHistogram`] in microseconds: 0.1 ms to 10 s in steps of 1, 2, 5.
 const MICROS: [u64; 16] = [
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
     1_000_000, 2_000_000, 5_000_000, 10_000_000,
 ];
 
-/// Upper bounds of [`SizeHistogram`]: up to the largest batch of the log.
+/// The bucket bounds of [`SizeHistogram`], up to the largest batch of the log.
 const COUNTS: [u64; 13] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 2_048, 4_096];
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
-/// One number that only grows.
+/// A counter that never decreases.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// The number now.
+    /// Returns the current count.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// One more, and how many that makes.
+    /// Adds one, and returns the new count.
     pub fn add(&self) -> u64 {
         self.add_many(1)
     }
 
-    /// `more` more, and how many that makes.
+    /// Adds `more`, and returns the new count.
     pub fn add_many(&self, more: u64) -> u64 {
         self.0.fetch_add(more, Ordering::Relaxed).wrapping_add(more)
     }
 }
 
-/// How long something took, each time.
+/// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct DurationHistogram(Tally<{ MICROS.len() }>);
 
 impl DurationHistogram {
-    /// It took this long.
+    /// Records one duration.
     pub fn record(&self, took: Duration) {
         self.0.record(&MICROS, u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// All so far, in seconds.
+    /// Returns all observations so far, in seconds.
     #[must_use]
     pub fn read(&self) -> Distribution {
         self.0.read(&MICROS, MICROS_PER_SECOND)
     }
 }
 
-/// How many things were in something, each time.
+/// A histogram of item counts, such as the entries per batch.
 #[derive(Debug, Default)]
 pub struct SizeHistogram(Tally<{ COUNTS.len() }>);
 
 impl SizeHistogram {
-    /// There were so many.
+    /// Records one count.
     pub fn record(&self, count: usize) {
         self.0.record(&COUNTS, u64::try_from(count).unwrap_or(u64::MAX));
     }
 
-    /// All so far.
+    /// Returns all observations so far.
     #[must_use]
     pub fn read(&self) -> Distribution {
         self.0.read(&COUNTS, 1.0)
     }
 }
 
-/// Observations sorted by size, read at one moment.
+/// The contents of a histogram at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Distribution {
-    /// For each upper bound, how many observations were not above it.
+    /// Each upper bound, with the cumulative number of observations at or below it.
     pub buckets: Vec<(f64, u64)>,
-    /// How many there were in all.
+    /// The total number of observations.
     pub count: u64,
-    /// Their sum.
+    /// The sum of all observations.
     pub sum: f64,
 }
 
-/// Observations by bucket; each counts in the first bucket it fits into.
+/// Observations by bucket. Each is counted in the first bucket that it fits.
 #[derive(Debug)]
 struct Tally<const N: usize> {
     within: [AtomicU64; N],
@@ -99,7 +99,7 @@ impl<const N: usize> Tally<N> {
         self.sum.fetch_add(value, Ordering::Relaxed);
     }
 
-    /// The count is the buckets' sum, so that the two agree while others record.
+    /// The count is the sum of the buckets, so that the two agree despite concurrent updates.
     fn read(&self, bounds: &[u64; N], per_unit: f64) -> Distribution {
         let mut count = 0;
         let buckets = bounds.iter().zip(&self.within).map(|(bound, within)| {

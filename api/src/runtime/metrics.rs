@@ -1,129 +1,128 @@
-//! Figures: what a running node measures of itself, at one moment.
+//! A running node's measurements at one moment.
 //!
-//! Values without names: what each is called, and what it means to an
-//! operator, stands in the server's catalogue of metrics. What a node cannot
-//! know yet is absent, never zero.
+//! The server's catalogue of metrics gives these values their names and help texts. A value that
+//! the node cannot know yet is absent, never zero.
 
 use crate::id::GroupId;
 use crate::meter::Distribution;
 
-/// What a node measures of itself.
+/// All measurements of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics {
-    /// Every group with a replica here.
+    /// Every group with a replica on this node.
     pub groups: Vec<GroupMetrics>,
     /// The log, once it is open.
     pub log: Option<LogMetrics>,
-    /// The disk under all of it.
+    /// The space on the data directory's disk, once it is known.
     pub space: Option<DiskSpace>,
     /// The scrubber, once it runs.
     pub scrub: Option<ScrubMetrics>,
-    /// The other nodes, by name, and whether they answered lately.
+    /// The name of each other node, and whether it has responded recently.
     pub peers: Vec<(String, bool)>,
 }
 
-/// One group's replica.
+/// The measurements of one group's replica.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupMetrics {
-    /// Which group.
+    /// The group's id.
     pub group: GroupId,
-    /// The consensus.
+    /// The measurements of Raft.
     pub raft: RaftMetrics,
-    /// The state.
+    /// The measurements of the state machine.
     pub state: StateMetrics,
 }
 
-/// One group's consensus, as its replica sees it.
+/// One group's Raft state, as this node's replica sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RaftMetrics {
-    /// Somebody leads it.
+    /// Whether the group has a known leader.
     pub has_leader: bool,
-    /// This node does.
+    /// Whether this node is the leader.
     pub is_leader: bool,
     /// The current term.
     pub term: u64,
-    /// Leaders seen to take office.
+    /// The number of leader changes that this node has seen.
     pub leader_changes: u64,
-    /// The last committed index known here.
+    /// The last index that this node knows to be committed.
     pub committed: u64,
-    /// The last index applied here.
+    /// The last index that this node has applied.
     pub applied: u64,
-    /// On the leader: each other member's name, and how many committed entries
-    /// it is not known to have.
+    /// On the leader: each other member's name, and the number of committed entries that it is not
+    /// known to have.
     pub lags: Vec<(String, u64)>,
-    /// Commands that wait to be proposed.
+    /// The number of commands that wait to be proposed.
     pub pending: usize,
-    /// Commands whose batch was refused or got no answer.
+    /// The number of commands whose batch was rejected or got no response.
     pub failed: u64,
-    /// Commands sent on to the leader.
+    /// The number of commands forwarded to the leader.
     pub forwarded: u64,
-    /// Bytes of log since the last snapshot.
+    /// The bytes of log written since the last snapshot.
     pub log_bytes_behind_snapshot: u64,
-    /// Snapshots from a peer that broke off or were refused.
+    /// The number of incoming snapshot transfers that were interrupted or rejected.
     pub arrivals_failed: u64,
-    /// Writes that waited for their batch, seconds.
+    /// The seconds that each write waited for its batch.
     pub write_waits: Distribution,
-    /// Batches of writes, from the queue to their answers, seconds.
+    /// The seconds from submitting each batch of writes to its results.
     pub write_batches: Distribution,
-    /// On the leader: entries, from their proposal to a majority, seconds.
+    /// On the leader: the seconds from proposing each entry until a majority had it.
     pub commits: Distribution,
-    /// Linearizable reads that waited for their index, seconds.
+    /// The seconds that each linearizable read waited for its read index.
     pub read_waits: Distribution,
 }
 
-/// One group's state.
+/// The measurements of one group's state machine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StateMetrics {
-    /// Transactions of applied entries, seconds.
+    /// The seconds to apply each transaction of entries.
     pub apply: Distribution,
-    /// Snapshots built, seconds.
+    /// The seconds to build each snapshot.
     pub build: Distribution,
-    /// Snapshots installed, seconds.
+    /// The seconds to install each snapshot.
     pub install: Distribution,
-    /// Snapshots not built because the disk is nearly full.
+    /// The number of snapshots that were postponed because the disk was nearly full.
     pub builds_deferred: u64,
-    /// Size of the newest snapshot, if there is one.
+    /// The size of the newest snapshot, if there is one.
     pub snapshot_bytes: Option<u64>,
-    /// Bytes of pages that hold data; absent while the state is replaced.
+    /// The bytes in pages that hold data. `None` while the state is being replaced.
     pub used_bytes: Option<u64>,
 }
 
-/// The log of all groups.
+/// The measurements of the log, which all groups share.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogMetrics {
-    /// Batches made durable, seconds: written and synced.
+    /// The seconds to write and sync each batch.
     pub sync: Distribution,
-    /// Entries in each of them.
+    /// The number of entries in each batch.
     pub entries: Distribution,
-    /// Bytes of pages that hold data; absent once it is closed.
+    /// The bytes in pages that hold data. `None` once the log is closed.
     pub used_bytes: Option<u64>,
 }
 
-/// The disk a node's data lies on.
+/// The space on the disk that holds a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// What is free.
+    /// The free space.
     pub free_bytes: u64,
-    /// Below this, there is no room for writes.
+    /// The free space below which the disk counts as full.
     pub reserve_bytes: u64,
 }
 
 impl DiskSpace {
-    /// Whether there is no room for writes.
+    /// Returns whether the free space is below the reserve.
     #[must_use]
     pub fn is_short(&self) -> bool {
         self.free_bytes < self.reserve_bytes
     }
 }
 
-/// What a node's scrubber did since the start.
+/// The scrubber's progress since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScrubMetrics {
-    /// Rows and entries that it read and found to be what was written.
+    /// The number of rows and entries that were read and found intact.
     pub rows: u64,
-    /// Times that it read everything.
+    /// The number of complete passes over all data.
     pub passes: u64,
-    /// When it ended the last of them, by this node's clock; absent before the first.
+    /// When the last pass ended, by this node's clock. `None` before the first.
     pub last_pass_ms: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Terminal: escapes the characters that would control a terminal or reorder its text.
+//! Escapes the characters that would control a terminal or reorder its text.
 //!
 //! Names, keys and values are chosen by clients, and shown to operators.
 

@@ -1,14 +1,14 @@
-//! Throttle: may this line be logged, or was there one just now?
+//! Limits the rate of a log message.
 //!
-//! Whoever makes a node log can fill its disk; such lines come at most once a
-//! second and say how many were left out.
+//! A client that can trigger a message could otherwise fill the disk. A throttled message is logged
+//! at most once a second, with the number of those that were suppressed.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets one line a second through.
+/// Lets one log message per second through.
 #[derive(Debug, Default)]
 pub struct Throttle {
     /// Held for a comparison only.
@@ -22,7 +22,7 @@ struct State {
 }
 
 impl Throttle {
-    /// Whether to log at `now`, and if so how many lines were left out before.
+    /// Returns `None` to suppress the message, or else the number suppressed since the last one.
     pub fn pass(&self, now: Instant) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.last.is_some_and(|last| now.duration_since(last) < INTERVAL) {

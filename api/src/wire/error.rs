@@ -28,13 +28,13 @@ pub enum Format {
 pub struct Problem<'p> {
     /// The reason phrase of `status`.
     pub title: &'static str,
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// The message.
+    /// The error message.
     pub detail: &'p str,
-    /// The error's stable name.
+    /// The error code, which is stable across releases.
     pub code: &'static str,
-    /// Whether the request took effect: `no` or `unknown`.
+    /// Whether the request took effect.
     pub applied: &'static str,
     /// Whether the same request may succeed later.
     pub retryable: bool,

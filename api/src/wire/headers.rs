@@ -1,10 +1,10 @@
-//! Headers: those that several crates name, and a compact text form for the gateway's stream.
+//! The HTTP headers that several crates use, and their compact encoding on the gateway's stream.
 
 use bytes::Bytes;
 use tonic::codegen::http::header::ACCEPT;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Names a request that the proxy passes on: `<milliseconds since 1970>-<a unique name>`.
+/// The proxy's id for a request: `<milliseconds since 1970>-<a unique name>`.
 pub const PROXY_REQUEST: HeaderName = HeaderName::from_static("rdb-proxy-request");
 
 /// The value of [`PROXY_REQUEST`] on the gateway's stream, whose requests have their own ids.
@@ -13,7 +13,7 @@ pub const MANY: &str = "many";
 /// The client's `Host`, if it also sent `Origin`.
 pub const PROXY_HOST: HeaderName = HeaderName::from_static("rdb-proxy-host");
 
-/// There if the proxy has passed the request to a node before, which may have carried it out.
+/// Present if the proxy has already sent the request to a node, which may have executed it.
 pub const PROXY_REPEAT: HeaderName = HeaderName::from_static("rdb-proxy-repeat");
 
 /// The address of the proxy's client.
@@ -22,20 +22,20 @@ pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for")
 /// The common name in the certificate that the proxy has verified, percent-encoded.
 pub const FORWARDED_NAME: HeaderName = HeaderName::from_static("x-forwarded-client-name");
 
-/// Its organizational unit, likewise.
+/// The organizational unit in that certificate, percent-encoded.
 pub const FORWARDED_ROLE: HeaderName = HeaderName::from_static("x-forwarded-client-role");
 
-/// The one-time code with which the operator switches rights on.
+/// The one-time code with which the operator enables auth.
 pub const ADMIN_CODE: HeaderName = HeaderName::from_static("rdb-admin-code");
 
 /// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 
-/// As many as most messages have, so that their map need not grow.
+/// A capacity that fits the headers of most messages, so that their map need not grow.
 pub const USUAL: usize = 12;
 
 /// The weight that `Accept` gives to exactly this media type, in thousandths. 0 if it does not
-/// name the type, or refuses it with `q=0`.
+/// name the type, or excludes it with `q=0`.
 #[must_use]
 pub fn quality(request: &HeaderMap, media_type: &str) -> u16 {
     let values = request.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
@@ -54,7 +54,7 @@ fn thousandths(weight: &str) -> Option<u16> {
     format!("{fraction:0<3.3}").parse().ok()
 }
 
-/// A line for each header: name, colon, value, line feed.
+/// Encodes headers as one line each: name, colon, value, line feed.
 #[must_use]
 pub fn written(headers: &HeaderMap) -> Bytes {
     let bytes = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 2).sum();
@@ -62,14 +62,14 @@ pub fn written(headers: &HeaderMap) -> Bytes {
     for (name, value) in headers {
         text.extend_from_slice(name.as_str().as_bytes());
         text.push(b':');
-        // No value has a line feed in it.
+        // A header value cannot contain a line feed.
         text.extend_from_slice(value.as_bytes());
         text.push(b'\n');
     }
     text.into()
 }
 
-/// The headers of a text that [`written`] made. `None`: it did not.
+/// Decodes headers that [`written`] encoded, or returns `None` if the text is malformed.
 #[must_use]
 pub fn read(text: &Bytes) -> Option<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(USUAL);

@@ -1,4 +1,4 @@
-//! Shards: where they are and how they move; the JSON of `/v1/map` and `/v1/moves`.
+//! The shard map and shard moves, which are the JSON of `/v1/map` and `/v1/moves`.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,70 +6,70 @@ use super::Stage;
 use crate::ShardSet;
 use crate::reshard::Size;
 
-/// One numbered configuration. It is the same whenever and wherever it is asked for.
+/// A numbered shard map. Every node returns the same map for a number, at any time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Map {
-    /// Its number. Not every number has another map than the one before.
+    /// The map's number. Consecutive numbers may have the same contents.
     pub number: u64,
     /// The data groups.
     pub groups: Vec<MapGroup>,
-    /// The group of each shard, by the shard's number; `None` while there is no group.
+    /// The group of each shard, indexed by shard. An entry is `None` while there is no group.
     pub shards: Vec<Option<u32>>,
 }
 
-/// A data group in a [`Map`].
+/// A data group in a shard map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapGroup {
-    /// Its id.
+    /// The group's id.
     pub gid: u32,
-    /// The names of the nodes that have its data.
+    /// The names of the nodes that hold the group's data.
     pub nodes: Vec<String>,
-    /// The shards that it owns.
+    /// The shards that the group owns.
     pub shards: ShardSet,
-    /// Those that are pinned to it, whether they have arrived or not.
+    /// The shards that are pinned to the group, whether they have arrived or not.
     pub pinned: ShardSet,
 }
 
-/// Shards that go from one group to another.
+/// A move of shards from one group to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// The source.
+    /// The source group's id.
     pub from: u32,
-    /// The target.
+    /// The target group's id.
     pub to: u32,
-    /// The shards.
+    /// The shards that move.
     pub shards: ShardSet,
-    /// How far it is.
+    /// How far the move has progressed.
     pub stage: Stage,
-    /// What holds it up, if that is more than its turn or its own work.
+    /// What blocks the move, if anything. Waiting for its turn does not count.
     pub obstacle: Option<String>,
 }
 
-/// What moves, and how fast.
+/// The shard moves and their progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moves {
-    /// Those under way, then those that wait. The other fields are empty if this is.
+    /// The running moves, followed by the waiting ones. Without moves, the other fields are empty.
     pub moves: Vec<Progress>,
-    /// What was copied since the shards were last at rest.
+    /// The amount copied since the last time that no shards were moving.
     pub moved: Size,
-    /// What is left to copy; `None` if a source does not answer.
+    /// The amount left to copy, or `None` if a source does not respond.
     pub left: Option<Size>,
-    /// `moved`, divided by the time since then.
+    /// The average rate at which `moved` was copied.
     pub per_second: Size,
-    /// At that rate; `None` if it cannot be told.
+    /// The estimated time left at that rate, or `None` if there is no estimate.
     pub seconds_left: Option<u64>,
 }
 
-/// A [`Transfer`] with its sizes.
+/// A shard move with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// Which.
+    /// The move.
     #[serde(flatten)]
     pub transfer: Transfer,
-    /// What the shards hold at their owner; `None` if that does not answer.
+    /// The size of the shards at their owner, or `None` if the owner does not respond.
     pub size: Option<Size>,
-    /// How much of it the target has.
+    /// The amount that the target has copied, if known.
     pub copied: Option<Size>,
-    /// What it waits for, in words that follow "waits for".
+    /// What the move is waiting for, phrased to follow "waits for".
     pub waits_for: String,
 }
