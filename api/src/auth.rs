@@ -184,13 +184,18 @@ impl Role {
     /// Returns whether the role has the permission on all keys that start with `prefix`, including
     /// that key itself. Pass [`EVERYTHING`] to check all collections.
     #[must_use]
-    pub fn allows(&self, right: Permission, collection: &str, prefix: &[u8]) -> bool {
-        self.prefixes(right, collection).any(|allowed| prefix.starts_with(allowed))
+    pub fn allows(&self, permission: Permission, collection: &str, prefix: &[u8]) -> bool {
+        self.prefixes(permission, collection).any(|allowed| prefix.starts_with(allowed))
     }
 
     /// Returns the key prefixes in a collection on which the role has the permission.
-    pub fn prefixes(&self, right: Permission, collection: &str) -> impl Iterator<Item = &[u8]> {
-        let rules = self.rules.iter().filter(move |it| it.is_on(collection) && it.grants(right));
+    pub fn prefixes(
+        &self,
+        permission: Permission,
+        collection: &str,
+    ) -> impl Iterator<Item = &[u8]> {
+        let rules =
+            self.rules.iter().filter(move |it| it.is_on(collection) && it.grants(permission));
         rules.map(|rule| rule.prefix.as_bytes())
     }
 
@@ -208,8 +213,8 @@ impl Rule {
         self.collection == EVERYTHING || self.collection == collection
     }
 
-    fn grants(&self, right: Permission) -> bool {
-        self.allow.contains(&right) || self.allow.contains(&Permission::Admin)
+    fn grants(&self, permission: Permission) -> bool {
+        self.allow.contains(&permission) || self.allow.contains(&Permission::Admin)
     }
 }
 

@@ -73,10 +73,10 @@ fn meta_commands() -> Vec<Bytes> {
 #[test]
 fn fuzz_commands() {
     Target::new("commands", commands()).memory(COMMAND_MEMORY).run(|input| {
-        let form = Bytes::copy_from_slice(input.bytes);
-        match input.decode(|_| Command::decode(form.clone())) {
+        let encoded = Bytes::copy_from_slice(input.bytes);
+        match input.decode(|_| Command::decode(encoded.clone())) {
             Ok(command) => {
-                assert_eq!(command.encode(), form);
+                assert_eq!(command.encode(), encoded);
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),
@@ -87,10 +87,10 @@ fn fuzz_commands() {
 #[test]
 fn fuzz_meta_commands() {
     Target::new("meta commands", meta_commands()).memory(MEMBERS_MEMORY).run(|input| {
-        let form = Bytes::copy_from_slice(input.bytes);
-        match input.decode(|_| MetaCommand::decode(form.clone())) {
+        let encoded = Bytes::copy_from_slice(input.bytes);
+        match input.decode(|_| MetaCommand::decode(encoded.clone())) {
             Ok(command) => {
-                assert_eq!(command.encode(), form);
+                assert_eq!(command.encode(), encoded);
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),
@@ -124,12 +124,12 @@ fn fuzz_payloads() {
 }
 
 #[test]
-fn fuzz_answers() {
+fn fuzz_results() {
     let executed = |value, replay| {
         let outcome = Outcome { verdict: Verdict::Mismatch, number: 3, value };
         CommandResult::Executed { outcome, replay }
     };
-    let answers = [
+    let results = [
         vec![],
         vec![executed(Value::Bytes(VALUE), true), executed(Value::None, false)],
         vec![executed(Value::Omitted, true), CommandResult::Rejected(ApplyError::Dropping)],
@@ -140,12 +140,12 @@ fn fuzz_answers() {
             CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ],
     ];
-    let seeds = answers.map(|answers| CommandResults(answers).encode());
-    Target::new("answers", seeds).memory(BATCH_MEMORY).run(|input| {
-        let form = Bytes::copy_from_slice(input.bytes);
-        match input.decode(|_| CommandResults::decode(form.clone())) {
-            Ok(answers) => {
-                assert_eq!(answers.encode(), form);
+    let seeds = results.map(|results| CommandResults(results).encode());
+    Target::new("results", seeds).memory(BATCH_MEMORY).run(|input| {
+        let encoded = Bytes::copy_from_slice(input.bytes);
+        match input.decode(|_| CommandResults::decode(encoded.clone())) {
+            Ok(results) => {
+                assert_eq!(results.encode(), encoded);
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),

@@ -97,10 +97,10 @@ impl TryFrom<peer::Member> for (NodeId, Member) {
 }
 
 impl From<&Unavailable> for peer::Refused {
-    fn from(refusal: &Unavailable) -> Self {
+    fn from(unavailable: &Unavailable) -> Self {
         use peer::refused::Reason;
         let of = |reason: Reason| Self { reason: reason.into(), ..Self::default() };
-        match *refusal {
+        match *unavailable {
             Unavailable::NoLeader { group } => Self { group: group.0, ..of(Reason::NoLeader) },
             Unavailable::NotLeader { group, leader } => {
                 let leader = leader.map_or(0, |node| node.0);
@@ -165,10 +165,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_survive_the_wire() {
+    fn errors_survive_the_wire() {
         let group = GroupId(2);
         let waited = Duration::from_millis(30);
-        let refusals = [
+        let errors = [
             Unavailable::NoLeader { group },
             Unavailable::NotLeader { group, leader: Some(NodeId(3)) },
             Unavailable::NotLeader { group, leader: None },
@@ -180,8 +180,8 @@ mod tests {
             Unavailable::NotReady { reason: "empty".to_owned() },
             Unavailable::Stopping,
         ];
-        for refusal in refusals {
-            assert_eq!(Unavailable::from(peer::Refused::from(&refusal)), refusal);
+        for unavailable in errors {
+            assert_eq!(Unavailable::from(peer::Refused::from(&unavailable)), unavailable);
         }
     }
 }

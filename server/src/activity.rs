@@ -30,7 +30,7 @@ struct State {
     /// The number of requests so far, which is also the id of the latest.
     begun: u64,
     /// For each request with a response: when the peer last read a part of it.
-    untaken: BTreeMap<u64, Instant>,
+    unread: BTreeMap<u64, Instant>,
     /// In HTTP/2, bytes between requests may be any frame, so they start no header timeout.
     http2: bool,
 }
@@ -64,8 +64,8 @@ pub(crate) enum Overdue {
 impl Activity {
     /// Starts tracking a connection that was accepted at `now`.
     pub(crate) fn open(now: Instant) -> Arc<Self> {
-        let (phase, untaken) = (Phase::Idle(now), BTreeMap::new());
-        let state = State { phase, requests: 0, begun: 0, untaken, http2: false };
+        let (phase, unread) = (Phase::Idle(now), BTreeMap::new());
+        let state = State { phase, requests: 0, begun: 0, unread, http2: false };
         Arc::new(Self { opened: now, state: Mutex::new(state) })
     }
 
@@ -105,7 +105,7 @@ impl Activity {
     fn end(&self, request: u64, now: Instant) {
         let mut state = self.state.lock();
         state.requests -= 1;
-        state.untaken.remove(&request);
+        state.unread.remove(&request);
         state.phase = if state.requests == 0 { Phase::Idle(now) } else { Phase::Busy(now) };
     }
 
@@ -117,7 +117,7 @@ impl Activity {
             Phase::Idle(since) => (since + timeouts.idle, Overdue::Old),
             Phase::Busy(since) => {
                 // The HTTP/2 stream limit bounds this scan.
-                let longest = state.untaken.values().copied().min().unwrap_or(since);
+                let longest = state.unread.values().copied().min().unwrap_or(since);
                 (since.min(longest) + timeouts.stall, Overdue::Slow)
             }
         };
@@ -129,12 +129,12 @@ impl Activity {
 impl Busy {
     /// Records that the response is ready, or that the peer has read a part of it.
     pub(crate) fn progressed(&self, now: Instant) {
-        self.activity.state.lock().untaken.insert(self.request, now);
+        self.activity.state.lock().unread.insert(self.request, now);
     }
 
     /// Records that the peer has read all of the response so far. More may follow.
     pub(crate) fn caught_up(&self) {
-        self.activity.state.lock().untaken.remove(&self.request);
+        self.activity.state.lock().unread.remove(&self.request);
     }
 }
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_nobody_takes_is_slow_however_lively_the_connection() {
+    fn an_unread_response_stalls_even_on_an_active_connection() {
         let timeouts = Timeouts::default();
         let now = Instant::now();
         let activity = Activity::open(now);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_which_there_is_no_more_yet_waits_for_nobody() {
+    fn a_response_without_pending_data_does_not_stall() {
         let timeouts = Timeouts::default();
         let now = Instant::now();
         let activity = Activity::open(now);

@@ -14,8 +14,8 @@ const IPV6_PEER_MASK: u128 = !0 << 64;
 /// The count of open connections, and its limits.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
-    most: usize,
-    most_per_peer: usize,
+    max: usize,
+    max_per_peer: usize,
     /// Held for a look-up only, never across an await.
     taken: Mutex<Taken>,
 }
@@ -43,19 +43,19 @@ pub(crate) enum NoSlot {
 }
 
 impl ConnectionSlots {
-    pub(crate) fn new(most: usize, most_per_peer: usize) -> Arc<Self> {
-        Arc::new(Self { most, most_per_peer, taken: Mutex::default() })
+    pub(crate) fn new(max: usize, max_per_peer: usize) -> Arc<Self> {
+        Arc::new(Self { max, max_per_peer, taken: Mutex::default() })
     }
 
     /// Takes a slot for a connection from `address`.
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Slot, NoSlot> {
         let peer = peer_of(address);
         let mut taken = self.taken.lock();
-        if taken.all >= self.most {
+        if taken.all >= self.max {
             return Err(NoSlot::Full);
         }
         let of_peer = taken.by_peer.entry(peer).or_insert(0);
-        if *of_peer >= self.most_per_peer {
+        if *of_peer >= self.max_per_peer {
             return Err(NoSlot::PeerFull);
         }
         *of_peer += 1;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn seats_come_back_when_dropped() {
+    fn slots_are_released_when_dropped() {
         let slots = ConnectionSlots::new(3, 2);
         let first = slots.take(address("10.0.0.1")).unwrap();
         let _second = slots.take(address("10.0.0.1")).unwrap();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_forgotten_with_its_last_seat() {
+    fn a_peer_is_forgotten_with_its_last_slot() {
         let slots = ConnectionSlots::new(3, 2);
         drop(slots.take(address("10.0.0.1")).unwrap());
         assert!(slots.taken.lock().by_peer.is_empty());

@@ -35,14 +35,14 @@ use api::status::AuthStatus;
 use tokio::time::sleep;
 
 pub(crate) use guard::{Guard, Shown};
-pub(crate) use principal::{Need, REFUSALS, challenge};
+pub(crate) use principal::{AUTH_ERRORS, Need, challenge};
 
-use crate::door::Door;
+use crate::door::ServerState;
 
 /// How often a node checks for new auth warnings, such as a port that is open to everyone.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<S: Service> Door<S> {
+impl<S: Service> ServerState<S> {
     /// Returns the state of access control on the client port.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {
@@ -60,15 +60,15 @@ impl<S: Service> Door<S> {
     }
 
     /// Logs each auth warning when it first applies. Never returns.
-    pub(crate) async fn warn_of_rights(&self) {
-        let mut said = Vec::new();
+    pub(crate) async fn log_auth_warnings(&self) {
+        let mut logged = Vec::new();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let warnings = Vec::from_iter(self.auth_status().warnings());
-            for warning in warnings.iter().filter(|warning| !said.contains(*warning)) {
+            for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
                 tracing::warn!("{warning}");
             }
-            said = warnings;
+            logged = warnings;
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::auth::{Guard, Need};
 use crate::body::RequestBody;
 use crate::proxy::Caller;
 use crate::query::Query;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// A parsed backup request.
@@ -26,15 +26,15 @@ enum Action {
 }
 
 /// Takes a cut or, with an id, reads or releases its spools.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, _): (&Caller, &Parts, RequestBody),
     id: Option<String>,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, HttpError> {
     let action = action(id.as_deref(), head)?;
-    let door = &guard.door;
-    let call = guard.authorize(door.call(caller, &head.headers)?, Need::KnownAdmin)?;
-    let (service, timeout) = (Arc::clone(&door.service), call.timeout);
+    let state = &guard.state;
+    let call = guard.authorize(state.call(caller, &head.headers)?, Need::KnownAdmin)?;
+    let (service, timeout) = (Arc::clone(&state.service), call.timeout);
     let read = async move {
         let read = match action {
             Action::Cut => service.start_backup(call).await.map(|cut| Reply::json(&cut)),
@@ -47,17 +47,17 @@ pub(crate) async fn answer<S: Service>(
                 Ok(Reply::bare(StatusCode::NO_CONTENT))
             }
         };
-        read.map_err(|failure| Refused::by_service(&failure, false))
+        read.map_err(|failure| HttpError::from_service(&failure, false))
     };
-    let reply = door.carry_out(timeout, false, Default::default(), read).await?;
-    reply.private().held(guard.answers(), false)
+    let reply = state.execute(timeout, false, Default::default(), read).await?;
+    reply.private().reserve(guard.response_budget(), false)
 }
 
-fn action(id: Option<&str>, head: &Parts) -> Result<Action, Refused> {
+fn action(id: Option<&str>, head: &Parts) -> Result<Action, HttpError> {
     let Some(id) = id else { return Query::parse(head.uri.query(), &[]).map(|_| Action::Cut) };
     if head.method == Method::DELETE {
         Query::parse(head.uri.query(), &[])?;
-        let invalid = |_| Refused::bad_request("give the id that POST /v1/backups returned");
+        let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");
         return id.parse().map(Action::Release).map_err(invalid);
     }
     let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
@@ -66,6 +66,6 @@ fn action(id: Option<&str>, head: &Parts) -> Result<Action, Refused> {
         (Ok(id), Some(group), Some(node)) => {
             Ok(Action::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
         }
-        _ => Err(Refused::bad_request("give the id, group and node from POST /v1/backups")),
+        _ => Err(HttpError::bad_request("give the id, group and node from POST /v1/backups")),
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::activity::Busy;
 use crate::options::Options;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// A body from a socket (left) or from the gateway's stream (right). One type for both, so
 /// that the routes are compiled once.
@@ -34,7 +34,7 @@ pub(crate) async fn receive(
     budget: &MemoryBudget,
     kind: Kind,
     options: &Options,
-) -> Result<(Bytes, Reservation), Refused> {
+) -> Result<(Bytes, Reservation), HttpError> {
     let (value, time) = (options.value_bytes_max, options.timeouts.body);
     let bytes_max = match kind {
         Kind::Json => options.body_bytes_max(),
@@ -42,18 +42,18 @@ pub(crate) async fn receive(
     };
     let too_long = || {
         let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");
-        Refused::too_large(&format!("request body too large: {text}"), bytes_max)
+        HttpError::too_large(&format!("request body too large: {text}"), bytes_max)
     };
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
     }
-    let mut hold = Reservation::default();
+    let mut reservation = Reservation::default();
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     let collect = async {
         while let Some(frame) = body.frame().await {
             let frame =
-                frame.map_err(|_| Refused::bad_request("the request body is incomplete"))?;
+                frame.map_err(|_| HttpError::bad_request("the request body is incomplete"))?;
             // Trailers are ignored.
             let Some(data) = frame.into_data().ok().filter(|data| !data.is_empty()) else {
                 continue;
@@ -61,8 +61,8 @@ pub(crate) async fn receive(
             if first.len() + all.len() + data.len() > bytes_max {
                 return Err(too_long());
             }
-            if !budget.grow(&mut hold, data.len()) {
-                return Err(Refused::busy("busy: too many large requests at once; try again"));
+            if !budget.grow(&mut reservation, data.len()) {
+                return Err(HttpError::busy("busy: too many large requests at once; try again"));
             }
             if first.is_empty() && all.is_empty() {
                 first = data;
@@ -74,11 +74,11 @@ pub(crate) async fn receive(
             all.extend_from_slice(&data);
         }
         // Most bodies are one piece, which needs no copy.
-        Ok((if all.is_empty() { first } else { all.freeze() }, hold))
+        Ok((if all.is_empty() { first } else { all.freeze() }, reservation))
     };
     timeout(time, collect).await.unwrap_or_else(|_| {
         let text = format!("the request body did not arrive within {time:?}");
-        let refused = Refused::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
-        Err(Refused { retryable: true, ..refused })
+        let error = HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
+        Err(HttpError { retryable: true, ..error })
     })
 }

@@ -6,7 +6,7 @@ use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, 
 use api::service::{Consistency, InvalidWrite, Write};
 use api::{Condition, Operation};
 
-use crate::refused::{Limit, Refused};
+use crate::refused::{HttpError, Limit};
 
 /// What an API calls the parts of a write, for its error messages.
 pub(crate) struct FieldNames {
@@ -26,7 +26,7 @@ pub(crate) fn write(
     operation: Operation,
     value_bytes_max: usize,
     names: &FieldNames,
-) -> Result<Write, Refused> {
+) -> Result<Write, HttpError> {
     Write::new(collection, operation, value_bytes_max).map_err(|invalid| match invalid {
         InvalidWrite::EmptyCollection => empty_collection(names.collection),
         InvalidWrite::LongCollection => too_long(names.collection, COLLECTION_NAME_BYTES_MAX),
@@ -38,7 +38,7 @@ pub(crate) fn write(
 }
 
 /// Checks a collection's name.
-pub(crate) fn collection(name: &str, field: &str) -> Result<(), Refused> {
+pub(crate) fn collection(name: &str, field: &str) -> Result<(), HttpError> {
     if name.is_empty() {
         return Err(empty_collection(field));
     }
@@ -46,7 +46,7 @@ pub(crate) fn collection(name: &str, field: &str) -> Result<(), Refused> {
 }
 
 /// Checks the key of a row that is to be read.
-pub(crate) fn row_key(key: &[u8], field: &str) -> Result<(), Refused> {
+pub(crate) fn row_key(key: &[u8], field: &str) -> Result<(), HttpError> {
     if key.is_empty() {
         return Err(empty_key(field));
     }
@@ -54,26 +54,26 @@ pub(crate) fn row_key(key: &[u8], field: &str) -> Result<(), Refused> {
 }
 
 /// Checks the length of a key, or of a bound of a range of keys.
-pub(crate) fn key(length: usize, field: &str) -> Result<(), Refused> {
+pub(crate) fn key(length: usize, field: &str) -> Result<(), HttpError> {
     at_most(length, KEY_BYTES_MAX, field)
 }
 
 /// Checks the length of a value that is searched for.
-pub(crate) fn value(length: usize, most: usize, field: &str) -> Result<(), Refused> {
-    if length <= most { Ok(()) } else { Err(too_large(field, most)) }
+pub(crate) fn value(length: usize, max: usize, field: &str) -> Result<(), HttpError> {
+    if length <= max { Ok(()) } else { Err(too_large(field, max)) }
 }
 
 /// Builds the condition of a delete. Version 0 means "no row", and is rejected.
-pub(crate) fn delete_condition(version: Option<u64>, field: &str) -> Result<Condition, Refused> {
+pub(crate) fn delete_condition(version: Option<u64>, field: &str) -> Result<Condition, HttpError> {
     if version == Some(0) {
         let text = format!("{field} is 0, which means no row: give the row's version");
-        return Err(Refused::bad_request(text));
+        return Err(HttpError::bad_request(text));
     }
     Ok(version.map_or(Condition::Always, Condition::Version))
 }
 
 /// Checks the number of rows per page, or returns the default.
-pub(crate) fn rows(limit: Option<u64>, field: &str) -> Result<usize, Refused> {
+pub(crate) fn rows(limit: Option<u64>, field: &str) -> Result<usize, HttpError> {
     let Some(limit) = limit else { return Ok(RANGE_ROWS_DEFAULT) };
     match usize::try_from(limit) {
         Ok(limit) if (1..=RANGE_ROWS_MAX).contains(&limit) => Ok(limit),
@@ -85,40 +85,42 @@ pub(crate) fn rows(limit: Option<u64>, field: &str) -> Result<usize, Refused> {
 pub(crate) fn consistency(
     name: &str,
     earlier: Option<Consistency>,
-) -> Result<Consistency, Refused> {
+) -> Result<Consistency, HttpError> {
     let named = match name {
         "linearizable" => Consistency::Linearizable,
         "stale" => Consistency::Stale,
         _ => {
-            return Err(Refused::bad_request("consistency is unknown: give linearizable or stale"));
+            return Err(HttpError::bad_request(
+                "consistency is unknown: give linearizable or stale",
+            ));
         }
     };
     if earlier.is_some_and(|earlier| earlier != named) {
-        return Err(Refused::bad_request("consistency is given twice and differs: give one"));
+        return Err(HttpError::bad_request("consistency is given twice and differs: give one"));
     }
     Ok(named)
 }
 
-fn at_most(length: usize, most: usize, field: &str) -> Result<(), Refused> {
-    if length <= most { Ok(()) } else { Err(too_long(field, most)) }
+fn at_most(length: usize, max: usize, field: &str) -> Result<(), HttpError> {
+    if length <= max { Ok(()) } else { Err(too_long(field, max)) }
 }
 
-fn empty_collection(field: &str) -> Refused {
-    Refused::bad_request(format!("{field} is missing or empty: name the collection"))
+fn empty_collection(field: &str) -> HttpError {
+    HttpError::bad_request(format!("{field} is missing or empty: name the collection"))
 }
 
-fn empty_key(field: &str) -> Refused {
-    Refused::bad_request(format!("{field} is missing or empty: give the row's key"))
+fn empty_key(field: &str) -> HttpError {
+    HttpError::bad_request(format!("{field} is missing or empty: give the row's key"))
 }
 
-fn too_long(field: &str, most: usize) -> Refused {
-    limited(format!("{field} is too long: at most {most} bytes"), most)
+fn too_long(field: &str, max: usize) -> HttpError {
+    limited(format!("{field} is too long: at most {max} bytes"), max)
 }
 
-fn too_large(field: &str, most: usize) -> Refused {
-    Refused::too_large(&format!("{field} is too large: at most {most} bytes"), most)
+fn too_large(field: &str, max: usize) -> HttpError {
+    HttpError::too_large(&format!("{field} is too large: at most {max} bytes"), max)
 }
 
-fn limited(text: String, most: usize) -> Refused {
-    Refused { limit: Some(Limit { most, setting: None }), ..Refused::bad_request(text) }
+fn limited(text: String, max: usize) -> HttpError {
+    HttpError { limit: Some(Limit { max, setting: None }), ..HttpError::bad_request(text) }
 }

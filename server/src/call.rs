@@ -14,17 +14,17 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tracing::{error, warn};
 
-use crate::auth::REFUSALS;
-use crate::door::Door;
+use crate::auth::AUTH_ERRORS;
+use crate::door::ServerState;
 use crate::header;
-use crate::metrics::requests::Measured;
-use crate::options::ANSWER_GRACE;
+use crate::metrics::requests::RequestTimer;
+use crate::options::RESPONSE_GRACE;
 use crate::proxy::Caller;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
-impl<S: Service> Door<S> {
+impl<S: Service> ServerState<S> {
     /// Builds a call from the request id and the timeout in a request's headers.
-    pub(crate) fn call(&self, caller: &Caller, headers: &HeaderMap) -> Result<Call, Refused> {
+    pub(crate) fn call(&self, caller: &Caller, headers: &HeaderMap) -> Result<Call, HttpError> {
         let request_id = caller.outside_id(headers)?;
         Ok(Call {
             request_id,
@@ -33,10 +33,10 @@ impl<S: Service> Door<S> {
     }
 
     /// Takes a permit for one call, or fails with `busy` at [`requests_max`](crate::Options).
-    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Refused> {
+    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, HttpError> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.counters.requests_busy.add();
-            return Err(Refused::busy("busy: too many concurrent requests; try again"));
+            return Err(HttpError::busy("busy: too many concurrent requests; try again"));
         };
         self.counters.requests.add();
         Ok(permit)
@@ -44,18 +44,18 @@ impl<S: Service> Door<S> {
 
     /// Starts `call` and waits slightly longer than its own timeout, `time`. A call that
     /// `writes` gets its own task. The memory of its `body` stays reserved until it ends.
-    pub(crate) fn carry_out<T: Send + 'static>(
+    pub(crate) fn execute<T: Send + 'static>(
         &self,
         time: Duration,
         writes: bool,
         body: Reservation,
-        call: impl Future<Output = Result<T, Refused>> + Send + 'static,
-    ) -> impl Future<Output = Result<T, Refused>> {
+        call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
+    ) -> impl Future<Output = Result<T, HttpError>> {
         // A call's future takes kilobytes. This is no async fn, so that the caller's future
         // does not contain it, and `inspect` avoids the second copy that an async block would
         // hold.
         let begun = self.permit().map(|permit| {
-            let call = call.inspect(move |_answer| drop((permit, body)));
+            let call = call.inspect(move |_result| drop((permit, body)));
             match writes {
                 true => Either::Left(self.calls.spawn(call).map(Result::ok)),
                 false => {
@@ -63,50 +63,50 @@ impl<S: Service> Door<S> {
                 }
             }
         });
-        self.answer(begun, time, writes)
+        self.wait(begun, time, writes)
     }
 
     /// Waits for a call, which yields `None` if it panics.
-    async fn answer<T>(
+    async fn wait<T>(
         &self,
-        begun: Result<impl Future<Output = Option<Result<T, Refused>>>, Refused>,
+        begun: Result<impl Future<Output = Option<Result<T, HttpError>>>, HttpError>,
         time: Duration,
         writes: bool,
-    ) -> Result<T, Refused> {
+    ) -> Result<T, HttpError> {
         let applied = if writes { Applied::Unknown } else { Applied::No };
-        match timeout(time + ANSWER_GRACE, begun?).await {
-            Ok(Some(answer)) => answer,
+        match timeout(time + RESPONSE_GRACE, begun?).await {
+            Ok(Some(result)) => result,
             Ok(None) => {
                 self.counters.panics.add();
                 error!("a request handler panicked");
                 let text = "internal error: the request's outcome is unknown";
-                let refused =
-                    Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", text);
-                Err(Refused { applied, ..refused })
+                let error =
+                    HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", text);
+                Err(HttpError { applied, ..error })
             }
             Err(_) => {
                 let text = format!("outcome unknown: no response within {time:?}");
-                let refused = Refused::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
-                Err(Refused { applied, retryable: true, ..refused })
+                let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
+                Err(HttpError { applied, retryable: true, ..error })
             }
         }
     }
 
     /// Counts the error if it is an auth error.
-    pub(crate) fn count(&self, refused: &Refused) {
-        let mut counters = REFUSALS.iter().zip(&self.auth_refusals);
-        if let Some((_, counter)) = counters.find(|(code, _)| **code == refused.code) {
+    pub(crate) fn count(&self, error: &HttpError) {
+        let mut counters = AUTH_ERRORS.iter().zip(&self.auth_errors);
+        if let Some((_, counter)) = counters.find(|(code, _)| **code == error.code) {
             counter.add();
         }
     }
 
     /// Counts a finished request, and logs an error that is not the client's fault. Keys and values
     /// are never logged.
-    pub(crate) fn record(&self, measured: Measured, result: Result<&'static str, &Refused>) {
-        let op = measured.op();
-        measured.ended(result.unwrap_or_else(|refused| refused.code));
-        let Err(refused @ Refused { status, code, text, .. }) = result else { return };
-        self.count(refused);
+    pub(crate) fn record(&self, timer: RequestTimer, result: Result<&'static str, &HttpError>) {
+        let op = timer.op();
+        timer.finish(result.unwrap_or_else(|error| error.code));
+        let Err(error @ HttpError { status, code, text, .. }) = result else { return };
+        self.count(error);
         // A panic was logged where it was caught.
         let logged_before = *status == StatusCode::INTERNAL_SERVER_ERROR;
         let ours = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;

@@ -19,15 +19,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::auth::{Guard, Need};
 use crate::body::{self, RequestBody};
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::header;
 use crate::proxy::Caller;
 use crate::query::Query;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// How often a request with `wait` checks whether its operation is complete.
-const WAIT_PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The resource that a path names.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub(crate) enum Resource {
 }
 
 impl Resource {
-    fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, Refused> {
+    fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, HttpError> {
         let known: &[_] = match self {
             Self::Map => &["number"],
             Self::Group(_) => &["dry_run", "wait", "last", "confirm"],
@@ -60,8 +60,8 @@ impl Resource {
     }
 
     /// Parses a write request into its operation.
-    fn order(self, query: &Query<'_>, body: &[u8]) -> Result<AdminOp, Refused> {
-        let bare = |order| forms::nothing(body).map(|()| order);
+    fn op(self, query: &Query<'_>, body: &[u8]) -> Result<AdminOp, HttpError> {
+        let bare = |op| forms::nothing(body).map(|()| op);
         match self {
             Self::Settings => forms::settings(body),
             Self::Groups => forms::new_group(body),
@@ -70,23 +70,23 @@ impl Resource {
             Self::AdminOp(AdminOp::Drain(name)) if query.flag("shrink")? => {
                 bare(AdminOp::Shrink(name))
             }
-            Self::AdminOp(order) => bare(order),
+            Self::AdminOp(op) => bare(op),
             Self::Group(Some(gid)) => bare(AdminOp::RemoveGroup { gid, last: consent(query)? }),
             Self::Keep(Some(gid)) => bare(AdminOp::KeepGroup(gid)),
-            Self::Group(None) | Self::Keep(None) => {
-                Err(Refused::bad_request("name the group by its number; GET /v1/groups lists them"))
-            }
-            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => Err(Refused::wrong_method()),
+            Self::Group(None) | Self::Keep(None) => Err(HttpError::bad_request(
+                "name the group by its number; GET /v1/groups lists them",
+            )),
+            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => Err(HttpError::wrong_method()),
         }
     }
 }
 
 /// Returns the cluster id with which the client confirms the removal of the last group.
-fn consent(query: &Query<'_>) -> Result<Option<String>, Refused> {
+fn consent(query: &Query<'_>) -> Result<Option<String>, HttpError> {
     match (query.flag("last")?, query.text("confirm")?) {
         (false, None) => Ok(None),
         (true, Some(id)) if !id.is_empty() => Ok(Some(id.to_owned())),
-        _ => Err(Refused::bad_request(
+        _ => Err(HttpError::bad_request(
             "send last=true and confirm=CLUSTER_ID together or not at all: removing the last \
              group deletes every row",
         )),
@@ -94,15 +94,15 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, Refused> {
 }
 
 /// Handles a request for `resource`.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     resource: Resource,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, HttpError> {
     if matches!(resource, Resource::Map | Resource::Moves) {
-        look_up(&guard.door, resource, head).await
+        look_up(&guard.state, resource, head).await
     } else if head.method.is_safe() {
-        resource.query(head).and_then(|_| show(&*guard.door.service, &resource))
+        resource.query(head).and_then(|_| show(&*guard.state.service, &resource))
     } else {
         change(&guard, caller, resource, head, body).await
     }
@@ -110,31 +110,31 @@ pub(crate) async fn answer<S: Service>(
 
 /// Reads the shard map or the moves. Both may contact other nodes, and so take a permit.
 async fn look_up<S: Service>(
-    door: &Door<S>,
+    state: &ServerState<S>,
     resource: Resource,
     head: &Parts,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, HttpError> {
     let query = resource.query(head)?;
     // As in rgkv, -1 is the latest.
     let number = if query.text("number")? == Some("-1") { None } else { query.number("number")? };
-    let timeout = header::timeout(&head.headers, door.options.request_timeout)?;
-    let (service, call) = (Arc::clone(&door.service), Call::within(timeout));
+    let timeout = header::timeout(&head.headers, state.options.request_timeout)?;
+    let (service, call) = (Arc::clone(&state.service), Call::within(timeout));
     let read = async move {
         let read = match resource {
             Resource::Map => service.map(call, number).await.map(|it| Reply::json(&it)),
             _ => service.moves(call).await.map(|it| Reply::json(&it)),
         };
-        read.map_err(|failure| Refused::by_service(&failure, false))
+        read.map_err(|failure| HttpError::from_service(&failure, false))
     };
-    door.carry_out(timeout, false, Reservation::default(), read).await
+    state.execute(timeout, false, Reservation::default(), read).await
 }
 
 /// Responds from this node's own view of the cluster.
-fn show(service: &impl Service, resource: &Resource) -> Result<Reply, Refused> {
+fn show(service: &impl Service, resource: &Resource) -> Result<Reply, HttpError> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
-        return Err(Refused::by_service(&Unavailable::NotReady { reason }.into(), false));
+        return Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
     };
     Ok(match resource {
         Resource::Nodes => Reply::json(&json!({"nodes": overview.nodes})),
@@ -150,43 +150,43 @@ async fn change<S: Service>(
     resource: Resource,
     head: &Parts,
     body: RequestBody,
-) -> Result<Reply, Refused> {
-    let (door, query) = (&guard.door, resource.query(head)?);
+) -> Result<Reply, HttpError> {
+    let (state, query) = (&guard.state, resource.query(head)?);
     let (dry_run, wait) = (query.flag("dry_run")?, query.flag("wait")?);
-    let (bytes, hold) =
-        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
-    let order = resource.order(&query, &bytes)?;
-    let call = guard.authorize(door.call(caller, &head.headers)?, Need::Admin)?;
+    let (bytes, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
+    let op = resource.op(&query, &bytes)?;
+    let call = guard.authorize(state.call(caller, &head.headers)?, Need::Admin)?;
     let timeout = call.timeout;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
-    let (service, draining) = (Arc::clone(&door.service), door.draining.clone());
-    let performed = async move {
-        let taken = service.administer(call, order.clone(), dry_run).await;
+    let (service, draining) = (Arc::clone(&state.service), state.draining.clone());
+    let executed = async move {
+        let taken = service.administer(call, op.clone(), dry_run).await;
         let plan =
-            taken.map_err(|failure| match (Refused::by_service(&failure, !dry_run), &order) {
+            taken.map_err(|failure| match (HttpError::from_service(&failure, !dry_run), &op) {
                 // The group is in the body, and the path exists.
-                (refused, AdminOp::Pin { .. }) if refused.status == StatusCode::NOT_FOUND => {
-                    Refused { status: StatusCode::BAD_REQUEST, ..refused }
+                (error, AdminOp::Pin { .. }) if error.status == StatusCode::NOT_FOUND => {
+                    HttpError { status: StatusCode::BAD_REQUEST, ..error }
                 }
-                (refused, _) => refused,
+                (error, _) => error,
             })?;
         if dry_run {
             return Ok(Reply::json(&plan));
         }
         loop {
-            let is_last = draining.is_cancelled() || Instant::now() + WAIT_PAUSE > until;
-            let (status, left) = progress(service.status().cluster, &order, &plan);
+            let is_last = draining.is_cancelled() || Instant::now() + POLL_INTERVAL > until;
+            let (status, left) = progress(service.status().cluster, &op, &plan);
             if status == StatusCode::OK || is_last {
                 return Ok(Reply::json(&left).status(status));
             }
-            sleep(WAIT_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    door.carry_out(timeout, !dry_run, hold, performed).await
+    state.execute(timeout, !dry_run, reservation, executed).await
 }
 
 /// Returns 200 if the operation is complete and 202 if not, and the plan with the remaining work.
-fn progress(overview: Option<Overview>, order: &AdminOp, plan: &Plan) -> (StatusCode, Plan) {
+fn progress(overview: Option<Overview>, op: &AdminOp, plan: &Plan) -> (StatusCode, Plan) {
     let status = |is_done| if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let Some(overview) = overview.filter(|overview| overview.knows(plan)) else {
         // A group may have to form or end even if nothing moves.
@@ -196,6 +196,6 @@ fn progress(overview: Option<Overview>, order: &AdminOp, plan: &Plan) -> (Status
             && plan.handovers.is_empty();
         return (status(is_done), plan.clone());
     };
-    let status = status(overview.has_done(order, plan));
+    let status = status(overview.has_done(op, plan));
     (status, Plan { steps: overview.steps, transfers: overview.transfers, ..plan.clone() })
 }

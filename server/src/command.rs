@@ -27,48 +27,49 @@ use axum::http::request::Parts;
 use crate::auth::Guard;
 use crate::body::{self, RequestBody};
 use crate::bounds;
-use crate::metrics::requests::Measured;
+use crate::metrics::requests::RequestTimer;
 use crate::proxy::Caller;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 use request::Verb;
 
 pub(crate) use request::VERBS;
 
 /// Handles a request to `/command`.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    measured: &mut Measured,
-) -> Result<Reply, Refused> {
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
     let (guard, repeated) = (Arc::new(guard), caller.repeats(&head.headers));
-    let door = &*guard.door;
+    let state = &*guard.state;
     // If the proxy repeats a request, another node may have applied it already (H4).
-    let ambiguous = |refused: Refused| if repeated { refused.unknown() } else { refused };
-    let received = body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await;
-    let (bytes, hold) = received.map_err(ambiguous)?;
+    let ambiguous = |error: HttpError| if repeated { error.unknown() } else { error };
+    let received = body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await;
+    let (bytes, reservation) = received.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(ambiguous)?;
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
-    measured.is(verb.op);
-    let answered = async {
-        let call = door.call(caller, &head.headers)?;
-        let asked = consistency_asked(head.uri.query())?;
-        let request = request::check(verb, fields, &bytes, door.options.value_bytes_max, asked)?;
+    timer.set_op(verb.op);
+    let result = async {
+        let call = state.call(caller, &head.headers)?;
+        let requested = requested_consistency(head.uri.query())?;
+        let request =
+            request::check(verb, fields, &bytes, state.options.value_bytes_max, requested)?;
         let (timeout, guard) = (call.timeout, Arc::clone(&guard));
-        let performed = async move { perform::perform(&guard, call, request).await };
-        door.carry_out(timeout, verb.writes, hold, performed).await
+        let executed = async move { perform::execute(&guard, call, request).await };
+        state.execute(timeout, verb.writes, reservation, executed).await
     };
-    let answered = answered.await.and_then(|reply| reply.held(guard.answers(), verb.writes));
-    if verb.writes { answered.map_err(ambiguous) } else { answered }
+    let result = result.await.and_then(|reply| reply.reserve(guard.response_budget(), verb.writes));
+    if verb.writes { result.map_err(ambiguous) } else { result }
 }
 
 /// The query's `consistency`, if it has one. Other parameters are ignored.
-fn consistency_asked(query: Option<&str>) -> Result<Option<Consistency>, Refused> {
-    let mut asked = None;
+fn requested_consistency(query: Option<&str>) -> Result<Option<Consistency>, HttpError> {
+    let mut requested = None;
     for pair in query.unwrap_or_default().split('&') {
         if let ("consistency", name) = pair.split_once('=').unwrap_or((pair, "")) {
-            asked = Some(bounds::consistency(name, asked)?);
+            requested = Some(bounds::consistency(name, requested)?);
         }
     }
-    Ok(asked)
+    Ok(requested)
 }

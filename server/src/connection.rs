@@ -18,7 +18,7 @@ use std::task::{Context, Poll, ready};
 
 use api::service::Service;
 use api::throttle::Throttle;
-use axum::body::Body as AnswerBody;
+use axum::body::Body as ResponseBody;
 use bytes::Bytes;
 use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
@@ -79,13 +79,13 @@ impl<S: Service> ListenerContext<S> {
         // fails only if the socket is already closed.
         let _gone = socket.set_nodelay(true);
         let activity = Activity::open(Instant::now());
-        let time = self.routes.door.options.timeouts.handshake;
+        let time = self.routes.state.options.timeouts.handshake;
         let opened = tokio::select! {
             () = self.drain.cancelled(), if self.tls.is_some() => return,
             opened = timeout(time, self.handshake(socket, remote, Arc::clone(&activity))) => opened,
         };
         match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok((stream, caller)) => Box::pin(self.converse(stream, activity, caller)).await,
+            Ok((stream, caller)) => Box::pin(self.serve_http(stream, activity, caller)).await,
             Err(error) => self.handshake_failed(remote, &error),
         }
     }
@@ -101,8 +101,8 @@ impl<S: Service> ListenerContext<S> {
         let Some(tls) = &self.tls else {
             return Ok((Either::Left(watched(socket, activity)), Caller::of(remote.ip(), None)));
         };
-        if plain::is_spoken(&socket).await? {
-            let _gone = plain::turn_away(socket).await;
+        if plain::is_plain(&socket).await? {
+            let _gone = plain::reject(socket).await;
             return Err(io::Error::other(PLAIN_HTTP));
         }
         let stream = TlsAcceptor::from(tls.get()).accept(watched(socket, activity)).await?;
@@ -112,20 +112,20 @@ impl<S: Service> ListenerContext<S> {
             && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
             && let Ok(expiry) = Expiry::of(shown)
         {
-            self.routes.door.expiries.note(Role::Proxy, expiry);
+            self.routes.state.expiries.note(Role::Proxy, expiry);
         }
         Ok((Either::Right(stream), caller))
     }
 
     fn handshake_failed(&self, remote: SocketAddr, error: &io::Error) {
-        self.routes.door.counters.handshakes_failed.add();
+        self.routes.state.counters.handshakes_failed.add();
         if let Some(left_out) = self.handshakes_log.pass(Instant::now().into_std()) {
             let reason = handshake::reason(error, TRUSTED);
             info!(%remote, reason, left_out, "TLS handshake failed");
         }
     }
 
-    async fn converse<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller)
+    async fn serve_http<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller)
     where
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
@@ -133,9 +133,9 @@ impl<S: Service> ListenerContext<S> {
             let http2 = request.version() == Version::HTTP_2;
             let busy = activity.begin(Instant::now(), http2);
             let (request, arrival) = linger::watch(request, busy);
-            let answered = self.routes.answer(caller.clone(), request.map(RequestBody::Left));
+            let future = self.routes.handle(caller.clone(), request.map(RequestBody::Left));
             async move {
-                let mut response = answered.await;
+                let mut response = future.await;
                 arrival.sign(&mut response);
                 arrival.kept.progressed(Instant::now());
                 Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
@@ -144,7 +144,7 @@ impl<S: Service> ListenerContext<S> {
         activity.ready(Instant::now());
         let http = http();
         let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-        let timeouts = &self.routes.door.options.timeouts;
+        let timeouts = &self.routes.state.options.timeouts;
         let mut stage = Stage::Open;
         loop {
             let deadline = || match stage {
@@ -166,7 +166,7 @@ impl<S: Service> ListenerContext<S> {
                 }
                 overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => {
                     if overdue == Overdue::Slow {
-                        self.routes.door.counters.cut_slow.add();
+                        self.routes.state.counters.cut_slow.add();
                         return;
                     }
                     Stage::Closing(Instant::now() + CLOSE_GRACE)
@@ -230,7 +230,7 @@ fn http() -> auto::Builder<TokioExecutor> {
 
 /// A response body, which keeps its connection busy until hyper has taken all of it.
 struct TrackedBody {
-    body: AnswerBody,
+    body: ResponseBody,
     arrival: Arc<Arrival<Busy>>,
 }
 

@@ -19,11 +19,11 @@ use tower::ServiceExt;
 use crate::auth::Guard;
 use crate::auth::credentials::Credentials;
 use crate::body::RequestBody;
-use crate::door::Door;
-use crate::metrics::requests::Measured;
+use crate::door::ServerState;
+use crate::metrics::requests::RequestTimer;
 use crate::origin::Origin;
 use crate::proxy::Caller;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 use crate::route::{OPENAPI, Resource, Route, Target};
 use crate::{
@@ -34,22 +34,22 @@ use crate::{
 /// Every route of the client port.
 #[derive(Debug)]
 pub(crate) struct Routes<S> {
-    pub(crate) door: Arc<Door<S>>,
+    pub(crate) state: Arc<ServerState<S>>,
     calls: Arc<grpc::Calls<S>>,
     /// gRPC's standard services, which are public, and the fallback for unknown paths.
     others: Router,
 }
 
 impl<S: Service> Routes<S> {
-    pub(crate) fn of(door: &Arc<Door<S>>) -> Self {
-        let calls = Arc::new(grpc::Calls(Arc::clone(door)));
-        let others = grpc::standard::services(door).fallback(unknown_path);
-        Self { door: Arc::clone(door), calls, others }
+    pub(crate) fn of(state: &Arc<ServerState<S>>) -> Self {
+        let calls = Arc::new(grpc::Calls(Arc::clone(state)));
+        let others = grpc::standard::services(state).fallback(unknown_path);
+        Self { state: Arc::clone(state), calls, others }
     }
 
     /// Handles a request. The future is boxed because it takes kilobytes, and the runtime
     /// copies a task's future when the task starts and ends.
-    pub(crate) fn answer(
+    pub(crate) fn handle(
         self: &Arc<Self>,
         caller: Caller,
         request: Request<RequestBody>,
@@ -63,15 +63,15 @@ impl<S: Service> Routes<S> {
         let is_direct = matches!(request.body(), RequestBody::Left(_));
         let request_id = header::request_id(request.headers());
         let (path, is_head) = (request.uri().path(), request.method() == Method::HEAD);
-        let allowed = &self.door.options.allowed_origins;
+        let allowed = &self.state.options.allowed_origins;
         let origin = Origin::of(&caller, &request, allowed);
         let checked = header::check_transfer_coding(request.headers())
             .and_then(|()| origin.check(request.method()));
         let mut response = match (origin.preflight(&request), Route::at(path), checked) {
             (Some(preflight), ..) => preflight.into_response(),
             (None, Some(route), checked) => self.serve(&caller, route, checked, request).await,
-            (None, None, Err(refused)) => {
-                refused.reply(Format::of(path, request.headers())).into_response()
+            (None, None, Err(error)) => {
+                error.reply(Format::of(path, request.headers())).into_response()
             }
             _ if path == relayed::PATH && is_direct && caller.relays(request.headers()) => {
                 self.relay(caller, request).await
@@ -86,7 +86,7 @@ impl<S: Service> Routes<S> {
         }
         let headers = response.headers_mut();
         origin.annotate(headers, allowed);
-        headers.insert(header::SERVED_BY, self.door.served_by.clone());
+        headers.insert(header::SERVED_BY, self.state.served_by.clone());
         if let Some(request_id) = request_id {
             headers.insert(header::REQUEST_ID, request_id);
         }
@@ -97,59 +97,59 @@ impl<S: Service> Routes<S> {
         &self,
         caller: &Caller,
         (route, target): (&Route, Target),
-        checked: Result<(), Refused>,
+        checked: Result<(), HttpError>,
         request: Request<RequestBody>,
     ) -> Response {
-        let door = &self.door;
+        let state = &self.state;
         let (head, body) = request.into_parts();
         // Another node may have applied it already (H4).
         let is_repeat = caller.repeats(&head.headers) && !head.method.is_safe();
-        let ambiguous = |refused: Refused| if is_repeat { refused.unknown() } else { refused };
+        let ambiguous = |error: HttpError| if is_repeat { error.unknown() } else { error };
         let format = || Format::of(head.uri.path(), &head.headers);
         let mut admitted = match (checked, route.need(&head.method)) {
-            (Err(refused), _) if matches!(target, Target::Grpc) => {
-                return ambiguous(refused).reply(format()).into_response();
+            (Err(error), _) if matches!(target, Target::Grpc) => {
+                return ambiguous(error).reply(format()).into_response();
             }
-            (Err(refused), _) => Err(refused),
-            (Ok(()), None) => Err(Refused::wrong_method()),
+            (Err(error), _) => Err(error),
+            (Ok(()), None) => Err(HttpError::wrong_method()),
             (Ok(()), Some(need)) => {
                 let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
-                Guard::admit(door, Credentials::of(caller, &head.headers), has_own_id, need).await
+                Guard::admit(state, Credentials::of(caller, &head.headers), has_own_id, need).await
             }
         };
         if let Ok(guard) = &mut admitted {
             guard.sends_values = sends_values(&target, &head.method);
         }
-        let (asked, mut measured) = ((caller, &head, body), None);
+        let (parts, mut timer) = ((caller, &head, body), None);
         // All but the two busiest are boxed, so that they do not enlarge every request's future.
-        let answered = match (target, admitted) {
+        let result = match (target, admitted) {
             (Target::Grpc, admitted) => {
-                let body = asked.2;
+                let body = parts.2;
                 let request = Request::from_parts(head, body);
-                return grpc::answer(&self.calls, caller, admitted, request).await.map(Body::new);
+                return grpc::handle(&self.calls, caller, admitted, request).await.map(Body::new);
             }
             (Target::Command, admitted) => {
-                let measured = measured.insert(door.requests.begin());
+                let timer = timer.insert(state.requests.begin());
                 // Only the handler knows whether the request writes, once it has read the body.
-                async { command::answer(admitted.map_err(ambiguous)?, asked, measured).await }.await
+                async { command::handle(admitted.map_err(ambiguous)?, parts, timer).await }.await
             }
             (Target::Node(resource), admitted) => {
-                let answer = Box::pin(async { node(resource, admitted?, asked).await });
-                answer.await.map_err(ambiguous)
+                let handler = Box::pin(async { node(resource, admitted?, parts).await });
+                handler.await.map_err(ambiguous)
             }
             (target, admitted) => {
-                let measured = measured.insert(door.rest_requests.begin());
-                let answer = Box::pin(async { row(target, admitted?, asked, measured).await });
-                answer.await.map_err(ambiguous)
+                let timer = timer.insert(state.rest_requests.begin());
+                let handler = Box::pin(async { row(target, admitted?, parts, timer).await });
+                handler.await.map_err(ambiguous)
             }
         };
-        let answered = answered.map_err(|refused| form::blame_encoding(refused, &head.headers));
-        match (measured, &answered) {
-            (Some(measured), _) => door.record(measured, answered.as_ref().map(|reply| reply.code)),
-            (None, Err(refused)) => door.count(refused),
+        let result = result.map_err(|error| form::blame_encoding(error, &head.headers));
+        match (timer, &result) {
+            (Some(timer), _) => state.record(timer, result.as_ref().map(|reply| reply.code)),
+            (None, Err(error)) => state.count(error),
             (None, Ok(_)) => {}
         }
-        match answered.unwrap_or_else(|refused| refused.reply(format())) {
+        match result.unwrap_or_else(|error| error.reply(format())) {
             reply if reply.status == StatusCode::METHOD_NOT_ALLOWED => {
                 reply.with(ALLOW, route.methods)
             }
@@ -162,7 +162,7 @@ impl<S: Service> Routes<S> {
     async fn relay(self: &Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
         let routes = Arc::clone(self);
         let relayed = relayed::service(move |request: Request<Bytes>| {
-            routes.answer(caller.clone(), request.map(|body| RequestBody::Right(Full::new(body))))
+            routes.handle(caller.clone(), request.map(|body| RequestBody::Right(Full::new(body))))
         });
         relayed.oneshot(request.map(Body::new)).await.into_response()
     }
@@ -178,13 +178,13 @@ fn sends_values(target: &Target, method: &Method) -> bool {
 async fn row<S: Service>(
     target: Target,
     guard: Guard<S>,
-    asked: (&Caller, &Parts, RequestBody),
-    measured: &mut Measured,
-) -> Result<Reply, Refused> {
+    parts: (&Caller, &Parts, RequestBody),
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
     match target {
-        Target::Ravel(verb) => ravel::answer(guard, asked, verb, measured).await,
-        Target::Dkv => dkv::answer(guard, asked, measured).await,
-        _ => rest::answer(guard, asked, measured).await,
+        Target::Ravel(verb) => ravel::handle(guard, parts, verb, timer).await,
+        Target::Dkv => dkv::handle(guard, parts, timer).await,
+        _ => rest::handle(guard, parts, timer).await,
     }
 }
 
@@ -192,29 +192,29 @@ async fn row<S: Service>(
 async fn node<S: Service>(
     resource: Resource,
     guard: Guard<S>,
-    asked: (&Caller, &Parts, RequestBody),
-) -> Result<Reply, Refused> {
-    let (door, head) = (Arc::clone(&guard.door), asked.1);
+    parts: (&Caller, &Parts, RequestBody),
+) -> Result<Reply, HttpError> {
+    let (state, head) = (Arc::clone(&guard.state), parts.1);
     Ok(match resource {
-        Resource::Cluster(resource) => cluster::answer(guard, asked, resource).await?,
-        Resource::Auth(resource) => auth::routes::answer(guard, asked, resource).await?,
-        Resource::Backups(id) => backups::answer(guard, asked, id).await?,
-        Resource::DkvStatus => dkv::show_status(&door)?,
+        Resource::Cluster(resource) => cluster::handle(guard, parts, resource).await?,
+        Resource::Auth(resource) => auth::routes::handle(guard, parts, resource).await?,
+        Resource::Backups(id) => backups::handle(guard, parts, id).await?,
+        Resource::DkvStatus => dkv::show_status(&state)?,
         Resource::Greeting => ravel::greeting(),
         Resource::Live => Reply::text(StatusCode::OK, "ok"),
-        Resource::Ready => health::ready(&door, head.uri.query()),
-        Resource::Metrics => metrics::scrape(door, &head.headers).await,
-        Resource::Status => introspect::status(&door),
-        Resource::Limits => introspect::limits(&door.options),
+        Resource::Ready => health::ready(&state, head.uri.query()),
+        Resource::Metrics => metrics::scrape(state, &head.headers).await,
+        Resource::Status => introspect::status(&state),
+        Resource::Limits => introspect::limits(&state.options),
         Resource::OpenApi => Reply::of("application/json", OPENAPI),
-        Resource::Snapshots => snapshots::ask(&door)?,
+        Resource::Snapshots => snapshots::request(&state)?,
     })
 }
 
 async fn unknown_path(uri: Uri) -> Response {
     if uri.path().starts_with(dkv::PATH) {
-        let refused = Refused::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
-        return refused.reply(Format::Dkv).into_response();
+        let error = HttpError::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
+        return error.reply(Format::Dkv).into_response();
     }
     (StatusCode::NOT_FOUND, "no such path; see /v1/openapi.json for the routes").into_response()
 }

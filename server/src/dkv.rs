@@ -18,12 +18,12 @@ use serde_json::{Map, json};
 
 use crate::auth::Guard;
 use crate::body::{self, RequestBody};
-use crate::door::Door;
-use crate::metrics::requests::{Measured, OK};
+use crate::door::ServerState;
+use crate::metrics::requests::{OK, RequestTimer};
 use crate::options::Options;
 use crate::proxy::Caller;
 use crate::query::{self, Query};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 use crate::{bounds, form};
 
@@ -44,24 +44,24 @@ struct Put {
     value: Option<String>,
 }
 
-pub(crate) fn no_row() -> Refused {
-    Refused::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
+pub(crate) fn no_row() -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
 }
 
 /// Handles a put or a get.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    measured: &mut Measured,
-) -> Result<Reply, Refused> {
-    let (door, guard) = (Arc::clone(&guard.door), Arc::new(guard));
-    let (call, asking) = (door.call(caller, &head.headers)?, Arc::clone(&guard));
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
+    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
+    let (call, call_guard) = (state.call(caller, &head.headers)?, Arc::clone(&guard));
     let timeout = call.timeout;
     if head.method.is_safe() {
-        measured.is("get");
+        timer.set_op("get");
         let get = get(key(head)?)?;
-        let found = async move { asking.get(call, get).await };
-        let found = door.carry_out(timeout, false, Default::default(), found).await?;
+        let found = async move { call_guard.get(call, get).await };
+        let found = state.execute(timeout, false, Default::default(), found).await?;
         let Some(row) = found.row else {
             let mut reply = no_row().reply(Format::Dkv);
             // Metrics count it as an answer like any other.
@@ -70,60 +70,60 @@ pub(crate) async fn answer<S: Service>(
         };
         let shown = json!({"key": STANDARD.encode(row.key), "value": STANDARD.encode(row.value)});
         let reply = Reply::json(&shown).of_row(found.route.as_ref(), row.version);
-        return reply.private().held(guard.answers(), false);
+        return reply.private().reserve(guard.response_budget(), false);
     }
-    measured.is("put");
-    let (bytes, hold) =
-        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
+    timer.set_op("put");
+    let (bytes, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
     let Put { key, value } = form::row(&bytes, EXAMPLE)?;
     let field = |text: Option<String>, name| decode(&text.unwrap_or_default(), name);
-    let write = put(field(key, "key")?, field(value, "value")?, &door.options)?;
-    let written = async move { asking.write(call, write).await };
-    let (written, _) = door.carry_out(timeout, true, hold, written).await?;
+    let write = put(field(key, "key")?, field(value, "value")?, &state.options)?;
+    let written = async move { call_guard.write(call, write).await };
+    let (written, _) = state.execute(timeout, true, reservation, written).await?;
     let reply = Reply::json(&json!({"message": SUCCESS})).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
 /// Reads the key from the rest of the path, including slashes, or from the query.
-fn key(head: &Parts) -> Result<Bytes, Refused> {
+fn key(head: &Parts) -> Result<Bytes, HttpError> {
     let query = Query::parse(head.uri.query(), &["key"])?;
     match (head.uri.path().strip_prefix("/v0/kv/key/").unwrap_or_default(), query.text("key")?) {
         // Query decoding has turned each plus into a space.
         ("", key) => decode(&key.unwrap_or_default().replace(' ', "+"), "key"),
         (key, None) => decode(&query::segment(key, "the key")?, "key"),
-        (_, Some(_)) => Err(Refused::bad_request("path and query both name a key: give one")),
+        (_, Some(_)) => Err(HttpError::bad_request("path and query both name a key: give one")),
     }
 }
 
 /// Decodes base64 in either alphabet, with or without padding and line breaks.
-fn decode(text: &str, field: &str) -> Result<Bytes, Refused> {
+fn decode(text: &str, field: &str) -> Result<Bytes, HttpError> {
     let text = text.replace('-', "+").replace('_', "/").replace(['\r', '\n'], "");
     STANDARD_NO_PAD.decode(text.trim_end_matches('=')).map(Bytes::from).map_err(|error| {
         let text = format!("type mismatch, parameter: {field}, invalid base64: {error}");
-        Refused::bad_request(text)
+        HttpError::bad_request(text)
     })
 }
 
-pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, Refused> {
+pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, HttpError> {
     let operation = Operation::Put { key, value, condition: Condition::Always };
     bounds::write(COLLECTION.to_owned(), operation, options.value_bytes_max, &bounds::PLAIN)
 }
 
-pub(crate) fn get(key: Bytes) -> Result<Get, Refused> {
+pub(crate) fn get(key: Bytes) -> Result<Get, HttpError> {
     bounds::row_key(&key, "key")?;
     Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
 }
 
 /// Returns the leader of the first data group, and all other nodes as followers.
-pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Refused> {
-    let status = door.service.status();
+pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpError> {
+    let status = state.service.status();
     let reason = status.reason.unwrap_or_default();
-    let not_ready = || Refused::by_service(&Unavailable::NotReady { reason }.into(), false);
+    let not_ready = || HttpError::from_service(&Unavailable::NotReady { reason }.into(), false);
     let overview = status.cluster.ok_or_else(not_ready)?;
     let leader = overview.groups.into_iter().find(|it| it.gid > 0).and_then(|it| it.leader);
     let mut cluster = dkv::Cluster::default();
     for node in overview.nodes {
-        let addr = door.options.advertised.get(&node.name).cloned().unwrap_or(node.address);
+        let addr = state.options.advertised.get(&node.name).cloned().unwrap_or(node.address);
         let node = dkv::Node { id: node.name, addr };
         match leader.as_ref() == Some(&node.id) {
             true => cluster.leader = Some(node),
@@ -134,8 +134,8 @@ pub(crate) fn status<S: Service>(door: &Door<S>) -> Result<dkv::StatusReply, Ref
 }
 
 /// Renders [`status`] as JSON.
-pub(crate) fn show_status<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
-    let dkv::StatusReply { node_id, cluster } = status(door)?;
+pub(crate) fn show_status<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
+    let dkv::StatusReply { node_id, cluster } = status(state)?;
     let dkv::Cluster { leader, followers } = cluster.unwrap_or_default();
     let shown = |node: dkv::Node| json!({"id": node.id, "addr": node.addr});
     let followers = Map::from_iter(followers.into_iter().map(|(id, node)| (id, shown(node))));

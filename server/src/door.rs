@@ -13,20 +13,20 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::REFUSALS;
+use crate::auth::AUTH_ERRORS;
 use crate::auth::code::AdminCode;
-use crate::auth::guesses::Guesses;
+use crate::auth::guesses::AuthThrottle;
 use crate::auth::quota::Quotas;
 use crate::command;
 use crate::counters::Counters;
 use crate::expiry::Expiries;
 use crate::metrics::SCRAPES_MAX;
 use crate::metrics::requests::{ROW_OPS, Requests};
-use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX, Options};
+use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
 
 /// The service, options, limits and counters of one server.
 #[derive(Debug)]
-pub(crate) struct Door<S> {
+pub(crate) struct ServerState<S> {
     pub(crate) service: Arc<S>,
     pub(crate) options: Options,
     pub(crate) counters: Arc<Counters>,
@@ -36,10 +36,10 @@ pub(crate) struct Door<S> {
     pub(crate) grpc_requests: Arc<Requests>,
     /// The request metrics of `/v1/kv`, and of the routes of Ravel and dkv.
     pub(crate) rest_requests: Arc<Requests>,
-    /// One counter for each code in [`REFUSALS`].
-    pub(crate) auth_refusals: [Counter; REFUSALS.len()],
+    /// One counter for each code in [`AUTH_ERRORS`].
+    pub(crate) auth_errors: [Counter; AUTH_ERRORS.len()],
     pub(crate) quotas: Quotas,
-    pub(crate) guesses: Guesses,
+    pub(crate) auth_throttle: AuthThrottle,
     pub(crate) admin_code: Option<AdminCode>,
     /// Whether the server listens on an address other than loopback.
     pub(crate) is_exposed: AtomicBool,
@@ -52,9 +52,9 @@ pub(crate) struct Door<S> {
     /// Permits for calls to the service.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for gRPC streams.
-    pub(crate) conversations: Arc<Semaphore>,
+    pub(crate) grpc_streams: Arc<Semaphore>,
     pub(crate) body_bytes: MemoryBudget,
-    pub(crate) answer_bytes: MemoryBudget,
+    pub(crate) response_bytes: MemoryBudget,
     /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
     pub(crate) calls: TaskTracker,
     /// Cancelled as soon as shutdown begins.
@@ -62,7 +62,7 @@ pub(crate) struct Door<S> {
     pub(crate) served_by: HeaderValue,
 }
 
-impl<S: Service> Door<S> {
+impl<S: Service> ServerState<S> {
     /// Creates the state. The options must have been validated.
     pub(crate) fn new(service: Arc<S>, options: Options) -> Self {
         let served_by =
@@ -75,9 +75,9 @@ impl<S: Service> Door<S> {
             requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
             grpc_requests: Arc::new(Requests::new(ROW_OPS)),
             rest_requests: Arc::new(Requests::new(ROW_OPS)),
-            auth_refusals: Default::default(),
+            auth_errors: Default::default(),
             quotas: Quotas::default(),
-            guesses: Guesses::default(),
+            auth_throttle: AuthThrottle::default(),
             admin_code: options.admin_code_file.clone().map(AdminCode::new),
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
@@ -85,9 +85,9 @@ impl<S: Service> Door<S> {
             start_seconds: since_epoch.as_secs_f64(),
             failures_log: Throttle::default(),
             permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
-            conversations: Arc::new(Semaphore::new(CONVERSATIONS_MAX)),
+            grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
             body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
-            answer_bytes: MemoryBudget::new(ANSWER_BYTES_IN_FLIGHT),
+            response_bytes: MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT),
             calls: TaskTracker::new(),
             draining: CancellationToken::new(),
             served_by,

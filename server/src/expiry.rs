@@ -22,7 +22,7 @@ pub enum Role {
 #[derive(Debug, Default)]
 pub struct Expiries {
     /// Held for an assignment only.
-    noted: Mutex<BTreeMap<Role, Expiry>>,
+    by_role: Mutex<BTreeMap<Role, Expiry>>,
 }
 
 impl Role {
@@ -39,12 +39,12 @@ impl Role {
 impl Expiries {
     /// Records the expiry of the certificate that is now in use as `role`.
     pub fn note(&self, role: Role, expiry: Expiry) {
-        self.noted.lock().insert(role, expiry);
+        self.by_role.lock().insert(role, expiry);
     }
 
     /// Returns the latest expiry for each role.
     pub(crate) fn read(&self) -> BTreeMap<Role, Expiry> {
-        self.noted.lock().clone()
+        self.by_role.lock().clone()
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_replaces_what_was_noted_before() {
+    fn a_new_expiry_replaces_the_previous_one() {
         let expiries = Expiries::default();
         for year in [2030, 2031] {
             let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

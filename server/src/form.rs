@@ -4,7 +4,7 @@ use axum::http::HeaderMap;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::header;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The largest admin body: several times a list of all shards. Parsing takes many times the
 /// body's length in memory.
@@ -14,7 +14,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 pub(crate) const NOT_JSON: &str = "unable to parse JSON object";
 
 /// Parses the object. An error says what is wrong, and shows the `example`.
-pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
     if body.len() > BODY_BYTES_MAX {
         return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
     }
@@ -22,12 +22,12 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<
 }
 
 /// Like [`object`], for a row, which may be large. An empty body counts as `{}`.
-pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     parse(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> {
+fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
     let invalid = |error: serde_json::Error| match error.is_data() {
         true => wrong(&error.to_string(), example),
         false => wrong(&format!("{NOT_JSON}: {error}"), example),
@@ -42,21 +42,21 @@ fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refused> 
 
 /// Blames `Content-Encoding` for a body that is not JSON. Valid JSON is accepted whatever that
 /// header says.
-pub(crate) fn blame_encoding(refused: Refused, request: &HeaderMap) -> Refused {
-    if refused.text.starts_with(NOT_JSON) && header::is_encoded(request) {
-        return Refused { applied: refused.applied, ..Refused::encoded() };
+pub(crate) fn blame_encoding(error: HttpError, request: &HeaderMap) -> HttpError {
+    if error.text.starts_with(NOT_JSON) && header::is_encoded(request) {
+        return HttpError { applied: error.applied, ..HttpError::encoded() };
     }
-    refused
+    error
 }
 
 /// Like [`object`], but an empty body counts as `{}`.
 pub(crate) fn object_or_none<T: DeserializeOwned>(
     body: &[u8],
     example: &str,
-) -> Result<T, Refused> {
+) -> Result<T, HttpError> {
     object(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
 }
 
-pub(crate) fn wrong(why: &str, example: &str) -> Refused {
-    Refused::bad_request(format!("{why:.200}; send a body such as {example}"))
+pub(crate) fn wrong(why: &str, example: &str) -> HttpError {
+    HttpError::bad_request(format!("{why:.200}; send a body such as {example}"))
 }

@@ -35,56 +35,56 @@ use tower::Service as _;
 use crate::auth::Guard;
 use crate::body::RequestBody;
 use crate::clock::now_ms;
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::header;
-use crate::options::CONVERSATIONS_MAX;
+use crate::options::GRPC_STREAMS_MAX;
 use crate::proxy::Caller;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::route::DKV_STATUS;
-use ask::{Ask, Checked};
-use conversation::Conversation;
+use ask::{Checked, KvRequest};
+use conversation::RequestStream;
 use intake::Intake;
 
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
 /// The most response messages that may wait for a client. More would only hide that it is slow.
-const ANSWERS_WAITING: usize = 1;
+const RESPONSES_WAITING: usize = 1;
 
 /// The implementation of the gRPC services.
 #[derive(Debug)]
-pub(crate) struct Calls<S>(pub(crate) Arc<Door<S>>);
+pub(crate) struct Calls<S>(pub(crate) Arc<ServerState<S>>);
 
 /// Handles a gRPC request.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     calls: &Arc<Calls<S>>,
     caller: &Caller,
-    admitted: Result<Guard<S>, Refused>,
+    admitted: Result<Guard<S>, HttpError>,
     request: HttpRequest<RequestBody>,
 ) -> HttpResponse<tonic::body::Body> {
-    let (door, is_repeat) = (&calls.0, caller.repeats(request.headers()));
+    let (state, is_repeat) = (&calls.0, caller.repeats(request.headers()));
     let guard = match admitted {
         Ok(guard) => Arc::new(guard),
-        Err(refused) => {
-            door.record(door.grpc_requests.begin(), Err(&refused));
-            return status::of(&if is_repeat { refused.unknown() } else { refused }).into_http();
+        Err(error) => {
+            state.record(state.grpc_requests.begin(), Err(&error));
+            return status::of(&if is_repeat { error.unknown() } else { error }).into_http();
         }
     };
     // A conditional write has two values.
-    let message_bytes_max = 2 * door.options.value_bytes_max + BODY_BYTES_FRAME;
-    let mut request = intake::counted(request, guard.bodies(), door.options.timeouts.body);
+    let message_bytes_max = 2 * state.options.value_bytes_max + BODY_BYTES_FRAME;
+    let mut request = intake::counted(request, guard.body_budget(), state.options.timeouts.body);
     request.extensions_mut().insert(Admitted { caller: caller.clone(), guard });
     let (calls, path) = (Arc::clone(calls), request.uri().path());
-    let answered = if path.starts_with(kv::PATH) {
+    let result = if path.starts_with(kv::PATH) {
         KvServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
     } else if path.starts_with(DKV_STATUS) {
         ClusterServiceServer::from_arc(calls).call(request)
     } else {
         KvStoreServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
     };
-    let mut answer = answered.await.unwrap_or_else(|never| match never {});
-    status::complete(answer.headers_mut(), is_repeat);
-    answer
+    let mut response = result.await.unwrap_or_else(|never| match never {});
+    status::complete(response.headers_mut(), is_repeat);
+    response
 }
 
 /// The caller and its guard, which reach a method through the request's extensions.
@@ -109,71 +109,74 @@ impl<S: Service> Admitted<S> {
 type Reply<T> = Result<Response<T>, Status>;
 
 /// The responses on a stream.
-type Answers = ReceiverStream<Result<kv::StreamAnswers, Status>>;
+type ResponseStream = ReceiverStream<Result<kv::StreamAnswers, Status>>;
 
 impl<S: Service> Calls<S> {
     /// Starts the task that serves a stream of requests.
-    fn open(&self, request: Request<Streaming<kv::StreamRequests>>) -> Result<Answers, Refused> {
-        let door = &self.0;
-        let Ok(permit) = Arc::clone(&door.conversations).try_acquire_owned() else {
-            let text = format!("busy: {CONVERSATIONS_MAX} streams are open; try another node");
-            return Err(Refused::busy(text));
+    fn open(
+        &self,
+        request: Request<Streaming<kv::StreamRequests>>,
+    ) -> Result<ResponseStream, HttpError> {
+        let state = &self.0;
+        let Ok(permit) = Arc::clone(&state.grpc_streams).try_acquire_owned() else {
+            let text = format!("busy: {GRPC_STREAMS_MAX} streams are open; try another node");
+            return Err(HttpError::busy(text));
         };
         let (metadata, mut extensions, inbox) = request.into_parts();
         let Admitted { guard, .. } = Admitted::<S>::of(&mut extensions);
-        let place = guard.stream().inspect_err(|refused| door.count(refused))?;
+        let share = guard.stream().inspect_err(|error| state.count(error))?;
         let intake = extensions.get::<Intake>().cloned().unwrap_or_default();
         let headers = metadata.into_headers();
         let client = client(&headers)?;
         let timeout = self.timeout(&headers)?;
-        let (outbox, answers) = mpsc::channel(ANSWERS_WAITING);
+        let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
         let (credentials, opened_ms) = (guard.credentials.clone(), now_ms());
-        let door = Arc::clone(door);
-        let conversation =
-            Conversation { door, credentials, client, timeout, opened_ms, intake, outbox };
+        let state = Arc::clone(state);
+        let stream =
+            RequestStream { state, credentials, client, timeout, opened_ms, intake, outbox };
         self.0.calls.spawn(async move {
-            conversation.run(inbox).await;
-            drop((permit, place));
+            stream.run(inbox).await;
+            drop((permit, share));
         });
-        Ok(ReceiverStream::new(answers))
+        Ok(ReceiverStream::new(responses))
     }
 
     /// Executes one unary call.
-    async fn unary<A: Ask>(&self, request: Request<Checked<A>>) -> Reply<A::Answer> {
+    async fn unary<A: KvRequest>(&self, request: Request<Checked<A>>) -> Reply<A::Response> {
         let (metadata, mut extensions, (op, checked)) = request.into_parts();
-        let mut measured = self.0.grpc_requests.begin();
-        measured.is(op);
-        let hold = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
+        let mut timer = self.0.grpc_requests.begin();
+        timer.set_op(op);
+        let reservation = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
         let Admitted { caller, guard } = Admitted::<S>::of(&mut extensions);
         let headers = metadata.as_ref();
-        let answered = async {
+        let result = async {
             let request_id = caller.outside_id(headers)?;
             let timeout = self.timeout(headers)?;
             let call = Call { request_id, ..Call::within(timeout) };
-            let asked = async move { checked?.ask(&guard, call).await };
-            self.0.carry_out(timeout, A::WRITES, hold, asked).await
+            let executed = async move { checked?.execute(&guard, call).await };
+            self.0.execute(timeout, A::WRITES, reservation, executed).await
         };
-        let mut answered = answered.await;
+        let mut result = result.await;
         // If the proxy repeats a write, another node may have applied it already (H4).
         if A::WRITES && caller.repeats(headers) {
-            answered = answered.map_err(Refused::unknown);
+            result = result.map_err(HttpError::unknown);
         }
-        self.0.record(measured, answered.as_ref().map(|(answer, _)| A::code(answer)));
-        let (answer, route) = answered.map_err(|refused| status::of(&refused))?;
-        let mut response = Response::new(answer);
+        self.0.record(timer, result.as_ref().map(|(response, _)| A::code(response)));
+        let (message, route) = result.map_err(|error| status::of(&error))?;
+        let mut response = Response::new(message);
         if let Some(route) = route {
             header::insert_route(response.metadata_mut().as_mut(), &route);
         }
         Ok(response)
     }
 
-    fn timeout(&self, headers: &HeaderMap) -> Result<Duration, Refused> {
+    fn timeout(&self, headers: &HeaderMap) -> Result<Duration, HttpError> {
         header::grpc_timeout(headers, self.0.options.request_timeout)
     }
 }
 
 /// The name of a stream's client, if it gives one.
-fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, Refused> {
+fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, HttpError> {
     let Some(name) = header::single(headers, &CLIENT)? else { return Ok(None) };
     header::name(name, IDEMPOTENCY_KEY_BYTES_MAX, "Rdb-Client").map(|name| Some(name.into()))
 }

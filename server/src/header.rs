@@ -9,7 +9,7 @@ use api::wire::headers::quality;
 use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The row's version after the request, or the version that was deleted. 0 if there is no row.
 pub(crate) const VERSION: HeaderName = HeaderName::from_static("rdb-version");
@@ -65,7 +65,7 @@ pub(crate) fn insert_route(headers: &mut HeaderMap, route: &Route) {
 }
 
 /// The request id behind `Idempotency-Key`, if there is one. `k1` and `"k1"` are one key.
-pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<OutsideId>, HttpError> {
     let Some(sent) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
     let id = RequestId::from_idempotency_key;
     Ok(Some(match unquoted(sent.as_bytes()) {
@@ -93,31 +93,31 @@ fn unquoted(value: &[u8]) -> Option<Vec<u8>> {
 /// Checks that the value of `header` has 1 to `max` visible ASCII characters.
 pub(crate) fn name<'v>(
     value: &'v HeaderValue,
-    most: usize,
+    max: usize,
     header: &str,
-) -> Result<&'v [u8], Refused> {
+) -> Result<&'v [u8], HttpError> {
     let name = value.as_bytes();
-    if (1..=most).contains(&name.len()) && name.iter().all(u8::is_ascii_graphic) {
+    if (1..=max).contains(&name.len()) && name.iter().all(u8::is_ascii_graphic) {
         return Ok(name);
     }
-    let text = format!("header {header} must be 1 to {most} visible ASCII characters");
-    Err(Refused::bad_request(text))
+    let text = format!("header {header} must be 1 to {max} visible ASCII characters");
+    Err(HttpError::bad_request(text))
 }
 
 /// Returns the request's timeout: the one in `Rdb-Timeout-Ms`, but at most `max`.
-pub(crate) fn timeout(headers: &HeaderMap, most: Duration) -> Result<Duration, Refused> {
-    let Some(asked) = single(headers, &TIMEOUT_MS)? else { return Ok(most) };
-    let millis = asked.to_str().ok().and_then(|text| text.parse::<u64>().ok());
+pub(crate) fn timeout(headers: &HeaderMap, max: Duration) -> Result<Duration, HttpError> {
+    let Some(requested) = single(headers, &TIMEOUT_MS)? else { return Ok(max) };
+    let millis = requested.to_str().ok().and_then(|text| text.parse::<u64>().ok());
     match millis {
-        Some(millis) if millis > 0 => Ok(most.min(Duration::from_millis(millis))),
-        _ => Err(Refused::bad_request("header Rdb-Timeout-Ms must be a whole number above 0")),
+        Some(millis) if millis > 0 => Ok(max.min(Duration::from_millis(millis))),
+        _ => Err(HttpError::bad_request("header Rdb-Timeout-Ms must be a whole number above 0")),
     }
 }
 
 /// Like [`timeout`], for `grpc-timeout`, which has up to eight digits and a unit.
-pub(crate) fn grpc_timeout(headers: &HeaderMap, most: Duration) -> Result<Duration, Refused> {
-    let Some(asked) = single(headers, &GRPC_TIMEOUT)? else { return Ok(most) };
-    let asked = asked.to_str().ok().and_then(|text| {
+pub(crate) fn grpc_timeout(headers: &HeaderMap, max: Duration) -> Result<Duration, HttpError> {
+    let Some(requested) = single(headers, &GRPC_TIMEOUT)? else { return Ok(max) };
+    let requested = requested.to_str().ok().and_then(|text| {
         let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
         let count: u32 = digits.parse().ok().filter(|_| digits.len() <= 8)?;
         let unit = match unit {
@@ -131,9 +131,11 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap, most: Duration) -> Result<Durati
         };
         Some(unit * count)
     });
-    match asked {
-        Some(asked) if !asked.is_zero() => Ok(most.min(asked)),
-        _ => Err(Refused::bad_request("header grpc-timeout must be a time above 0, such as 500m")),
+    match requested {
+        Some(requested) if !requested.is_zero() => Ok(max.min(requested)),
+        _ => {
+            Err(HttpError::bad_request("header grpc-timeout must be a time above 0, such as 500m"))
+        }
     }
 }
 
@@ -141,11 +143,11 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap, most: Duration) -> Result<Durati
 pub(crate) fn single<'h>(
     headers: &'h HeaderMap,
     name: &HeaderName,
-) -> Result<Option<&'h HeaderValue>, Refused> {
+) -> Result<Option<&'h HeaderValue>, HttpError> {
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() {
-        return Err(Refused::bad_request(format!("header {name} is given twice")));
+        return Err(HttpError::bad_request(format!("header {name} is given twice")));
     }
     Ok(first)
 }
@@ -157,10 +159,10 @@ pub(crate) fn is_encoded(headers: &HeaderMap) -> bool {
 }
 
 /// Rejects transfer codings other than a single `chunked`, which hyper would leave in the body.
-pub(crate) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Refused> {
+pub(crate) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), HttpError> {
     match single(headers, &TRANSFER_ENCODING)? {
         Some(coding) if !coding.as_bytes().eq_ignore_ascii_case(b"chunked") => {
-            Err(Refused::bad_request("the only supported Transfer-Encoding is chunked"))
+            Err(HttpError::bad_request("the only supported Transfer-Encoding is chunked"))
         }
         _ => Ok(()),
     }
@@ -211,10 +213,10 @@ mod tests {
 
     #[test]
     fn a_client_may_shorten_the_timeout_only() {
-        let most = Duration::from_secs(5);
-        let read = |value: &str| timeout(&headers(&[(&TIMEOUT_MS, value)]), most).ok();
+        let max = Duration::from_secs(5);
+        let read = |value: &str| timeout(&headers(&[(&TIMEOUT_MS, value)]), max).ok();
         assert_eq!(read("100"), Some(Duration::from_millis(100)));
-        assert_eq!(read("99999999"), Some(most));
+        assert_eq!(read("99999999"), Some(max));
         for bad in ["0", "-1", "1.5", "soon", "99999999999999999999"] {
             assert_eq!(read(bad), None, "{bad}");
         }
@@ -222,11 +224,11 @@ mod tests {
 
     #[test]
     fn a_grpc_client_says_it_in_its_own_units() {
-        let most = Duration::from_secs(5);
-        let read = |value: &str| grpc_timeout(&headers(&[(&GRPC_TIMEOUT, value)]), most).ok();
+        let max = Duration::from_secs(5);
+        let read = |value: &str| grpc_timeout(&headers(&[(&GRPC_TIMEOUT, value)]), max).ok();
         assert_eq!(read("100m"), Some(Duration::from_millis(100)));
         assert_eq!(read("2S"), Some(Duration::from_secs(2)));
-        assert_eq!(read("99999999H"), Some(most));
+        assert_eq!(read("99999999H"), Some(max));
         for bad in ["", "S", "0S", "-1S", "1", "1s", "123456789m", "\u{fc}"] {
             assert_eq!(read(bad), None, "{bad:?}");
         }
@@ -243,22 +245,22 @@ mod tests {
             ["idempotency-key:", "rdb-timeout-ms:", "accept:", "18446744073709551616\n", "0\n"];
         Target::new("headers", seeds).words(words).memory(|bytes| bytes + 4096).run(|input| {
             let Some(headers) = lines(input.bytes) else { return Taken::refused("no headers") };
-            let most = Duration::from_secs(5);
+            let max = Duration::from_secs(5);
             let read = input.decode(|_| {
                 let _problem = accepts(&headers, "application/problem+json");
                 let id = request_id(&headers);
                 assert!(id.is_none_or(|id| id.as_bytes().iter().all(u8::is_ascii_graphic)));
                 let id = idempotency_key(&headers)?;
-                Ok::<_, Refused>((id, timeout(&headers, most)?))
+                Ok::<_, HttpError>((id, timeout(&headers, max)?))
             });
             match read {
                 Ok((_, time)) => {
-                    assert!(!time.is_zero() && time <= most, "{time:?}");
+                    assert!(!time.is_zero() && time <= max, "{time:?}");
                     Taken::Read
                 }
-                Err(refused) => {
-                    assert_eq!(refused.status, StatusCode::BAD_REQUEST);
-                    Taken::refused(refused.text)
+                Err(error) => {
+                    assert_eq!(error.status, StatusCode::BAD_REQUEST);
+                    Taken::refused(error.text)
                 }
             }
         });

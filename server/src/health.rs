@@ -7,22 +7,22 @@
 use api::service::{Check, Service};
 use axum::http::StatusCode;
 
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::reply::Reply;
 
 /// `GET /readyz`, `GET /readyz?verbose`.
-pub(crate) fn ready<S: Service>(door: &Door<S>, query: Option<&str>) -> Reply {
+pub(crate) fn ready<S: Service>(state: &ServerState<S>, query: Option<&str>) -> Reply {
     let verbose = query.is_some_and(|query| {
         query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="))
     });
-    let (status, text) = report(&checks(door), verbose);
+    let (status, text) = report(&checks(state), verbose);
     Reply::text(status, text)
 }
 
 /// Returns the node's readiness checks, and the listener's.
-pub(crate) fn checks<S: Service>(door: &Door<S>) -> Vec<Check> {
-    let mut checks = door.service.readiness();
-    let draining = door.draining.is_cancelled();
+pub(crate) fn checks<S: Service>(state: &ServerState<S>) -> Vec<Check> {
+    let mut checks = state.service.readiness();
+    let draining = state.draining.is_cancelled();
     let failure = draining.then(|| "the node is stopping".to_owned());
     checks.push(Check { name: "accepting", failure });
     checks
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failing_check_is_named_even_to_who_did_not_ask() {
+    fn a_failing_check_is_listed_even_without_verbose() {
         let good = Check { name: "identity", failure: None };
         let bad = Check { name: "storage", failure: Some("read-only".to_owned()) };
         assert_eq!(report(std::slice::from_ref(&good), false), (StatusCode::OK, "ok".to_owned()));

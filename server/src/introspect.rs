@@ -5,14 +5,14 @@ use api::service::Service;
 use api::status::{Diagnostics, Status};
 use serde::Serialize;
 
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::options::{BODY_BYTES_IN_FLIGHT, HEADER_BYTES_MAX, Options, STREAMS_MAX};
 use crate::reply::Reply;
 
 /// `GET /v1/status`.
-pub(crate) fn status<S: Service>(door: &Door<S>) -> Reply {
-    let status = Status { auth: Some(door.auth_status()), ..door.service.status() };
-    Reply::json(&FullStatus { status, diagnostics: door.service.diagnostics() })
+pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
+    let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
+    Reply::json(&FullStatus { status, diagnostics: state.service.diagnostics() })
 }
 
 #[derive(Serialize)]

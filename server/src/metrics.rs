@@ -27,28 +27,28 @@ use axum::http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
 use tracing::error;
 
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::reply::Reply;
-use exposition::Dialect;
+use exposition::Format;
 
 /// The most concurrent scrapes. Each holds a thread, for a long time if the disk stalls.
 pub(crate) const SCRAPES_MAX: usize = 2;
 
 /// `GET /metrics`.
-pub(crate) async fn scrape<S: Service>(door: Arc<Door<S>>, headers: &HeaderMap) -> Reply {
-    let Ok(permit) = Arc::clone(&door.scrapes).try_acquire_owned() else {
+pub(crate) async fn scrape<S: Service>(state: Arc<ServerState<S>>, headers: &HeaderMap) -> Reply {
+    let Ok(permit) = Arc::clone(&state.scrapes).try_acquire_owned() else {
         let text = "busy: too many concurrent scrapes";
         return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);
     };
-    let dialect = Dialect::accepted(headers);
+    let format = Format::accepted(headers);
     // Some metrics are read from the disk.
     let written = spawn_blocking(move || {
-        let page = page::write(&door, dialect);
+        let page = page::write(&state, format);
         drop(permit);
         page
     });
     match written.await {
-        Ok(page) => Reply::of(dialect.content_type(), page),
+        Ok(page) => Reply::of(format.content_type(), page),
         Err(panic) => {
             error!(%panic, "failed to collect metrics");
             Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)

@@ -29,7 +29,7 @@ pub const BODY_BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// The memory for responses that clients have not read yet, over all connections. Further requests
 /// get `busy`.
-pub const ANSWER_BYTES_IN_FLIGHT: usize = 256 << 20;
+pub const RESPONSE_BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// The longest request head (HTTP/1.1) or header list (HTTP/2). Real ones need 2 KiB.
 pub const HEADER_BYTES_MAX: usize = 32 << 10;
@@ -39,7 +39,7 @@ pub const STREAMS_MAX: u32 = 256;
 
 /// The most open gRPC request streams, over all connections. Each costs a task and a few hundred
 /// KiB of queued responses. Further streams get `busy`.
-pub const CONVERSATIONS_MAX: usize = 1024;
+pub const GRPC_STREAMS_MAX: usize = 1024;
 
 /// The most streams that a peer may reset before the node accepts them. More count as a rapid reset
 /// attack.
@@ -55,7 +55,7 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(20);
 pub const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the server waits past a call's deadline for the service's own result.
-pub const ANSWER_GRACE: Duration = Duration::from_millis(500);
+pub const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
 /// How long a closing connection may take to finish its open requests.
 pub const CLOSE_GRACE: Duration = Duration::from_secs(15);
@@ -65,7 +65,7 @@ const _: () = assert!(
     "a few of the largest bodies fit at once"
 );
 const _: () = assert!(
-    CLOSE_GRACE.as_millis() > REQUEST_TIMEOUT_MAX.as_millis() + ANSWER_GRACE.as_millis(),
+    CLOSE_GRACE.as_millis() > REQUEST_TIMEOUT_MAX.as_millis() + RESPONSE_GRACE.as_millis(),
     "a connection that reaches its maximum age can finish its last request"
 );
 
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_header_can_carry_are_refused() {
+    fn names_that_no_header_can_carry_are_rejected() {
         for name in ["", "a b", "a\nb", "n\u{fc}"] {
             assert!(Options::new(name).validate().is_err(), "{name:?}");
         }

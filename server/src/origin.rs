@@ -17,7 +17,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 
 use crate::proxy::Caller;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// Allows every origin.
@@ -51,12 +51,12 @@ impl Origin {
     }
 
     /// Rejects a foreign page's request unless it only reads: the browser hides that response.
-    pub(crate) fn check(&self, method: &Method) -> Result<(), Refused> {
+    pub(crate) fn check(&self, method: &Method) -> Result<(), HttpError> {
         if *self != Self::Foreign || matches!(*method, Method::GET | Method::HEAD) {
             return Ok(());
         }
         let text = "request from a web page of another origin; https.allowed_origins can allow it";
-        Err(Refused::new(StatusCode::FORBIDDEN, "foreign_origin", text))
+        Err(HttpError::new(StatusCode::FORBIDDEN, "foreign_origin", text))
     }
 
     /// The response to an allowed page's preflight, which has no credentials. It permits any
@@ -149,11 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn the_proxy_says_which_host_its_client_asked_for() {
-        let asked = |host| [("host", "node"), ("rdb-proxy-host", host), ("origin", "https://db")];
-        assert!(is_taken(PROXY, &asked("db"), &[]));
-        assert!(!is_taken(PROXY, &asked("other"), &[]));
-        assert!(!is_taken(DIRECT, &asked("db"), &[]), "only the proxy may say it");
+    fn the_proxy_says_which_host_its_client_requested() {
+        let requested =
+            |host| [("host", "node"), ("rdb-proxy-host", host), ("origin", "https://db")];
+        assert!(is_taken(PROXY, &requested("db"), &[]));
+        assert!(!is_taken(PROXY, &requested("other"), &[]));
+        assert!(!is_taken(DIRECT, &requested("db"), &[]), "only the proxy may say it");
     }
 
     #[test]

@@ -16,7 +16,7 @@ use certificates::{Subject, subject};
 use rustls::ServerConnection;
 
 use crate::header;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The longest proxy request id. HAProxy's consist of a timestamp and a UUID.
 const NAME_BYTES_MAX: usize = 128;
@@ -52,7 +52,7 @@ impl Caller {
     }
 
     /// The client's own id for the request, or else the proxy's.
-    pub(crate) fn outside_id(&self, headers: &HeaderMap) -> Result<Option<OutsideId>, Refused> {
+    pub(crate) fn outside_id(&self, headers: &HeaderMap) -> Result<Option<OutsideId>, HttpError> {
         if let Some(id) = header::idempotency_key(headers)? {
             return Ok(Some(id));
         }
@@ -63,7 +63,7 @@ impl Caller {
         let name = name.as_bytes();
         let sent_at_ms = (name.len() <= NAME_BYTES_MAX).then(|| sent_at_ms(name)).flatten();
         let Some(sent_at_ms) = sent_at_ms else {
-            return Err(Refused::bad_request(
+            return Err(HttpError::bad_request(
                 "header Rdb-Proxy-Request must be milliseconds since 1970, a dash and a unique \
                  name: correct the proxy's configuration",
             ));
@@ -91,7 +91,7 @@ mod tests {
         Caller { is_proxy, ..Caller::of([127, 0, 0, 1].into(), None) }
     }
 
-    fn read(is_proxy: bool, name: &'static str) -> Result<Option<OutsideId>, Refused> {
+    fn read(is_proxy: bool, name: &'static str) -> Result<Option<OutsideId>, HttpError> {
         let mut headers = HeaderMap::new();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(name));
         caller(is_proxy).outside_id(&headers)
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_a_time_is_refused() {
+    fn a_name_without_a_time_is_rejected() {
         for bad in ["", "-", "12", "12-", "x-1", "-5-a", "99999999999999999999999-a"] {
             assert!(read(true, bad).is_err(), "{bad:?}");
         }
@@ -132,7 +132,7 @@ mod tests {
                     Taken::Read
                 }
                 Ok(other) => panic!("{other:?}"),
-                Err(refused) => Taken::refused(refused.text),
+                Err(error) => Taken::refused(error.text),
             }
         });
     }

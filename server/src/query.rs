@@ -7,7 +7,7 @@ use api::service::Consistency;
 use bytes::Bytes;
 
 use crate::bounds;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 const BAD_ESCAPE: &str = "has a % without two hex digits; write % itself as %25";
 
@@ -16,7 +16,7 @@ pub(crate) struct Query<'q>(BTreeMap<&'q str, Option<Bytes>>);
 
 impl<'q> Query<'q> {
     /// Parses a query whose parameters must be `known` and unique. As in forms, `+` is a space.
-    pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, Refused> {
+    pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, HttpError> {
         let mut values = BTreeMap::new();
         for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1)));
@@ -39,13 +39,13 @@ impl<'q> Query<'q> {
     }
 
     /// The value as text.
-    pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, Refused> {
+    pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, HttpError> {
         let value = self.0.get(name).map(|it| str::from_utf8(it.as_deref().unwrap_or_default()));
         value.transpose().map_err(|_| wrong(name, "is not UTF-8"))
     }
 
     /// The value as a boolean. A parameter without a value is true.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Refused> {
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, HttpError> {
         match self.0.get(name).map(Option::as_deref) {
             Some(None | Some(b"true" | b"1")) => Ok(true),
             Some(Some(b"false" | b"0")) | None => Ok(false),
@@ -53,38 +53,38 @@ impl<'q> Query<'q> {
         }
     }
 
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Refused> {
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, HttpError> {
         self.parsed(name, "must be a non-negative integer")
     }
 
-    pub(crate) fn signed(&self, name: &str) -> Result<Option<i64>, Refused> {
+    pub(crate) fn signed(&self, name: &str) -> Result<Option<i64>, HttpError> {
         self.parsed(name, "must be a 64-bit integer, such as 1 or -5")
     }
 
-    pub(crate) fn consistency(&self) -> Result<Consistency, Refused> {
+    pub(crate) fn consistency(&self) -> Result<Consistency, HttpError> {
         let named = self.text("consistency")?.map(|name| bounds::consistency(name, None));
         Ok(named.transpose()?.unwrap_or_default())
     }
 
     /// Parses a number. A leading `+` was decoded to a space, which is skipped.
-    fn parsed<T: FromStr>(&self, name: &str, why_not: &str) -> Result<Option<T>, Refused> {
+    fn parsed<T: FromStr>(&self, name: &str, why_not: &str) -> Result<Option<T>, HttpError> {
         let number = self.text(name)?.map(|text| text.strip_prefix(' ').unwrap_or(text).parse());
         number.transpose().map_err(|_| wrong(name, why_not))
     }
 }
 
-fn wrong(name: &str, why: &str) -> Refused {
-    Refused::bad_request(format!("query parameter {name:.80} {why}"))
+fn wrong(name: &str, why: &str) -> HttpError {
+    HttpError::bad_request(format!("query parameter {name:.80} {why}"))
 }
 
 /// Decodes a part of a path. `what` names it in the error.
-pub(crate) fn path(text: &str, what: &str) -> Result<Vec<u8>, Refused> {
-    decode(text).ok_or_else(|| Refused::bad_request(format!("{what} in the path {BAD_ESCAPE}")))
+pub(crate) fn path(text: &str, what: &str) -> Result<Vec<u8>, HttpError> {
+    decode(text).ok_or_else(|| HttpError::bad_request(format!("{what} in the path {BAD_ESCAPE}")))
 }
 
-/// Like [`path`], for a name, which must be UTF-8.
-pub(crate) fn segment(text: &str, what: &str) -> Result<String, Refused> {
-    let not_text = |_| Refused::bad_request(format!("{what} in the path is not UTF-8"));
+/// Like [`path()`], for a name, which must be UTF-8.
+pub(crate) fn segment(text: &str, what: &str) -> Result<String, HttpError> {
+    let not_text = |_| HttpError::bad_request(format!("{what} in the path is not UTF-8"));
     String::from_utf8(path(text, what)?).map_err(not_text)
 }
 

@@ -20,7 +20,7 @@ const RETRY_SECONDS_MIN: u64 = 1;
 
 /// A failed request, with its HTTP status.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct HttpError {
     pub(crate) status: StatusCode,
     pub(crate) code: &'static str,
     pub(crate) text: Cow<'static, str>,
@@ -37,12 +37,12 @@ pub(crate) struct Refused {
 /// The limit that a request exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Limit {
-    pub(crate) most: usize,
+    pub(crate) max: usize,
     /// The setting that changes the limit.
     pub(crate) setting: Option<&'static str>,
 }
 
-impl Refused {
+impl HttpError {
     /// An error for a request that was not applied, and that a retry cannot fix.
     pub(crate) fn new(
         status: StatusCode,
@@ -79,21 +79,21 @@ impl Refused {
     }
 
     /// Something exceeds `max` bytes, a limit that follows from the value size limit.
-    pub(crate) fn too_large(text: &str, most: usize) -> Self {
+    pub(crate) fn too_large(text: &str, max: usize) -> Self {
         let setting = "limits.value_bytes_max";
         let text = format!("{text} (setting {setting})");
-        let refused = Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text);
-        Self { limit: Some(Limit { most, setting: Some(setting) }), ..refused }
+        let error = Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text);
+        Self { limit: Some(Limit { max, setting: Some(setting) }), ..error }
     }
 
     /// The node is overloaded, and the client should retry later.
     pub(crate) fn busy(text: impl Into<Cow<'static, str>>) -> Self {
-        let refused = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
-        Self { retryable: true, ..refused }
+        let error = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
+        Self { retryable: true, ..error }
     }
 
     /// Converts an error of the service. `writes` says whether the request may change anything.
-    pub(crate) fn by_service(failure: &RequestError, writes: bool) -> Self {
+    pub(crate) fn from_service(failure: &RequestError, writes: bool) -> Self {
         if let RequestError::ValueTooLarge { limit } = failure {
             return Self::too_large(&failure.to_string(), *limit);
         }
@@ -111,7 +111,7 @@ impl Refused {
             retryable,
             limit: match failure {
                 RequestError::TooManyCollections { limit } => {
-                    Some(Limit { most: *limit, setting: None })
+                    Some(Limit { max: *limit, setting: None })
                 }
                 _ => None,
             },
@@ -159,7 +159,7 @@ impl Refused {
             code: self.code,
             applied: self.applied_text(),
             retryable: self.retryable,
-            limit: self.limit.map(|limit| limit.most),
+            limit: self.limit.map(|limit| limit.max),
             setting: self.limit.and_then(|limit| limit.setting),
             missing: self.missing,
         }
@@ -172,7 +172,7 @@ impl Refused {
 /// node. Too many collections is 409, because the cause is the client's data, not the node's disk.
 fn status_of(failure: &RequestError) -> (StatusCode, bool) {
     match failure {
-        RequestError::Unavailable(refusal) => match refusal {
+        RequestError::Unavailable(unavailable) => match unavailable {
             Unavailable::NoLeader { .. }
             | Unavailable::NotLeader { .. }
             | Unavailable::Expired { .. }

@@ -42,13 +42,13 @@ type Outbox = mpsc::Sender<Result<Answer, Status>>;
 struct Each<F>(F);
 
 /// Returns the service for [`PATH`], which passes each request to `handler`.
-pub fn service<F, A, B>(answer: F) -> NodeServer<impl Node>
+pub fn service<F, A, B>(handler: F) -> NodeServer<impl Node>
 where
     F: Fn(HttpRequest<Bytes>) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = HttpResponse<B>> + Send + 'static,
     B: Body<Data = Bytes, Error: Debug> + Send + Unpin + 'static,
 {
-    NodeServer::new(Each(answer))
+    NodeServer::new(Each(handler))
 }
 
 #[tonic::async_trait]
@@ -64,8 +64,8 @@ where
         &self,
         requests: tonic::Request<Streaming<Request>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
-        let (outbox, answers) = mpsc::channel(PIECES_WAITING);
-        let (mut requests, answer) = (requests.into_inner(), self.0.clone());
+        let (outbox, responses) = mpsc::channel(PIECES_WAITING);
+        let (mut requests, handler) = (requests.into_inner(), self.0.clone());
         let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
         tokio::spawn(async move {
             while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
@@ -76,14 +76,14 @@ where
                     let _gone = outbox.send(Ok(not_http(number))).await;
                     continue;
                 };
-                let answer = answer.clone();
+                let handler = handler.clone();
                 tokio::spawn(async move {
-                    send(number, answer(request).await, &outbox).await;
+                    send(number, handler(request).await, &outbox).await;
                     drop(permit);
                 });
             }
         });
-        let mut response = Response::new(ReceiverStream::new(answers));
+        let mut response = Response::new(ReceiverStream::new(responses));
         response.metadata_mut().as_mut().insert(TAKES_CALLS, HeaderValue::from_static("true"));
         Ok(response)
     }
@@ -104,11 +104,11 @@ fn not_http(number: u64) -> Answer {
 }
 
 /// Sends a response in pieces.
-async fn send<B>(number: u64, answer: HttpResponse<B>, outbox: &Outbox)
+async fn send<B>(number: u64, response: HttpResponse<B>, outbox: &Outbox)
 where
     B: Body<Data = Bytes, Error: Debug> + Unpin,
 {
-    let (head, mut body) = answer.into_parts();
+    let (head, mut body) = response.into_parts();
     let status = head.status.as_u16().into();
     let mut piece =
         Answer { number, status, headers: headers::written(&head.headers), ..<_>::default() };

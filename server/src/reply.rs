@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::auth::Shown;
 use crate::header;
 use crate::metrics::requests::OK;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use pieces::Pieces;
 
 /// One JSON value per line.
@@ -31,14 +31,14 @@ pub(crate) struct Reply {
     /// The label `code` in metrics.
     pub(crate) code: &'static str,
     /// The body's share of the memory budget, until it is sent.
-    hold: Reservation,
+    reservation: Reservation,
 }
 
 impl Reply {
     /// A response without a body.
     pub(crate) fn bare(status: StatusCode) -> Self {
         let headers = HeaderMap::with_capacity(headers::USUAL);
-        Self { status, headers, body: Bytes::new(), code: OK, hold: Reservation::default() }
+        Self { status, headers, body: Bytes::new(), code: OK, reservation: Reservation::default() }
     }
 
     /// A 200 response with a body of this media type.
@@ -100,23 +100,27 @@ impl Reply {
     }
 
     /// Reserves memory for the body until it is sent. Over budget the response is dropped, and a
-    /// request that `writes` is told that its outcome is unknown.
-    pub(crate) fn held(mut self, budget: &MemoryBudget, writes: bool) -> Result<Self, Refused> {
-        if budget.grow(&mut self.hold, self.body.len()) {
+    /// request that `writes` gets an unknown outcome.
+    pub(crate) fn reserve(
+        mut self,
+        budget: &MemoryBudget,
+        writes: bool,
+    ) -> Result<Self, HttpError> {
+        if budget.grow(&mut self.reservation, self.body.len()) {
             return Ok(self);
         }
         if !writes {
-            return Err(Refused::busy("busy: too many unsent responses; try again"));
+            return Err(HttpError::busy("busy: too many unsent responses; try again"));
         }
         let text = "outcome unknown: too many unsent responses";
-        let refused = Refused::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
-        Err(Refused { retryable: true, ..refused.unknown() })
+        let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
+        Err(HttpError { retryable: true, ..error.unknown() })
     }
 }
 
 impl IntoResponse for Reply {
     fn into_response(self) -> Response {
-        let mut response = Response::new(Body::new(Pieces::new(self.body, self.hold)));
+        let mut response = Response::new(Body::new(Pieces::new(self.body, self.reservation)));
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
         response
@@ -130,13 +134,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_without_room_is_lost_and_a_write_is_not_said_to_have_failed() {
+    fn a_response_over_budget_is_dropped_and_a_write_reports_unknown() {
         let reply = || Reply::json(&"some text");
         let budget = MemoryBudget::new(2 * reply().body.len());
-        let held: Vec<_> = (0..2).map(|_| reply().held(&budget, false).unwrap()).collect();
-        let applied = |writes| reply().held(&budget, writes).unwrap_err().applied;
+        let held: Vec<_> = (0..2).map(|_| reply().reserve(&budget, false).unwrap()).collect();
+        let applied = |writes| reply().reserve(&budget, writes).unwrap_err().applied;
         assert_eq!((applied(false), applied(true)), (Applied::No, Applied::Unknown));
         drop(held);
-        assert!(reply().held(&budget, true).is_ok());
+        assert!(reply().reserve(&budget, true).is_ok());
     }
 }

@@ -22,72 +22,72 @@ use crate::auth::Guard;
 use crate::body::{self, RequestBody};
 use crate::bounds::{self, PLAIN};
 use crate::header;
-use crate::metrics::requests::{MISMATCH, Measured, OK};
+use crate::metrics::requests::{MISMATCH, OK, RequestTimer};
 use crate::proxy::Caller;
 use crate::query::{self, Query};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 const PATH: &str = "/v1/kv/";
 
 /// Handles a request under [`PATH`].
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    measured: &mut Measured,
-) -> Result<Reply, Refused> {
-    let (door, guard) = (Arc::clone(&guard.door), Arc::new(guard));
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
+    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
     let place = head.uri.path().strip_prefix(PATH).unwrap_or_default();
     let (collection, key) = place.split_once('/').map_or((place, None), |it| (it.0, Some(it.1)));
     let collection = query::segment(collection, "the collection")?;
     bounds::collection(&collection, "the collection in the path")?;
-    let call = door.call(caller, &head.headers)?;
-    let (timeout, asking) = (call.timeout, Arc::clone(&guard));
+    let call = state.call(caller, &head.headers)?;
+    let (timeout, call_guard) = (call.timeout, Arc::clone(&guard));
     let names_key = |query: &str| query.split('&').any(|it| it.split('=').next() == Some("key"));
     let writes = !head.method.is_safe();
     let reply = if writes {
-        let (operation, hold) = operation(&guard, (head, body), key, measured).await?;
-        let request = bounds::write(collection, operation, door.options.value_bytes_max, &PLAIN)?;
-        let written = async move { write(&asking, call, request).await };
-        door.carry_out(timeout, true, hold, written).await
+        let (operation, reservation) = operation(&guard, (head, body), key, timer).await?;
+        let request = bounds::write(collection, operation, state.options.value_bytes_max, &PLAIN)?;
+        let written = async move { write(&call_guard, call, request).await };
+        state.execute(timeout, true, reservation, written).await
     } else if key.is_none() && !head.uri.query().is_some_and(names_key) {
-        measured.is("range");
-        let (scan, form) = list::request(collection, head)?;
+        timer.set_op("range");
+        let (scan, format) = list::request(collection, head)?;
         let preconditions = Preconditions::of(&head.headers)?;
-        let page = async move { asking.scan(call, scan).await };
-        let page = door.carry_out(timeout, false, Reservation::default(), page).await;
+        let page = async move { call_guard.scan(call, scan).await };
+        let page = state.execute(timeout, false, Reservation::default(), page).await;
         page.map(|page| match preconditions.of_untagged() {
             (false, _) => failed(),
             (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
-            (true, true) => list::reply(&page, form),
+            (true, true) => list::reply(&page, format),
         })
     } else {
-        measured.is("get");
+        timer.set_op("get");
         let query = Query::parse(head.uri.query(), &["key", "consistency"])?;
         let get = Get { collection, key: row_key(key, &query)?, consistency: query.consistency()? };
         let preconditions = Preconditions::of(&head.headers)?;
-        let found = async move { read(&asking, call, get, &preconditions).await };
-        door.carry_out(timeout, false, Reservation::default(), found).await
+        let found = async move { read(&call_guard, call, get, &preconditions).await };
+        state.execute(timeout, false, Reservation::default(), found).await
     };
     // A cache must revalidate every time, and a browser must not render a value as a page.
     let reply =
         reply?.with(CACHE_CONTROL, "private, no-cache").with(X_CONTENT_TYPE_OPTIONS, "nosniff");
-    reply.held(guard.answers(), writes)
+    reply.reserve(guard.response_budget(), writes)
 }
 
 /// Reads the key from the path after the collection's slash, or from the query.
-fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, Refused> {
+fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, HttpError> {
     let key = match (in_path.unwrap_or_default(), query.bytes("key")) {
         ("", key) => key.unwrap_or_default(),
         (key, None) => query::path(key, "the key")?.into(),
         (_, Some(_)) => {
-            return Err(Refused::bad_request("path and query both name a key: give one"));
+            return Err(HttpError::bad_request("path and query both name a key: give one"));
         }
     };
     if key.is_empty() {
         let text = "the key is missing: give it after the collection's slash, or as ?key=; \
                     to list rows, omit the slash";
-        return Err(Refused::bad_request(text));
+        return Err(HttpError::bad_request(text));
     }
     bounds::key(key.len(), "the key")?;
     Ok(key)
@@ -98,8 +98,8 @@ async fn operation<S: Service>(
     guard: &Guard<S>,
     (head, body): (&Parts, RequestBody),
     key: Option<&str>,
-    measured: &mut Measured,
-) -> Result<(Operation, Reservation), Refused> {
+    timer: &mut RequestTimer,
+) -> Result<(Operation, Reservation), HttpError> {
     let known: &[_] = if head.method == Method::POST { &["key", "op", "by"] } else { &["key"] };
     let query = Query::parse(head.uri.query(), known)?;
     let op = match (&head.method, query.text("op")?) {
@@ -107,31 +107,38 @@ async fn operation<S: Service>(
         (&Method::DELETE, _) => "delete",
         (_, Some("append")) => "append",
         (_, Some("increment")) => "increment",
-        _ => return Err(Refused::bad_request("POST takes op=append or op=increment; PUT writes")),
+        _ => {
+            return Err(HttpError::bad_request("POST takes op=append or op=increment; PUT writes"));
+        }
     };
-    measured.is(op);
+    timer.set_op(op);
     let (key, by) = (row_key(key, &query)?, query.signed("by")?);
     let condition = Preconditions::of(&head.headers)?.condition();
     if head.method == Method::POST && condition != Condition::Always {
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
-        return Err(Refused { code: "not_supported", ..Refused::bad_request(text) });
+        return Err(HttpError { code: "not_supported", ..HttpError::bad_request(text) });
     }
     if header::is_encoded(&head.headers) {
-        return Err(Refused::encoded());
+        return Err(HttpError::encoded());
     }
     if head.headers.contains_key(CONTENT_RANGE) {
-        return Err(Refused::bad_request("partial writes are not supported: omit Content-Range"));
+        return Err(HttpError::bad_request("partial writes are not supported: omit Content-Range"));
     }
-    let options = &guard.door.options;
-    let (value, hold) = body::receive(body, guard.bodies(), body::Kind::Value, options).await?;
+    let options = &guard.state.options;
+    let (value, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Value, options).await?;
     let operation = match op {
         "put" => Operation::Put { key, value, condition },
         "delete" => Operation::Delete { key, condition },
         "append" if by.is_none() => Operation::append(key, value),
         "increment" if value.is_empty() => Operation::Increment { key, by: by.unwrap_or(1) },
-        _ => return Err(Refused::bad_request("append takes a body and increment takes by=NUMBER")),
+        _ => {
+            return Err(HttpError::bad_request(
+                "append takes a body and increment takes by=NUMBER",
+            ));
+        }
     };
-    Ok((operation, hold))
+    Ok((operation, reservation))
 }
 
 async fn read<S: Service>(
@@ -139,7 +146,7 @@ async fn read<S: Service>(
     call: Call,
     get: Get,
     preconditions: &Preconditions,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, HttpError> {
     let is_sent = |version| preconditions.matches(version) && preconditions.none_matches(version);
     let found = guard.get_if(call, get, is_sent).await?;
     let version = found.row.as_ref().map_or(0, |row| row.version);
@@ -152,7 +159,7 @@ async fn read<S: Service>(
     Ok(tagged(reply, version).of_row(found.route.as_ref(), version))
 }
 
-async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, Refused> {
+async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, HttpError> {
     let operation = write.operation();
     let creates = operation.condition() == Some(&Condition::Absent);
     let computes = matches!(operation, Operation::Append { .. } | Operation::Increment { .. });
@@ -190,7 +197,7 @@ fn tagged(mut reply: Reply, version: u64) -> Reply {
 
 /// Metrics count it as an answer like any other.
 fn no_row() -> Reply {
-    let mut reply = Refused::new(StatusCode::NOT_FOUND, "not_found", "there is no such row")
+    let mut reply = HttpError::new(StatusCode::NOT_FOUND, "not_found", "there is no such row")
         .reply(Format::Problem);
     reply.code = OK;
     reply
@@ -198,5 +205,5 @@ fn no_row() -> Reply {
 
 fn failed() -> Reply {
     let text = "If-Match or If-None-Match does not hold; ETag has the row's version, if it exists";
-    Refused::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).reply(Format::Problem)
+    HttpError::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).reply(Format::Problem)
 }

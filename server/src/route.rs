@@ -62,7 +62,7 @@ const ROW: &str = "GET, HEAD, PUT, POST, DELETE";
 const PUBLIC: (Need, Need) = (Nothing, Nothing);
 const DATA: (Need, Need) = (Any, Any);
 const CLUSTER: (Need, Need) = (Monitor, Admin);
-const RIGHTS: (Need, Need) = (KnownAdmin, KnownAdmin);
+const AUTH: (Need, Need) = (KnownAdmin, KnownAdmin);
 
 /// The gRPC services, by path prefix. tonic rejects wrong methods itself.
 const GRPC: &[Route] = &[
@@ -96,35 +96,35 @@ const ROUTES: &[Route] = &[
     route("/v1/cluster", READ, CLUSTER, |_| cluster(Cluster::Cluster)),
     route("/v1/cluster/settings", "GET, HEAD, PATCH", CLUSTER, |_| cluster(Cluster::Settings)),
     route("/v1/nodes", READ, CLUSTER, |_| cluster(Cluster::Nodes)),
-    route("/v1/nodes/{name}", "DELETE", CLUSTER, |it| order(AdminOp::Remove(it.into()))),
-    route("/v1/nodes/{name}/drain", "POST", CLUSTER, |it| order(AdminOp::Drain(it.into()))),
-    route("/v1/nodes/{name}/undrain", "POST", CLUSTER, |it| order(AdminOp::Undrain(it.into()))),
+    route("/v1/nodes/{name}", "DELETE", CLUSTER, |it| admin_op(AdminOp::Remove(it.into()))),
+    route("/v1/nodes/{name}/drain", "POST", CLUSTER, |it| admin_op(AdminOp::Drain(it.into()))),
+    route("/v1/nodes/{name}/undrain", "POST", CLUSTER, |it| admin_op(AdminOp::Undrain(it.into()))),
     route("/v1/groups", "GET, HEAD, POST", CLUSTER, |_| cluster(Cluster::Groups)),
     route("/v1/groups/{gid}", "DELETE", CLUSTER, |gid| cluster(Cluster::Group(gid.parse().ok()))),
     route("/v1/groups/{gid}/keep", "POST", CLUSTER, |gid| cluster(Cluster::Keep(gid.parse().ok()))),
     route("/v1/shards/move", "POST", CLUSTER, |_| cluster(Cluster::Pin)),
     route("/v1/shards/unpin", "POST", CLUSTER, |_| cluster(Cluster::Unpin)),
-    route("/v1/leaders/balance", "POST", CLUSTER, |_| order(AdminOp::BalanceLeaders)),
+    route("/v1/leaders/balance", "POST", CLUSTER, |_| admin_op(AdminOp::BalanceLeaders)),
     route("/v1/map", READ, CLUSTER, |_| cluster(Cluster::Map)),
     route("/v1/moves", READ, CLUSTER, |_| cluster(Cluster::Moves)),
     // A backup has every row, and the hashes of all tokens.
-    route("/v1/backups", "POST", RIGHTS, |_| Target::Node(Resource::Backups(None))),
-    route("/v1/backups/{id}", "GET, HEAD, DELETE", RIGHTS, |id| {
+    route("/v1/backups", "POST", AUTH, |_| Target::Node(Resource::Backups(None))),
+    route("/v1/backups/{id}", "GET, HEAD, DELETE", AUTH, |id| {
         Target::Node(Resource::Backups(Some(id.into())))
     }),
     // The handler authenticates the operator itself, even while auth is disabled.
     route("/v1/auth/enable", "POST", PUBLIC, |_| auth(Auth::Enable)),
-    route("/v1/auth/roles", READ, RIGHTS, |_| auth(Auth::Roles)),
-    route("/v1/auth/roles/{name}", "GET, HEAD, PUT, PATCH, DELETE", RIGHTS, |name| {
+    route("/v1/auth/roles", READ, AUTH, |_| auth(Auth::Roles)),
+    route("/v1/auth/roles/{name}", "GET, HEAD, PUT, PATCH, DELETE", AUTH, |name| {
         auth(Auth::Role(name.into()))
     }),
-    route("/v1/auth/tokens", "GET, HEAD, POST", RIGHTS, |_| auth(Auth::Tokens)),
-    route("/v1/auth/tokens/{id}", "DELETE", RIGHTS, |id| auth(Auth::Token(id.into()))),
-    route("/v1/auth/certs", READ, RIGHTS, |_| auth(Auth::Certificates)),
-    route("/v1/auth/certs/{name}", "PUT, DELETE", RIGHTS, |name| {
+    route("/v1/auth/tokens", "GET, HEAD, POST", AUTH, |_| auth(Auth::Tokens)),
+    route("/v1/auth/tokens/{id}", "DELETE", AUTH, |id| auth(Auth::Token(id.into()))),
+    route("/v1/auth/certs", READ, AUTH, |_| auth(Auth::Certificates)),
+    route("/v1/auth/certs/{name}", "PUT, DELETE", AUTH, |name| {
         auth(Auth::Certificate(name.into()))
     }),
-    route("/v1/auth/audit", READ, RIGHTS, |_| auth(Auth::Audit)),
+    route("/v1/auth/audit", READ, AUTH, |_| auth(Auth::Audit)),
 ];
 
 const fn route(
@@ -144,8 +144,8 @@ fn cluster(resource: Cluster) -> Target {
     Target::Node(Resource::Cluster(resource))
 }
 
-fn order(order: AdminOp) -> Target {
-    cluster(Cluster::AdminOp(order))
+fn admin_op(admin_op: AdminOp) -> Target {
+    cluster(Cluster::AdminOp(admin_op))
 }
 
 impl Route {

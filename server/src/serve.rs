@@ -27,7 +27,7 @@ use crate::admission::{ConnectionSlots, NoSlot, Slot};
 use crate::connection::ListenerContext;
 use crate::counters::Counters;
 use crate::dispatch::Routes;
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::expiry::Expiries;
 use crate::options::{BadOption, Options};
 use crate::tls::Tls;
@@ -44,7 +44,7 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 /// The client API server of one node.
 #[derive(Debug)]
 pub struct Server<S> {
-    door: Arc<Door<S>>,
+    state: Arc<ServerState<S>>,
     routes: Arc<Routes<S>>,
     slots: Arc<ConnectionSlots>,
     slots_log: Throttle,
@@ -65,22 +65,22 @@ impl<S: Service> Server<S> {
     pub fn new(service: Arc<S>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
-        let door = Arc::new(Door::new(service, options));
-        let routes = Arc::new(Routes::of(&door));
+        let state = Arc::new(ServerState::new(service, options));
+        let routes = Arc::new(Routes::of(&state));
         let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
-        Ok(Self { door, routes, slots, slots_log, accept_log })
+        Ok(Self { state, routes, slots, slots_log, accept_log })
     }
 
     /// Returns the counters of connections and calls.
     #[must_use]
     pub fn counters(&self) -> Arc<Counters> {
-        Arc::clone(&self.door.counters)
+        Arc::clone(&self.state.counters)
     }
 
     /// Returns the registry in which the code that loads certificates records their expiry.
     #[must_use]
     pub fn expiries(&self) -> Arc<Expiries> {
-        Arc::clone(&self.door.expiries)
+        Arc::clone(&self.state.expiries)
     }
 
     /// Serves `listener` until `shutdown`, and then drains it: reports "not ready" for
@@ -101,17 +101,17 @@ impl<S: Service> Server<S> {
         });
         let is_exposed =
             listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
-        self.door.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
+        self.state.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
         let _cut_when_dropped = context.cut.clone().drop_guard();
         let connections = TaskTracker::new();
         let stop = async {
             shutdown.cancelled().await;
-            self.door.draining.cancel();
-            sleep(self.door.options.drain_notice).await;
+            self.state.draining.cancel();
+            sleep(self.state.options.drain_notice).await;
         };
         tokio::select! {
             () = stop => {}
-            () = self.door.warn_of_rights() => {}
+            () = self.state.log_auth_warnings() => {}
             () = self.accept(&listener, &context, &connections) => {}
         }
         drop(listener);
@@ -135,10 +135,10 @@ impl<S: Service> Server<S> {
                     }
                 }
                 Err(error) if concerns_one_peer(&error) => {
-                    self.door.counters.accept_errors.add();
+                    self.state.counters.accept_errors.add();
                 }
                 Err(error) => {
-                    self.door.counters.accept_errors.add();
+                    self.state.counters.accept_errors.add();
                     if let Some(left_out) = self.accept_log.pass(Instant::now()) {
                         error!(%error, left_out, "failed to accept a connection; pausing");
                     }
@@ -151,7 +151,7 @@ impl<S: Service> Server<S> {
 
     /// Takes a slot for a connection. Without one, the caller drops and thereby closes the socket.
     fn slot(&self, peer: SocketAddr) -> Option<Slot> {
-        let counters = &self.door.counters;
+        let counters = &self.state.counters;
         let no_slot = match self.slots.take(peer.ip()) {
             Ok(slot) => {
                 counters.accepted.add();
@@ -159,11 +159,11 @@ impl<S: Service> Server<S> {
             }
             Err(no_slot) => no_slot,
         };
-        let (refused, limit) = match no_slot {
+        let (counter, limit) = match no_slot {
             NoSlot::Full => (&counters.refused_full, "connections_max"),
             NoSlot::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
         };
-        let refused = refused.add();
+        let refused = counter.add();
         if let Some(left_out) = self.slots_log.pass(Instant::now()) {
             warn!(%peer, limit, refused, left_out, "connection limit reached; closing connection");
         }
@@ -173,18 +173,18 @@ impl<S: Service> Server<S> {
     async fn drain(&self, context: &ListenerContext<S>, connections: &TaskTracker) -> Drained {
         context.drain.cancel();
         connections.close();
-        let calls = &self.door.calls;
+        let calls = &self.state.calls;
         let finished = async {
             connections.wait().await;
             // Another listener may still add calls, in which case the timeout ends the wait.
             calls.close();
             calls.wait().await;
         };
-        if timeout(self.door.options.drain_time, finished).await.is_ok() {
+        if timeout(self.state.options.drain_time, finished).await.is_ok() {
             return Drained { cut: 0, abandoned: 0 };
         }
         let drained = Drained { cut: connections.len(), abandoned: calls.len() };
-        self.door.counters.cut_drain.add_many(drained.cut as u64);
+        self.state.counters.cut_drain.add_many(drained.cut as u64);
         info!(cut = drained.cut, abandoned = drained.abandoned, "drain timed out; aborting");
         context.cut.cancel();
         // Connections end at their next poll. One that is stuck ends with the process.

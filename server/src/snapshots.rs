@@ -7,18 +7,18 @@ use api::Unavailable;
 use api::service::{RequestError, Service};
 use axum::http::StatusCode;
 
-use crate::door::Door;
-use crate::refused::Refused;
+use crate::door::ServerState;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// `POST /v1/snapshots`.
-pub(crate) fn ask<S: Service>(door: &Door<S>) -> Result<Reply, Refused> {
+pub(crate) fn request<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
     // A stopping node accepts no new work.
-    let noted = if door.draining.is_cancelled() {
+    let requested = if state.draining.is_cancelled() {
         Err(RequestError::Unavailable(Unavailable::Stopping))
     } else {
-        door.service.request_snapshots()
+        state.service.request_snapshots()
     };
-    let noted = noted.map_err(|failure| Refused::by_service(&failure, false))?;
-    Ok(Reply::json(&noted).status(StatusCode::ACCEPTED))
+    let requested = requested.map_err(|failure| HttpError::from_service(&failure, false))?;
+    Ok(Reply::json(&requested).status(StatusCode::ACCEPTED))
 }

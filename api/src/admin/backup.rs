@@ -118,10 +118,10 @@ pub enum Restore {
 /// If the part has 4 GiB or more, which the limits rule out.
 #[must_use]
 pub fn frame(part: &Part) -> Bytes {
-    let mut form = BytesMut::with_capacity(part.bytes());
-    part.encode(&mut form);
-    let mut frame = BytesMut::with_capacity(4 + form.len());
-    frame.put_u32(u32::try_from(form.len()).expect("parts are bounded"));
-    frame.put(form);
+    let mut encoded = BytesMut::with_capacity(part.bytes());
+    part.encode(&mut encoded);
+    let mut frame = BytesMut::with_capacity(4 + encoded.len());
+    frame.put_u32(u32::try_from(encoded.len()).expect("parts are bounded"));
+    frame.put(encoded);
     frame.freeze()
 }

@@ -328,16 +328,16 @@ impl Overview {
 
     /// Returns whether the operation that returned `plan` is complete.
     #[must_use]
-    pub fn has_done(&self, order: &AdminOp, plan: &Plan) -> bool {
+    pub fn has_done(&self, op: &AdminOp, plan: &Plan) -> bool {
         let node = self.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
         let gid = plan.group.unwrap_or_default();
         let group = self.groups.iter().find(|group| group.gid == gid);
         // An unrelated move that is blocked does not keep the operation open.
-        let rests = |concerns: &dyn Fn(&Transfer) -> bool| {
+        let settled = |concerns: &dyn Fn(&Transfer) -> bool| {
             self.transfers.iter().all(|it| it.obstacle.is_some() && !concerns(it))
         };
         self.knows(plan)
-            && match order {
+            && match op {
                 AdminOp::Drain(_) | AdminOp::Shrink(_) => {
                     node.is_none_or(|node| node.state == NodeState::Drained)
                 }
@@ -347,14 +347,14 @@ impl Overview {
                 }
                 AdminOp::AddGroup { .. } | AdminOp::KeepGroup(_) => {
                     // A group that fails to form is replaced by one with a higher id.
-                    let heir = self.groups.iter().find(|group| group.gid >= gid);
-                    heir.is_none_or(|group| group.state != GroupState::Forming)
+                    let successor = self.groups.iter().find(|group| group.gid >= gid);
+                    successor.is_none_or(|group| group.state != GroupState::Forming)
                         && self.groups.iter().all(|group| group.state != GroupState::Closing)
-                        && rests(&|it| it.to == gid)
+                        && settled(&|it| it.to == gid)
                 }
                 AdminOp::RemoveGroup { .. } => group.is_none(),
                 AdminOp::Pin { shards, .. } | AdminOp::Unpin(shards) => {
-                    rests(&|it| it.shards.overlaps(*shards))
+                    settled(&|it| it.shards.overlaps(*shards))
                 }
                 AdminOp::BalanceLeaders => {
                     let changed = |gid| plan.handovers.iter().any(|it| it.gid == gid);

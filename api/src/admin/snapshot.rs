@@ -35,9 +35,9 @@ mod tests {
     #[test]
     fn the_json_is_the_documented_one_and_is_read_back() {
         let goals = vec![Goal { gid: 0, index: 9 }, Goal { gid: 1, index: 1234 }];
-        let noted = SnapshotRequested { node: "a".to_owned(), groups: goals };
+        let requested = SnapshotRequested { node: "a".to_owned(), groups: goals };
         let text = r#"{"node":"a","groups":[{"gid":0,"index":9},{"gid":1,"index":1234}]}"#;
-        assert_eq!(serde_json::to_string(&noted).unwrap(), text);
-        assert_eq!(serde_json::from_str::<SnapshotRequested>(text).unwrap(), noted);
+        assert_eq!(serde_json::to_string(&requested).unwrap(), text);
+        assert_eq!(serde_json::from_str::<SnapshotRequested>(text).unwrap(), requested);
     }
 }

@@ -55,7 +55,7 @@ impl Record {
         let (action, detail) = match operation {
             MetaOperation::CreateCollection { name } => ("create_collection", named(name)),
             MetaOperation::BeginDrop { name } => ("drop_collection", named(name)),
-            MetaOperation::Auth(change) => of_rights(change),
+            MetaOperation::Auth(change) => of_auth(change),
             MetaOperation::Change(change) => of_nodes(change, topology),
             MetaOperation::Reshard(change) => of_groups(change, group),
             _ => INTERNAL,
@@ -80,7 +80,7 @@ fn named(name: &str) -> Value {
 
 /// Returns the action and the detail of a change of the auth store.
 #[must_use]
-pub fn of_rights(change: &Change) -> (&'static str, Value) {
+pub fn of_auth(change: &Change) -> (&'static str, Value) {
     match change {
         Change::Enable { hash, closed } => ("enable", json!({"id": hash.id(), "closed": closed})),
         Change::PutRole { name, change, replace } => {
@@ -133,3 +133,7 @@ fn of_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
         _ => INTERNAL,
     }
 }
+
+// The name in release 0.2.0.
+#[doc(hidden)]
+pub use self::of_auth as of_rights;

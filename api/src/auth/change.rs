@@ -126,7 +126,7 @@ impl AuthStore {
                 self.certificates.remove(name).ok_or(Verdict::NotFound)?;
                 vec![Part::Certificate(name.clone())]
             }
-            Change::Used(ids) => return Ok(self.note_use(ids, now_ms)),
+            Change::Used(ids) => return Ok(self.record_use(ids, now_ms)),
         };
         if let Some(switch) = self.switch.as_mut().filter(|_| !parts.is_empty()) {
             switch.version += 1;
@@ -164,7 +164,7 @@ impl AuthStore {
             && (replace || !change.rules.is_empty());
         if narrows {
             role.rules.clear();
-            role.limits.retain(|limit, most| (*limit, *most) != (Limit::QueuePercent, 100));
+            role.limits.retain(|limit, max| (*limit, *max) != (Limit::QueuePercent, 100));
         }
         for rule in &change.rules {
             role.rules
@@ -173,9 +173,9 @@ impl AuthStore {
         }
         require(role.rules.len() <= RULES_MAX, Verdict::TooLarge)?;
         role.rules.sort_by(|a, b| (&a.collection, &a.prefix).cmp(&(&b.collection, &b.prefix)));
-        for (limit, most) in &change.limits {
+        for (limit, max) in &change.limits {
             role.limits.remove(limit);
-            role.limits.extend(most.map(|most| (*limit, most)));
+            role.limits.extend(max.map(|max| (*limit, max)));
         }
         if !narrows && old.is_some_and(|old| **old == role) {
             return Ok(Vec::new());
@@ -200,7 +200,7 @@ impl AuthStore {
     }
 
     /// Adds a token. Expired tokens stay listed until the limit is reached.
-    fn add_token(&mut self, token: Token, most: usize) -> Applied {
+    fn add_token(&mut self, token: Token, max: usize) -> Applied {
         let id = token.hash.id();
         if let Some(old) = self.tokens.get(&id) {
             let is_same =
@@ -208,7 +208,7 @@ impl AuthStore {
             return require(is_same, Verdict::Conflict).map(|()| Vec::new());
         }
         let mut parts = vec![Part::Token(id)];
-        if self.tokens.len() >= most {
+        if self.tokens.len() >= max {
             let expired = self.tokens.extract_if(.., |_, it| it.has_expired(token.created_ms));
             parts.extend(expired.map(|(id, _)| Part::Token(id)));
             require(parts.len() > 1, Verdict::TooLarge)?;
@@ -229,13 +229,13 @@ impl AuthStore {
         Ok(vec![Part::Certificate(name.to_owned())])
     }
 
-    fn note_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<Part> {
-        let note = |id: &TokenId| {
+    fn record_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<Part> {
+        let record = |id: &TokenId| {
             let token = Arc::make_mut(self.tokens.get_mut(id)?);
             token.last_used_ms = token.last_used_ms.max(Some(now_ms));
             Some(Part::Token(*id))
         };
-        ids.iter().filter_map(note).collect()
+        ids.iter().filter_map(record).collect()
     }
 }
 
@@ -320,9 +320,9 @@ impl RoleChange {
                 "monitor applies to the whole cluster: grant it on *, without a prefix".to_owned()
             })?;
         }
-        self.limits.iter().try_for_each(|(limit, most)| {
+        self.limits.iter().try_for_each(|(limit, max)| {
             let top = if *limit == Limit::QueuePercent { 100 } else { 1 << 40 };
-            let fits = most.is_none_or(|most| (1..=top).contains(&most));
+            let fits = max.is_none_or(|max| (1..=top).contains(&max));
             ensure(fits, || format!("{limit} must be from 1 to {top}"))
         })
     }

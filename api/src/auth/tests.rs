@@ -30,7 +30,7 @@ fn token(secret: &str, role: &str, ttl_ms: Option<u64>) -> Change {
 }
 
 #[test]
-fn a_rule_allows_its_rights_on_its_keys_and_nothing_else() {
+fn a_rule_grants_its_permissions_on_its_keys_and_nothing_else() {
     let mut auth = enabled();
     for it in [rule("c", "a/", &["write"]), rule("*", "p", &["read"]), rule("d", "", &["admin"])] {
         auth.apply(&role("r", it), 0).unwrap();
@@ -66,7 +66,7 @@ fn anonymous_may_do_everything_until_its_first_rule_and_enabling_again_opens_not
 }
 
 #[test]
-fn a_refused_change_changes_nothing() {
+fn a_rejected_change_changes_nothing() {
     assert_eq!(AuthStore::default().apply(&role("r", json!({})), 0), Err(Verdict::Mismatch));
     let mut auth = enabled();
     (2..ROLES_MAX).for_each(|n| _ = auth.apply(&role(&format!("r{n}"), json!({})), 0).unwrap());
@@ -91,7 +91,7 @@ fn a_refused_change_changes_nothing() {
 }
 
 #[test]
-fn expired_tokens_make_room_and_the_operator_always_has_some() {
+fn expired_tokens_are_evicted_and_the_operator_is_exempt_from_the_limit() {
     let mut auth = enabled();
     for n in 1..TOKENS_MAX {
         auth.apply(&token(&n.to_string(), ADMIN, (n == 1).then_some(5)), 0).unwrap();

@@ -59,24 +59,24 @@ pub(super) fn meta_commands() -> [Bytes; 8] {
 }
 
 #[test]
-fn the_entries_of_level_three_never_change() {
-    let forms = [
+fn the_entries_of_cluster_version_three_never_change() {
+    let encodings = [
         "06000000036b6579fffffffffffffffe",
         "03000000036b657904000000010000000000000007",
         "03000000036b657905000000010000000000000000",
     ];
-    for (operation, form) in operations().into_iter().zip(forms) {
+    for (operation, encoded) in operations().into_iter().zip(encodings) {
         let command = Command { header: Header::sample(), operation }.encode();
-        assert_eq!(hex::encode(&command[Header::ENCODED_BYTES..]), form);
+        assert_eq!(hex::encode(&command[Header::ENCODED_BYTES..]), encoded);
     }
     let counted =
         |json: &str| [&[0, 0, 0, json.len().try_into().unwrap()], json.as_bytes()].concat();
-    for (form, json) in restore_commands().iter().zip(RESTORE) {
-        assert_eq!(form[Header::ENCODED_BYTES..], [vec![10], counted(json)].concat());
+    for (encoded, json) in restore_commands().iter().zip(RESTORE) {
+        assert_eq!(encoded[Header::ENCODED_BYTES..], [vec![10], counted(json)].concat());
     }
-    for (form, json) in meta_commands().iter().zip(changes()) {
+    for (encoded, json) in meta_commands().iter().zip(changes()) {
         assert_eq!(
-            form[Header::ENCODED_BYTES..],
+            encoded[Header::ENCODED_BYTES..],
             [vec![9], counted(&json), counted(ACTOR)].concat()
         );
     }

@@ -76,16 +76,16 @@ pub(super) fn entries() -> [(Content, u8, String); 11] {
 }
 
 #[test]
-fn the_entries_of_level_two_never_change() {
+fn the_entries_of_cluster_version_two_never_change() {
     for (content, kind, body) in entries() {
         let payload = Payload::encode(7, &content);
         assert_eq!(hex::encode(&payload.0), format!("01{kind:02}{:016}{body}", 7).replace(' ', ""));
         assert_eq!(payload.decode(), Ok((7, content)));
     }
     for (operation, json) in decisions().into_iter().zip(DECISIONS) {
-        let form = MetaCommand { header: Header::sample(), operation, actor: None }.encode();
+        let encoded = MetaCommand { header: Header::sample(), operation, actor: None }.encode();
         let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
-        assert_eq!(form[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
+        assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }
     for (version, name) in [(1, "raise"), (2, "raise_to_reshard"), (3, "raise_to_rights")] {
         let encoded = topology::encode(&Change::RaiseTo(version));

@@ -18,13 +18,13 @@ use super::principal::{Need, Principal, UNKNOWN_TOKEN};
 use super::quota::{Quota, Share};
 use super::range;
 use crate::clock::now_ms;
-use crate::door::Door;
-use crate::refused::Refused;
+use crate::door::ServerState;
+use crate::refused::HttpError;
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
 pub(crate) struct Guard<S> {
-    pub(crate) door: Arc<Door<S>>,
+    pub(crate) state: Arc<ServerState<S>>,
     pub(crate) credentials: Credentials,
     /// Whether the client chose the request id, which then must be scoped to the principal. The
     /// proxy's ids are already unique, and stay the same for every principal.
@@ -47,15 +47,15 @@ pub(crate) enum Shown {
 impl<S: Service> Guard<S> {
     /// Admits a request, or rejects it. The error for an unknown token is throttled.
     pub(crate) async fn admit(
-        door: &Arc<Door<S>>,
+        state: &Arc<ServerState<S>>,
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, HttpError> {
         let address = credentials.address;
-        match Self::new(door, credentials, has_own_id, need) {
-            Err(refused) if refused.code == UNKNOWN_TOKEN => {
-                Err(Box::pin(door.guesses.slow_down(address, refused)).await)
+        match Self::new(state, credentials, has_own_id, need) {
+            Err(error) if error.code == UNKNOWN_TOKEN => {
+                Err(Box::pin(state.auth_throttle.slow_down(address, error)).await)
             }
             admitted => admitted,
         }
@@ -63,39 +63,39 @@ impl<S: Service> Guard<S> {
 
     /// Like [`Self::admit`], but without throttling.
     pub(crate) fn new(
-        door: &Arc<Door<S>>,
+        state: &Arc<ServerState<S>>,
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, HttpError> {
         let mut guard = Self {
-            door: Arc::clone(door),
+            state: Arc::clone(state),
             credentials,
             has_own_id,
             sends_values: true,
             quota: None,
         };
-        let principal = match door.service.enforcement() {
+        let principal = match state.service.enforcement() {
             Enforcement::Unknown => None,
             _ if need == Need::Nothing => None,
             enforcement => guard.identify(enforcement, Consistency::Linearizable)?,
         };
         let Some(principal) = principal else { return Ok(guard) };
-        principal.use_to_note.into_iter().for_each(|token| door.service.note_use(token));
+        principal.use_to_record.into_iter().for_each(|token| state.service.note_use(token));
         principal.meets(need)?;
-        let quota = door.quotas.of(door, principal);
-        let place = quota.requests.take(1)?;
+        let quota = state.quotas.of(state, principal);
+        let permit = quota.requests.take(1)?;
         quota.begin()?;
-        guard.quota = Some((quota, place));
+        guard.quota = Some((quota, permit));
         Ok(guard)
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
-    pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, Refused> {
-        self.identify(self.door.service.enforcement(), read)
+    pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, HttpError> {
+        self.identify(self.state.service.enforcement(), read)
     }
 
-    fn identify(&self, by: Enforcement, read: Consistency) -> Result<Option<Principal>, Refused> {
+    fn identify(&self, by: Enforcement, read: Consistency) -> Result<Option<Principal>, HttpError> {
         let shown = &self.credentials;
         let not_ready = |reason| Err(of_read(Unavailable::NotReady { reason }.into()));
         match by {
@@ -104,8 +104,8 @@ impl<S: Service> Guard<S> {
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
                 let text = "this node's roles and tokens may be outdated, so it serves no stale \
                             reads; use another node, or a linearizable read";
-                let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
-                Err(Refused { retryable: true, ..refused })
+                let error = HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
+                Err(HttpError { retryable: true, ..error })
             }
             Enforcement::On { auth, .. } => Principal::of(shown, &auth, now_ms()).map(Some),
             Enforcement::Pending if shown.operator().is_some() => {
@@ -113,7 +113,7 @@ impl<S: Service> Guard<S> {
             }
             Enforcement::Pending => not_ready("it is catching up on roles and tokens".to_owned()),
             Enforcement::Unknown => {
-                not_ready(self.door.service.status().reason.unwrap_or_default())
+                not_ready(self.state.service.status().reason.unwrap_or_default())
             }
         }
     }
@@ -127,29 +127,29 @@ impl<S: Service> Guard<S> {
 
     pub(super) fn actor(&self, principal: &str) -> Arc<Actor> {
         let (address, node) =
-            (self.credentials.address.to_string(), self.door.options.node.clone());
+            (self.credentials.address.to_string(), self.state.options.node.clone());
         Arc::new(Actor { principal: principal.to_owned(), address, node })
     }
 
     /// Authorizes an admin call once its body has arrived, and attributes it to the principal.
-    pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, Refused> {
+    pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, HttpError> {
         let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
         principal.meets(need)?;
         Ok(self.sign(call, &principal))
     }
 
     /// Returns the memory budget for the request body.
-    pub(crate) fn bodies(&self) -> &MemoryBudget {
-        self.quota.as_ref().map_or(&self.door.body_bytes, |(quota, _)| &quota.bodies)
+    pub(crate) fn body_budget(&self) -> &MemoryBudget {
+        self.quota.as_ref().map_or(&self.state.body_bytes, |(quota, _)| &quota.bodies)
     }
 
     /// Returns the memory budget for the response body.
-    pub(crate) fn answers(&self) -> &MemoryBudget {
-        self.quota.as_ref().map_or(&self.door.answer_bytes, |(quota, _)| &quota.answers)
+    pub(crate) fn response_budget(&self) -> &MemoryBudget {
+        self.quota.as_ref().map_or(&self.state.response_bytes, |(quota, _)| &quota.responses)
     }
 
     /// Takes a permit from the principal's share of the gRPC streams.
-    pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, Refused> {
+    pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
         self.take(|quota| &quota.streams, 1)
     }
 
@@ -157,7 +157,7 @@ impl<S: Service> Guard<S> {
         &self,
         share: fn(&Quota) -> &Share,
         units: usize,
-    ) -> Result<Option<OwnedSemaphorePermit>, Refused> {
+    ) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
         self.quota.as_ref().map(|(quota, _)| share(quota).take(units)).transpose()
     }
 
@@ -176,16 +176,16 @@ impl<S: Service> Guard<S> {
         &self,
         mut call: Call,
         write: Write,
-    ) -> Result<(Written, Shown), Refused> {
+    ) -> Result<(Written, Shown), HttpError> {
         let mut shown = Shown::Yes;
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
             shown = if principal.may_write(&write)? { Shown::Yes } else { Shown::Withheld };
             call = self.sign(call, &principal);
         }
         let bytes = write.operation().size();
-        let _place = self.take(|quota| &quota.writes, bytes)?;
+        let _permit = self.take(|quota| &quota.writes, bytes)?;
         self.spend(bytes);
-        let mut written = self.door.service.write(call, write).await.map_err(of_write)?;
+        let mut written = self.state.service.write(call, write).await.map_err(of_write)?;
         match (written.result.value(), shown) {
             (Value::Bytes(value), Shown::Yes) => self.spend_on_response(value.len()),
             (_, Shown::Yes) => {}
@@ -196,7 +196,7 @@ impl<S: Service> Guard<S> {
     }
 
     /// Authorizes and makes a read of one row.
-    pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, Refused> {
+    pub(crate) async fn get(&self, call: Call, get: Get) -> Result<Found, HttpError> {
         self.get_if(call, get, |_| true).await
     }
 
@@ -206,12 +206,12 @@ impl<S: Service> Guard<S> {
         call: Call,
         get: Get,
         is_sent: impl FnOnce(u64) -> bool,
-    ) -> Result<Found, Refused> {
+    ) -> Result<Found, HttpError> {
         self.read_row(call, get, true, is_sent).await
     }
 
     /// Like [`Self::get`], for a lookup by value. It requires `read` on the whole collection.
-    pub(crate) async fn get_value(&self, call: Call, get: Get) -> Result<Found, Refused> {
+    pub(crate) async fn get_value(&self, call: Call, get: Get) -> Result<Found, HttpError> {
         self.read_row(call, get, false, |_| true).await
     }
 
@@ -221,11 +221,11 @@ impl<S: Service> Guard<S> {
         get: Get,
         by_key: bool,
         is_sent: impl FnOnce(u64) -> bool,
-    ) -> Result<Found, Refused> {
+    ) -> Result<Found, HttpError> {
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
         }
-        let found = self.door.service.get(call, get).await.map_err(of_read)?;
+        let found = self.state.service.get(call, get).await.map_err(of_read)?;
         if found.row.as_ref().is_some_and(|row| is_sent(row.version)) {
             self.spend_on_response(range::bytes(found.row.as_slice()));
         }
@@ -233,11 +233,11 @@ impl<S: Service> Guard<S> {
     }
 
     /// Scans the rows that the principal may read (Z3).
-    pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, Refused> {
-        let (service, collection) = (&*self.door.service, &scan.collection);
+    pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, HttpError> {
+        let (service, collection) = (&*self.state.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
         let partial = principal.filter(|it| !it.role.allows(Permission::Read, collection, b""));
-        let _place = self.take(|quota| &quota.scans, 1)?;
+        let _permit = self.take(|quota| &quota.scans, 1)?;
         let page = match (partial, &scan.range) {
             (None, _) => service.scan(call, scan).await,
             (Some(it), Range::Keys(bounds))
@@ -257,37 +257,41 @@ impl<S: Service> Guard<S> {
     }
 
     /// Creates a collection, which requires `admin` on it.
-    pub(crate) async fn create_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
+    pub(crate) async fn create_collection(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Ack, HttpError> {
         let call = self.administer(call, &name)?;
-        self.door.service.create_collection(call, name).await.map_err(of_write)
+        self.state.service.create_collection(call, name).await.map_err(of_write)
     }
 
     /// Drops a collection, which requires `admin` on it.
-    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, Refused> {
+    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, HttpError> {
         let call = self.administer(call, &name)?;
-        self.door.service.drop_collection(call, name).await.map_err(of_write)
+        self.state.service.drop_collection(call, name).await.map_err(of_write)
     }
 
-    fn administer(&self, call: Call, collection: &str) -> Result<Call, Refused> {
+    fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
         let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
         principal.may(Permission::Admin, collection, None)?;
         Ok(self.sign(call, &principal))
     }
 
     /// Lists the collections in which the principal may read or write some row.
-    pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, Refused> {
+    pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, HttpError> {
         let principal = self.principal(Consistency::Linearizable)?;
-        let mut names = self.door.service.list_collections(call).await.map_err(of_read)?;
+        let mut names = self.state.service.list_collections(call).await.map_err(of_read)?;
         names.retain(|name| principal.as_ref().is_none_or(|it| it.role.sees(name)));
         self.spend(names.iter().map(String::len).sum());
         Ok(names)
     }
 }
 
-fn of_read(failure: RequestError) -> Refused {
-    Refused::by_service(&failure, false)
+fn of_read(failure: RequestError) -> HttpError {
+    HttpError::from_service(&failure, false)
 }
 
-fn of_write(failure: RequestError) -> Refused {
-    Refused::by_service(&failure, true)
+fn of_write(failure: RequestError) -> HttpError {
+    HttpError::from_service(&failure, true)
 }

@@ -10,10 +10,10 @@ use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::pace::Pace;
+use super::pace::RateLimiter;
 use super::principal::TOO_MANY_GUESSES;
 use crate::admission::peer_of;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The sustained rate of error responses to one address.
 const PER_SECOND: u64 = 5;
@@ -29,35 +29,36 @@ const ADDRESSES_MAX: usize = 4_096;
 
 /// The recent authentication failures of each address.
 #[derive(Debug, Default)]
-pub(crate) struct Guesses {
+pub(crate) struct AuthThrottle {
     /// Held for a look-up only.
-    paces: Mutex<HashMap<Option<IpAddr>, Pace>>,
+    limiters: Mutex<HashMap<Option<IpAddr>, RateLimiter>>,
 }
 
-impl Guesses {
+impl AuthThrottle {
     /// Returns the error for an invalid secret after the address's delay, or 429 at once.
-    pub(super) async fn slow_down(&self, address: IpAddr, refused: Refused) -> Refused {
+    pub(super) async fn slow_down(&self, address: IpAddr, error: HttpError) -> HttpError {
         let Some(wait) = self.wait(address, Instant::now()) else {
             let text = "too many failed authentication attempts from this address; check your \
                         token or code";
-            return Refused::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_GUESSES, text);
+            return HttpError::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_GUESSES, text);
         };
         sleep(wait).await;
-        refused
+        error
     }
 
     fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
-        let (mut paces, peer) = (self.paces.lock(), Some(peer_of(address)));
-        let is_full = |paces: &HashMap<_, _>| paces.len() >= ADDRESSES_MAX;
+        let (mut limiters, peer) = (self.limiters.lock(), Some(peer_of(address)));
+        let is_full = |limiters: &HashMap<_, _>| limiters.len() >= ADDRESSES_MAX;
         // Evict only while the shared limit has capacity, so that a flood cannot force a full scan
         // on every request.
-        if is_full(&paces) && paces.get(&None).is_none_or(|others| others.debt(now) < BURST) {
-            paces.retain(|_, pace| !pace.debt(now).is_zero());
+        if is_full(&limiters) && limiters.get(&None).is_none_or(|others| others.debt(now) < BURST) {
+            limiters.retain(|_, limiter| !limiter.debt(now).is_zero());
         }
-        let peer = peer.filter(|_| paces.contains_key(&peer) || !is_full(&paces));
-        let pace = paces.entry(peer).or_insert(Pace::new(PER_SECOND, now));
-        let wait = Some(pace.debt(now).saturating_sub(BURST)).filter(|wait| *wait <= WAIT_MAX)?;
-        pace.charge(1, now);
+        let peer = peer.filter(|_| limiters.contains_key(&peer) || !is_full(&limiters));
+        let limiter = limiters.entry(peer).or_insert(RateLimiter::new(PER_SECOND, now));
+        let wait =
+            Some(limiter.debt(now).saturating_sub(BURST)).filter(|wait| *wait <= WAIT_MAX)?;
+        limiter.charge(1, now);
         Some(wait)
     }
 }
@@ -68,16 +69,16 @@ mod tests {
 
     #[test]
     fn guesses_wait_ever_longer_by_address_and_are_forgotten() {
-        let (guesses, now) = (Guesses::default(), Instant::now());
+        let (throttle, now) = (AuthThrottle::default(), Instant::now());
         let address = |n: u32| IpAddr::from(n.to_be_bytes());
-        let waits = (0..28).map(|_| guesses.wait(address(0), now).map(|wait| wait.as_millis()));
+        let waits = (0..28).map(|_| throttle.wait(address(0), now).map(|wait| wait.as_millis()));
         let expected = [0; 21].into_iter().chain([200, 400, 600, 800, 1000]).map(Some);
         assert!(waits.eq(expected.chain([None, None])));
-        assert_eq!(guesses.wait(address(1), now), Some(Duration::ZERO));
-        (2..10_000).for_each(|n| _ = guesses.wait(address(n), now));
-        assert_eq!(guesses.paces.lock().len(), ADDRESSES_MAX + 1);
-        assert_eq!(guesses.wait(address(10_000), now), None);
-        assert_eq!(guesses.wait(address(0), now + 2 * BURST), Some(Duration::ZERO));
-        assert_eq!(guesses.paces.lock().len(), 1);
+        assert_eq!(throttle.wait(address(1), now), Some(Duration::ZERO));
+        (2..10_000).for_each(|n| _ = throttle.wait(address(n), now));
+        assert_eq!(throttle.limiters.lock().len(), ADDRESSES_MAX + 1);
+        assert_eq!(throttle.wait(address(10_000), now), None);
+        assert_eq!(throttle.wait(address(0), now + 2 * BURST), Some(Duration::ZERO));
+        assert_eq!(throttle.limiters.lock().len(), 1);
     }
 }

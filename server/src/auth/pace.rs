@@ -6,12 +6,12 @@ use tokio::time::Instant;
 
 /// Limits use to a number of units per second.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct RateLimiter {
     per_second: u64,
     paid_until: Instant,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(super) fn new(per_second: u64, now: Instant) -> Self {
         Self { per_second: per_second.max(1), paid_until: now }
     }

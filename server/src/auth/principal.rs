@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 
 use super::credentials::Credentials;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 pub(super) const UNAUTHENTICATED: &str = "unauthenticated";
 pub(super) const UNKNOWN_TOKEN: &str = "unknown_token";
@@ -22,7 +22,7 @@ pub(super) const RATE_LIMITED: &str = "rate_limited";
 pub(super) const OVER_SHARE: &str = "over_share";
 
 /// The error codes of authentication, authorization and quotas.
-pub(crate) const REFUSALS: [&str; 8] = [
+pub(crate) const AUTH_ERRORS: [&str; 8] = [
     UNAUTHENTICATED,
     UNKNOWN_TOKEN,
     TOKEN_EXPIRED,
@@ -57,7 +57,7 @@ pub(super) struct Principal {
     pub(super) role_name: String,
     pub(super) role: Arc<Role>,
     /// The principal's token, if its time of last use is due for an update.
-    pub(super) use_to_note: Option<TokenId>,
+    pub(super) use_to_record: Option<TokenId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,23 +81,27 @@ impl Credentials {
 impl Principal {
     /// Identifies the principal. An operator's certificate takes precedence over a token, and a
     /// token over a client certificate.
-    pub(super) fn of(shown: &Credentials, auth: &AuthStore, now_ms: u64) -> Result<Self, Refused> {
+    pub(super) fn of(
+        credentials: &Credentials,
+        auth: &AuthStore,
+        now_ms: u64,
+    ) -> Result<Self, HttpError> {
         let certificate = |since_ms: u64| {
             let age_ms = u128::from(now_ms.saturating_sub(since_ms));
             Kind::Certificate { is_new: age_ms <= (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis() }
         };
         let with = |kind, name, role_name: &str| {
             let role = auth.roles.get(role_name).cloned().unwrap_or_default();
-            Self { kind, name, role_name: role_name.to_owned(), role, use_to_note: None }
+            Self { kind, name, role_name: role_name.to_owned(), role, use_to_record: None }
         };
-        if let Some(name) = shown.operator() {
+        if let Some(name) = credentials.operator() {
             let kind = certificate(auth.switch.map_or(now_ms, |switch| switch.since_ms));
             return Ok(Self {
                 role: Arc::new(Role::admin()),
                 ..with(kind, name, api::auth::ADMIN)
             });
         }
-        if let Some(hash) = &shown.token {
+        if let Some(hash) = &credentials.token {
             let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
             let token = auth.token(hash).ok_or_else(unknown)?;
             if token.has_expired(now_ms) {
@@ -106,9 +110,9 @@ impl Principal {
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
             let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_EVERY.as_millis());
             let it = with(Kind::Token, ["token:", &token.name].concat(), &token.role);
-            return Ok(Self { use_to_note: is_due.then(|| hash.id()), ..it });
+            return Ok(Self { use_to_record: is_due.then(|| hash.id()), ..it });
         }
-        let client = shown.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
+        let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
         Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
             Some((name, it)) => with(certificate(it.since_ms), format!("cert:{name}"), &it.role),
             None => with(Kind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
@@ -121,7 +125,7 @@ impl Principal {
     }
 
     /// Checks that the principal meets a route's requirement.
-    pub(super) fn meets(&self, need: Need) -> Result<(), Refused> {
+    pub(super) fn meets(&self, need: Need) -> Result<(), HttpError> {
         match need {
             Need::Nothing => Ok(()),
             Need::Any if self.role.rules.is_empty() => {
@@ -132,10 +136,10 @@ impl Principal {
                 Err(self.lacks(Permission::Admin, "roles, tokens and backups"))
             }
             Need::Monitor | Need::Admin | Need::KnownAdmin => {
-                let right =
+                let permission =
                     if need == Need::Monitor { Permission::Monitor } else { Permission::Admin };
-                let has = self.role.allows(right, EVERYTHING, b"");
-                if has { Ok(()) } else { Err(self.lacks(right, "everything (*)")) }
+                let has = self.role.allows(permission, EVERYTHING, b"");
+                if has { Ok(()) } else { Err(self.lacks(permission, "everything (*)")) }
             }
         }
     }
@@ -143,19 +147,19 @@ impl Principal {
     /// Checks the permission on a row or, if `key` is `None`, on the whole collection.
     pub(super) fn may(
         &self,
-        right: Permission,
+        permission: Permission,
         collection: &str,
         key: Option<&[u8]>,
-    ) -> Result<(), Refused> {
-        if self.role.allows(right, collection, key.unwrap_or_default()) {
+    ) -> Result<(), HttpError> {
+        if self.role.allows(permission, collection, key.unwrap_or_default()) {
             return Ok(());
         }
         let part = if key.is_some() { "this key" } else { "all" };
-        Err(self.lacks(right, &format!("{part} of collection {collection:?}")))
+        Err(self.lacks(permission, &format!("{part} of collection {collection:?}")))
     }
 
     /// Checks that the principal may make the write. Returns whether it may also read the row.
-    pub(super) fn may_write(&self, write: &Write) -> Result<bool, Refused> {
+    pub(super) fn may_write(&self, write: &Write) -> Result<bool, HttpError> {
         let (collection, operation) = (write.collection(), write.operation());
         let key = &operation.key()[..];
         self.may(Permission::Write, collection, Some(key))?;
@@ -169,13 +173,13 @@ impl Principal {
     }
 
     /// Returns the error for a missing permission: 403, or 401 for `anonymous`.
-    pub(super) fn lacks(&self, right: Permission, on: &str) -> Refused {
-        let (right, Self { name, role_name, .. }) = (right.name(), self);
-        let refused = match self.kind {
-            Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{right}` on {on}")),
-            _ => forbidden(format!("{name} with role {role_name} lacks `{right}` on {on}")),
+    pub(super) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
+        let (permission, Self { name, role_name, .. }) = (permission.name(), self);
+        let error = match self.kind {
+            Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{permission}` on {on}")),
+            _ => forbidden(format!("{name} with role {role_name} lacks `{permission}` on {on}")),
         };
-        Refused { missing: Some(right), ..refused }
+        HttpError { missing: Some(permission), ..error }
     }
 
     /// Scopes a request id to this principal, so that it cannot collide with another principal's.
@@ -205,17 +209,17 @@ pub(crate) fn challenge(code: &str) -> &'static str {
     }
 }
 
-fn unauthorized(code: &'static str, why: &str) -> Refused {
+fn unauthorized(code: &'static str, why: &str) -> HttpError {
     let text = format!("{why}; an administrator can create one with `rdbctl auth token create`");
-    Refused::new(StatusCode::UNAUTHORIZED, code, text)
+    HttpError::new(StatusCode::UNAUTHORIZED, code, text)
 }
 
 /// Returns the error for a request without usable credentials.
-fn unauthenticated(why: &str) -> Refused {
+fn unauthenticated(why: &str) -> HttpError {
     let text = format!("{why}; send `Authorization: Bearer TOKEN`, or a certificate with a role");
-    Refused::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)
+    HttpError::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)
 }
 
-pub(super) fn forbidden(text: String) -> Refused {
-    Refused::new(StatusCode::FORBIDDEN, FORBIDDEN, text)
+pub(super) fn forbidden(text: String) -> HttpError {
+    HttpError::new(StatusCode::FORBIDDEN, FORBIDDEN, text)
 }

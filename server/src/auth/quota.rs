@@ -18,11 +18,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::pace::Pace;
+use super::pace::RateLimiter;
 use super::principal::{OVER_SHARE, Principal, RATE_LIMITED};
-use crate::door::Door;
-use crate::options::{ANSWER_BYTES_IN_FLIGHT, BODY_BYTES_IN_FLIGHT, CONVERSATIONS_MAX};
-use crate::refused::Refused;
+use crate::door::ServerState;
+use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, RESPONSE_BYTES_IN_FLIGHT};
+use crate::refused::HttpError;
 
 /// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);
@@ -40,14 +40,14 @@ pub(super) struct Quota {
     /// The role's limits when the quota was created.
     limits: BTreeMap<Limit, u64>,
     /// Held for an addition only.
-    paces: Mutex<BTreeMap<Limit, Pace>>,
+    limiters: Mutex<BTreeMap<Limit, RateLimiter>>,
     pub(super) requests: Share,
     pub(super) scans: Share,
     pub(super) streams: Share,
     /// The share of the bytes that are queued for a group's log.
     pub(super) writes: Share,
     pub(super) bodies: MemoryBudget,
-    pub(super) answers: MemoryBudget,
+    pub(super) responses: MemoryBudget,
 }
 
 /// A principal's share of one queue.
@@ -60,7 +60,11 @@ pub(super) struct Share {
 
 impl Quotas {
     /// Returns the principal's quota, which is reset when the role's limits change.
-    pub(super) fn of<S: Service>(&self, door: &Door<S>, principal: Principal) -> Arc<Quota> {
+    pub(super) fn of<S: Service>(
+        &self,
+        state: &ServerState<S>,
+        principal: Principal,
+    ) -> Arc<Quota> {
         let (Principal { name, role_name, role, .. }, mut quotas) = (principal, self.0.lock());
         let key = (name, role_name);
         if let Some(quota) = quotas.get(&key).filter(|quota| quota.limits == role.limits) {
@@ -69,14 +73,14 @@ impl Quotas {
         if quotas.len() >= QUOTAS_MAX {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
         }
-        let quota = Arc::new(Quota::new(door, role.limits.clone()));
+        let quota = Arc::new(Quota::new(state, role.limits.clone()));
         quotas.insert(key, Arc::clone(&quota));
         quota
     }
 }
 
 impl Quota {
-    fn new<S: Service>(door: &Door<S>, limits: BTreeMap<Limit, u64>) -> Self {
+    fn new<S: Service>(state: &ServerState<S>, limits: BTreeMap<Limit, u64>) -> Self {
         let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
         let part = |whole: usize| match usize::try_from(*percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
@@ -87,51 +91,52 @@ impl Quota {
         let share =
             |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
         // Every share must fit the largest body or page.
-        let bytes = |whole| part(whole).max(2 * door.options.body_bytes_max());
+        let bytes = |whole| part(whole).max(2 * state.options.body_bytes_max());
         let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
-        let paces = rates.map(|(limit, rate)| (*limit, Pace::new(*rate, Instant::now())));
+        let limiters = rates.map(|(limit, rate)| (*limit, RateLimiter::new(*rate, Instant::now())));
         Self {
-            paces: Mutex::new(paces.collect()),
-            requests: share("requests", door.options.requests_max),
+            limiters: Mutex::new(limiters.collect()),
+            requests: share("requests", state.options.requests_max),
             scans: share("scans", SCANS_MAX),
-            streams: share("streams", CONVERSATIONS_MAX),
+            streams: share("streams", GRPC_STREAMS_MAX),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
-            bodies: door.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
-            answers: door.answer_bytes.share(bytes(ANSWER_BYTES_IN_FLIGHT)),
+            bodies: state.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
+            responses: state.response_bytes.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
             limits,
         }
     }
 
     /// Counts a request, or rejects it if the principal is over a rate limit.
-    pub(super) fn begin(&self) -> Result<(), Refused> {
-        let mut paces = self.paces.lock();
-        let worst = paces.iter().map(|(limit, pace)| (pace.debt(Instant::now()), limit)).max();
+    pub(super) fn begin(&self) -> Result<(), HttpError> {
+        let mut limiters = self.limiters.lock();
+        let worst =
+            limiters.iter().map(|(limit, limiter)| (limiter.debt(Instant::now()), limit)).max();
         if let Some((debt, limit)) = worst
             && let Some(wait) = debt.checked_sub(BURST)
         {
             let retry_after_ms = u64::try_from(wait.as_millis() + 1).unwrap_or(u64::MAX);
-            let refused = slow_down(RATE_LIMITED, format!("this client is over its {limit}"));
-            return Err(Refused { retry_after_ms, ..refused });
+            let error = slow_down(RATE_LIMITED, format!("this client is over its {limit}"));
+            return Err(HttpError { retry_after_ms, ..error });
         }
-        charge(&mut paces, Limit::RequestsPerSecond, 1);
+        charge(&mut limiters, Limit::RequestsPerSecond, 1);
         Ok(())
     }
 
     /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
     pub(super) fn spend(&self, bytes: usize) {
-        charge(&mut self.paces.lock(), Limit::BytesPerSecond, bytes as u64);
+        charge(&mut self.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
     }
 }
 
-fn charge(paces: &mut BTreeMap<Limit, Pace>, limit: Limit, units: u64) {
-    if let Some(pace) = paces.get_mut(&limit) {
-        pace.charge(units, Instant::now());
+fn charge(limiters: &mut BTreeMap<Limit, RateLimiter>, limit: Limit, units: u64) {
+    if let Some(limiter) = limiters.get_mut(&limit) {
+        limiter.charge(units, Instant::now());
     }
 }
 
 impl Share {
     /// Takes `units` of the share, or the whole share if that is smaller.
-    pub(super) fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, Refused> {
+    pub(super) fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, HttpError> {
         let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);
         Arc::clone(&self.free).try_acquire_many_owned(units).map_err(|_| {
             slow_down(OVER_SHARE, format!("this client has used up its share of the {}", self.of))
@@ -139,7 +144,7 @@ impl Share {
     }
 }
 
-fn slow_down(code: &'static str, why: String) -> Refused {
+fn slow_down(code: &'static str, why: String) -> HttpError {
     let text = format!("{why}; back off, or have an administrator change its role's limits");
-    Refused { retryable: true, ..Refused::new(StatusCode::TOO_MANY_REQUESTS, code, text) }
+    HttpError { retryable: true, ..HttpError::new(StatusCode::TOO_MANY_REQUESTS, code, text) }
 }

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 /// Intersects the `allowed` prefixes with the requested one. The result is sorted and disjoint.
-pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, asked: &'a [u8]) -> Vec<Bytes> {
-    let narrower = |allowed: &'a [u8]| match asked.starts_with(allowed) {
-        true => Some(asked),
-        false => allowed.starts_with(asked).then_some(allowed),
+pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u8]) -> Vec<Bytes> {
+    let narrower = |allowed: &'a [u8]| match requested.starts_with(allowed) {
+        true => Some(requested),
+        false => allowed.starts_with(requested).then_some(allowed),
     };
     let mut prefixes = Vec::from_iter(allowed.filter_map(narrower));
     prefixes.sort_unstable();
@@ -57,8 +57,8 @@ pub(super) async fn page(
 fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<String>)> {
     let (prefix, inner) = text.split_once('.')?;
     let prefix = hex::decode(prefix).ok()?;
-    let place = prefixes.iter().position(|it| *it == prefix)?;
-    Some((place, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
+    let index = prefixes.iter().position(|it| *it == prefix)?;
+    Some((index, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
 }
 
 /// Returns the total size of the keys and values.

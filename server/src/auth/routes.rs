@@ -17,7 +17,7 @@ use super::principal::{self, Need};
 use crate::body::{self, RequestBody};
 use crate::proxy::Caller;
 use crate::query::{self, Query};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 use crate::{form, header};
 
@@ -59,7 +59,7 @@ struct NewBinding {
 
 /// The response to a change of roles, tokens or certificates.
 #[derive(Serialize)]
-struct Answer {
+struct ChangeResponse {
     #[serde(flatten)]
     changed: Changed,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,23 +70,26 @@ struct Answer {
 }
 
 /// Handles a request for `resource`.
-pub(crate) async fn answer<S: Service>(
+pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     resource: Resource,
-) -> Result<Reply, Refused> {
-    let door = Arc::clone(&guard.door);
+) -> Result<Reply, HttpError> {
+    let state = Arc::clone(&guard.state);
     let known: &[_] = if matches!(resource, Resource::Audit) { &["after"] } else { &[] };
     let after = Query::parse(head.uri.query(), known)?.number("after")?.unwrap_or(0);
-    let (call, service) = (door.call(caller, &head.headers)?, Arc::clone(&door.service));
+    let (call, service) = (state.call(caller, &head.headers)?, Arc::clone(&state.service));
     if head.method.is_safe() {
         let call = as_administrator(&guard, call)?;
-        let (timeout, hold) = (call.timeout, Reservation::default());
+        let (timeout, reservation) = (call.timeout, Reservation::default());
         let shown = async move { show(&*service, call, resource, after).await };
-        return door.carry_out(timeout, false, hold, shown).await?.held(guard.answers(), false);
+        return state
+            .execute(timeout, false, reservation, shown)
+            .await?
+            .reserve(guard.response_budget(), false);
     }
-    let (bytes, hold) =
-        body::receive(body, guard.bodies(), body::Kind::Json, &door.options).await?;
+    let (bytes, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
     let mut secret = None;
     let change = change(resource, &head.method, &bytes, &mut secret)?;
     let (call, id) = match &change {
@@ -97,31 +100,31 @@ pub(crate) async fn answer<S: Service>(
         Change::CreateToken { hash, .. } => (as_administrator(&guard, call)?, Some(hash.id())),
         _ => (as_administrator(&guard, call)?, None),
     };
-    change.check().map_err(Refused::bad_request)?;
+    change.check().map_err(HttpError::bad_request)?;
     let (timeout, has_new_secret) = (call.timeout, secret.is_some());
     let changed = async move {
         service.change_auth(call, change).await.map_err(|failure| match failure {
             RequestError::IdReused if has_new_secret => secret_lost(),
-            failure => Refused::by_service(&failure, true),
+            failure => HttpError::from_service(&failure, true),
         })
     };
-    let changed = door.carry_out(timeout, true, hold, changed).await?;
-    Ok(Reply::json(&Answer { changed, id, token: secret }).private())
+    let changed = state.execute(timeout, true, reservation, changed).await?;
+    Ok(Reply::json(&ChangeResponse { changed, id, token: secret }).private())
 }
 
 /// The error for a retry of a request whose secret the node generates. Each attempt has a new
 /// secret, so the meta group sees a different request, and the first secret is not stored.
-fn secret_lost() -> Refused {
+fn secret_lost() -> HttpError {
     let text = "this request id was used before, and a generated secret is shown only once; \
                 revoke the token if the first attempt created one, and send `hash` to make \
                 retries safe";
-    Refused::new(StatusCode::CONFLICT, "secret_lost", text).unknown()
+    HttpError::new(StatusCode::CONFLICT, "secret_lost", text).unknown()
 }
 
 /// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
-fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, Refused> {
+fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, HttpError> {
     let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
-    signed.ok_or_else(|| Refused::by_service(&RequestError::AuthDisabled, false))
+    signed.ok_or_else(|| HttpError::from_service(&RequestError::AuthDisabled, false))
 }
 
 /// Parses a write request. If it needs a token hash and has none, a new `secret` is generated.
@@ -130,7 +133,7 @@ fn change(
     method: &Method,
     body: &[u8],
     secret: &mut Option<String>,
-) -> Result<Change, Refused> {
+) -> Result<Change, HttpError> {
     let mut or_new = |hash: Option<TokenHash>| {
         hash.unwrap_or_else(|| TokenHash::of(secret.insert(Token::secret(rand::random()))))
     };
@@ -153,7 +156,7 @@ fn change(
         }
         // The id is not echoed, because the client may have sent the secret by mistake.
         Resource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
-            Refused::bad_request("invalid token id: give the 16 hex digits from the token list")
+            HttpError::bad_request("invalid token id: give the 16 hex digits from the token list")
         })?),
         Resource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
         Resource::Certificate(name) => {
@@ -161,7 +164,7 @@ fn change(
             Change::PutCertificate { name: decoded(&name)?, role }
         }
         Resource::Roles | Resource::Certificates | Resource::Audit => {
-            return Err(Refused::wrong_method());
+            return Err(HttpError::wrong_method());
         }
     })
 }
@@ -171,7 +174,7 @@ async fn operator<S: Service>(
     guard: &Guard<S>,
     head: &Parts,
     token: TokenHash,
-) -> Result<String, Refused> {
+) -> Result<String, HttpError> {
     if let Some(name) = guard.credentials.operator() {
         return Ok(name);
     }
@@ -181,19 +184,20 @@ async fn operator<S: Service>(
         return Err(match guard.principal(Consistency::Linearizable) {
             Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),
             Err(wrong) if wrong.code == principal::UNKNOWN_TOKEN => {
-                guard.door.guesses.slow_down(guard.credentials.address, wrong).await
+                guard.state.auth_throttle.slow_down(guard.credentials.address, wrong).await
             }
-            _ => Refused::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
+            _ => HttpError::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
         });
     };
-    let (door, node) = (Arc::clone(&guard.door), &guard.door.options.node);
-    let spend = move || door.admin_code.as_ref().is_some_and(|it| it.spend(code.as_bytes(), token));
+    let (state, node) = (Arc::clone(&guard.state), &guard.state.options.node);
+    let spend =
+        move || state.admin_code.as_ref().is_some_and(|it| it.spend(code.as_bytes(), token));
     if spawn_blocking(spend).await.unwrap_or(false) {
         return Ok("operator:code".to_owned());
     }
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
-    let wrong = Refused::new(StatusCode::UNAUTHORIZED, principal::WRONG_CODE, text);
-    Err(guard.door.guesses.slow_down(guard.credentials.address, wrong).await)
+    let wrong = HttpError::new(StatusCode::UNAUTHORIZED, principal::WRONG_CODE, text);
+    Err(guard.state.auth_throttle.slow_down(guard.credentials.address, wrong).await)
 }
 
 async fn show(
@@ -201,8 +205,8 @@ async fn show(
     call: Call,
     resource: Resource,
     after: u64,
-) -> Result<Reply, Refused> {
-    let failed = |failure| Refused::by_service(&failure, false);
+) -> Result<Reply, HttpError> {
+    let failed = |failure| HttpError::from_service(&failure, false);
     if matches!(resource, Resource::Audit) {
         return Ok(Reply::lines(service.audit(call, after).await.map_err(failed)?).private());
     }
@@ -230,6 +234,6 @@ fn named(name: &str, it: &impl Serialize) -> Value {
     json!(Named { name: name.to_owned(), it })
 }
 
-fn decoded(name: &str) -> Result<String, Refused> {
+fn decoded(name: &str) -> Result<String, HttpError> {
     query::segment(name, "the name")
 }

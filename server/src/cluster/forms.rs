@@ -6,7 +6,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 use crate::form::{object, object_or_none, wrong};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// A change of the cluster settings. A setting that is absent keeps its value.
 #[derive(Deserialize)]
@@ -63,7 +63,7 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
     if shards.is_empty() { Err(Error::custom("the body names no shard")) } else { Ok(shards) }
 }
 
-pub(super) fn settings(body: &[u8]) -> Result<AdminOp, Refused> {
+pub(super) fn settings(body: &[u8]) -> Result<AdminOp, HttpError> {
     let example = r#"{"replicas":3,"replace_after_ms":null}"#;
     let patch: Patch = object(body, example)?;
     let mut settings = Vec::from_iter(patch.replicas.map(Setting::Replicas));
@@ -74,24 +74,24 @@ pub(super) fn settings(body: &[u8]) -> Result<AdminOp, Refused> {
     Ok(AdminOp::Set(settings))
 }
 
-pub(super) fn new_group(body: &[u8]) -> Result<AdminOp, Refused> {
+pub(super) fn new_group(body: &[u8]) -> Result<AdminOp, HttpError> {
     object_or_none(body, r#"{"replicas":3}"#)
         .map(|NewGroup { replicas }| AdminOp::AddGroup { replicas })
 }
 
-pub(super) fn pin(body: &[u8]) -> Result<AdminOp, Refused> {
+pub(super) fn pin(body: &[u8]) -> Result<AdminOp, HttpError> {
     let Pin { shards, to } = object(body, r#"{"shards":"17,40-63","to":3}"#)?;
     Ok(AdminOp::Pin { shards, to })
 }
 
-pub(super) fn unpin(body: &[u8]) -> Result<AdminOp, Refused> {
+pub(super) fn unpin(body: &[u8]) -> Result<AdminOp, HttpError> {
     object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| AdminOp::Unpin(shards))
 }
 
 /// Checks that the body is empty, for an operation that the path and query fully specify.
-pub(super) fn nothing(body: &[u8]) -> Result<(), Refused> {
+pub(super) fn nothing(body: &[u8]) -> Result<(), HttpError> {
     if matches!(body.trim_ascii(), b"" | b"{}") {
         return Ok(());
     }
-    Err(Refused::bad_request("this route takes no body; dry_run and wait are query parameters"))
+    Err(HttpError::bad_request("this route takes no body; dry_run and wait are query parameters"))
 }

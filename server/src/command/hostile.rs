@@ -7,7 +7,7 @@ use fuzz::{Taken, Target};
 
 use super::parse::parse;
 use super::request::{Action, Request, Verb, check};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 const VALUE_BYTES_MAX: usize = 1000;
 
@@ -16,7 +16,7 @@ const VALUE_BYTES_MAX: usize = 1000;
 /// body.
 const BODY_MEMORY: fn(usize) -> usize = |bytes| 4 * bytes + 8192;
 
-fn read(body: &Bytes) -> Result<Request, Refused> {
+fn read(body: &Bytes) -> Result<Request, HttpError> {
     let fields = parse(body)?;
     let verb = Verb::of(fields.action.as_deref())?;
     check(verb, fields, body, VALUE_BYTES_MAX, None)
@@ -175,9 +175,9 @@ fn fuzz_requests() {
                 assert_eq!(again.ok().as_ref(), Some(&request));
                 Taken::Read
             }
-            Err(refused) => {
-                assert!(refused.status.is_client_error());
-                Taken::refused(refused.text)
+            Err(error) => {
+                assert!(error.status.is_client_error());
+                Taken::refused(error.text)
             }
         }
     });

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::form::NOT_JSON;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -75,7 +75,7 @@ pub(crate) enum Expected<'b> {
 }
 
 /// Parses `body`.
-pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, Refused> {
+pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
     let (mut fields, mut complaint) = (Fields::default(), None);
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let mut json = serde_json::Deserializer::from_slice(body);
@@ -84,7 +84,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, Refused> {
         return Ok(fields);
     };
     let (line, column) = (error.line(), error.column());
-    Err(Refused::bad_request(match complaint {
+    Err(HttpError::bad_request(match complaint {
         // A syntax error inside a field is not a matter of the field's type.
         _ if !error.is_data() => format!("{NOT_JSON}: {error}"),
         Some(complaint) if complaint != NOT_JSON => complaint,

@@ -5,15 +5,15 @@ use api::service::{Call, Found, Get, RequestError, Scan, Service};
 use crate::auth::Guard;
 use crate::command::reply;
 use crate::command::request::{Action, Request};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// Calls the service, and renders its result in rdbv2's format.
-pub(crate) async fn perform<S: Service>(
+pub(crate) async fn execute<S: Service>(
     guard: &Guard<S>,
     call: Call,
     request: Request,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, HttpError> {
     let Request { collection, action, consistency } = request;
     match action {
         Action::Write(write) => {
@@ -30,7 +30,7 @@ pub(crate) async fn perform<S: Service>(
             let found = guard.get_value(call, get).await?;
             match &found {
                 Found { row: Some(row), .. } if row.value != value => {
-                    Err(Refused::by_service(&RequestError::ValueKeyConflict, false))
+                    Err(HttpError::from_service(&RequestError::ValueKeyConflict, false))
                 }
                 found => reply::found(&collection, found),
             }

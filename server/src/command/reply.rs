@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::auth::Shown;
 use crate::header;
 use crate::metrics::requests::MISMATCH;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::Reply;
 
 /// The three fields that every response has.
@@ -45,7 +45,7 @@ struct Entries<'a> {
 }
 
 /// Renders the result of a write.
-pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<Reply, Refused> {
+pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<Reply, HttpError> {
     let (collection, operation, result) = (write.collection(), write.operation(), &written.result);
     let is_mismatch = matches!(result, WriteResult::Mismatch { .. });
     let value: Option<&[u8]> = match result.value() {
@@ -74,7 +74,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
 }
 
 /// Renders the result of a read of one row.
-pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, Refused> {
+pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, HttpError> {
     let (row, version) = match &found.row {
         None => (absent(collection), 0),
         Some(Row { key, value, version }) => (triple(collection, key, value)?, *version),
@@ -83,7 +83,7 @@ pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, Refused> {
 }
 
 /// Renders a page of rows.
-pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, Refused> {
+pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, HttpError> {
     let entries = page
         .rows
         .iter()
@@ -108,10 +108,14 @@ fn absent(collection: &str) -> Triple<'_> {
     Triple { collection, key: "", value: "" }
 }
 
-fn triple<'a>(collection: &'a str, key: &'a [u8], value: &'a [u8]) -> Result<Triple<'a>, Refused> {
+fn triple<'a>(
+    collection: &'a str,
+    key: &'a [u8],
+    value: &'a [u8],
+) -> Result<Triple<'a>, HttpError> {
     match (std::str::from_utf8(key), std::str::from_utf8(value)) {
         (Ok(key), Ok(value)) => Ok(Triple { collection, key, value }),
-        _ => Err(Refused::new(
+        _ => Err(HttpError::new(
             StatusCode::CONFLICT,
             "not_text",
             "a row's key or value is not UTF-8, so JSON cannot represent it: read it with the API \

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::bounds::{self, FieldNames};
 use crate::command::parse::{Expected, Fields, Skipped, Text};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// A request within all limits.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) struct Verb {
 }
 
 /// Validates the fields of one verb.
-type Build = fn(&Draft<'_>) -> Result<Action, Refused>;
+type Build = fn(&Draft<'_>) -> Result<Action, HttpError>;
 
 const FIELD_NAMES: FieldNames = FieldNames {
     collection: "payload.collection",
@@ -99,7 +99,7 @@ impl Verb {
     }
 
     /// Looks up the field `action`.
-    pub(crate) fn of(action: Option<&str>) -> Result<&'static Self, Refused> {
+    pub(crate) fn of(action: Option<&str>) -> Result<&'static Self, HttpError> {
         VERBS.iter().find(|verb| Some(verb.name) == action).ok_or_else(|| {
             let (code, problem) = match action {
                 None | Some("") => ("bad_request", "missing"),
@@ -109,7 +109,7 @@ impl Verb {
                 |name: &str| if name.contains(' ') { format!("{name:?}") } else { name.into() };
             let names: Vec<_> = VERBS.iter().map(|verb| shown(verb.name)).collect();
             let text = format!("action is {problem}: give one of {}", names.join(", "));
-            Refused { code, ..Refused::bad_request(text) }
+            HttpError { code, ..HttpError::bad_request(text) }
         })
     }
 }
@@ -121,16 +121,16 @@ pub(crate) fn check(
     fields: Fields<'_>,
     body: &Bytes,
     value_bytes_max: usize,
-    asked: Option<Consistency>,
-) -> Result<Request, Refused> {
+    requested: Option<Consistency>,
+) -> Result<Request, HttpError> {
     if fields.ttl_ms {
         let text = "ttl_ms is not supported yet: leave it out and delete the row yourself";
-        return Err(Refused { code: "not_supported", ..Refused::bad_request(text) });
+        return Err(HttpError { code: "not_supported", ..HttpError::bad_request(text) });
     }
     only_fields_of(verb, &fields)?;
     let consistency = match fields.consistency.as_deref() {
-        Some(name) => bounds::consistency(name, asked)?,
-        None => asked.unwrap_or_default(),
+        Some(name) => bounds::consistency(name, requested)?,
+        None => requested.unwrap_or_default(),
     };
     let mut collection = "";
     if verb.name != LIST {
@@ -143,7 +143,7 @@ pub(crate) fn check(
 
 /// Rejects fields that the action does not take. Ignoring one is dangerous: `drop collection` with
 /// a key was probably meant to delete a row.
-fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), Refused> {
+fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), HttpError> {
     let given = [
         ("key", fields.key.is_some()),
         ("expected", fields.expected != Expected::Missing),
@@ -156,7 +156,7 @@ fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), Refused> {
     for (name, given) in given {
         if given && !verb.takes.contains(&name) {
             let text = format!("{name} means nothing to this action: leave it out");
-            return Err(Refused::bad_request(text));
+            return Err(HttpError::bad_request(text));
         }
     }
     Ok(())
@@ -171,12 +171,12 @@ struct Draft<'b> {
 }
 
 impl Draft<'_> {
-    fn write(&self, operation: Operation) -> Result<Action, Refused> {
+    fn write(&self, operation: Operation) -> Result<Action, HttpError> {
         bounds::write(self.collection.to_owned(), operation, self.value_bytes_max, &FIELD_NAMES)
             .map(Action::Write)
     }
 
-    fn put(&self) -> Result<Operation, Refused> {
+    fn put(&self) -> Result<Operation, HttpError> {
         let value = self.value()?;
         let Some(key) = self.key()? else {
             return Ok(Operation::PutValue { key: self.key_of(&value)?, value });
@@ -185,7 +185,7 @@ impl Draft<'_> {
         Ok(Operation::Put { key, value, condition })
     }
 
-    fn get(&self) -> Result<Action, Refused> {
+    fn get(&self) -> Result<Action, HttpError> {
         Ok(match self.key_or_value()? {
             Wanted::Key(key) => {
                 bounds::key(key.len(), FIELD_NAMES.key)?;
@@ -197,7 +197,7 @@ impl Draft<'_> {
         })
     }
 
-    fn delete(&self) -> Result<Operation, Refused> {
+    fn delete(&self) -> Result<Operation, HttpError> {
         Ok(match self.key_or_value()? {
             Wanted::Value(value) => Operation::DeleteValue { key: self.key_of(&value)?, value },
             Wanted::Key(key) => Operation::Delete {
@@ -207,35 +207,35 @@ impl Draft<'_> {
         })
     }
 
-    fn append(&self) -> Result<Operation, Refused> {
+    fn append(&self) -> Result<Operation, HttpError> {
         Ok(Operation::append(self.needed_key()?, self.value()?))
     }
 
-    fn increment(&self) -> Result<Operation, Refused> {
+    fn increment(&self) -> Result<Operation, HttpError> {
         let key = self.needed_key()?;
         match (self.fields.by, self.fields.value.as_deref().unwrap_or_default()) {
             (Skipped::Null, "") => Ok(Operation::Increment { key, by: 1 }),
             (Skipped::Whole(by), "") => Ok(Operation::Increment { key, by }),
-            _ => Err(Refused::bad_request(
+            _ => Err(HttpError::bad_request(
                 "increment takes payload.by, a whole number of 64 bits without quotes, and no \
                  payload.value",
             )),
         }
     }
 
-    fn cas(&self) -> Result<Operation, Refused> {
+    fn cas(&self) -> Result<Operation, HttpError> {
         let key = self.needed_key()?;
         let value = self.value()?;
         let condition = match (&self.fields.expected, self.fields.if_version) {
             (Expected::Missing, None) => {
-                return Err(Refused::bad_request(
+                return Err(HttpError::bad_request(
                     "payload.expected is missing: give the present value, null for no row, \
                      or payload.if_version",
                 ));
             }
             (Expected::Missing, Some(version)) => Condition::version(version),
             (_, Some(_)) => {
-                return Err(Refused::bad_request(
+                return Err(HttpError::bad_request(
                     "payload.expected and payload.if_version are both given: give one",
                 ));
             }
@@ -245,12 +245,12 @@ impl Draft<'_> {
         Ok(Operation::Put { key, value, condition })
     }
 
-    fn range(&self) -> Result<Action, Refused> {
+    fn range(&self) -> Result<Action, HttpError> {
         let Fields { key, value, end, prefix, .. } = self.fields;
         let by_key = key.is_some();
         let start = match (key, value) {
             (Some(_), Some(value)) if !value.is_empty() => {
-                return Err(Refused::bad_request(
+                return Err(HttpError::bad_request(
                     "payload.key and payload.value are both given: \
                      give key to read by key, value to read by value",
                 ));
@@ -272,7 +272,7 @@ impl Draft<'_> {
         self.scan(if by_key { Range::Keys(bounds) } else { Range::Values(bounds) })
     }
 
-    fn scan(&self, range: Range) -> Result<Action, Refused> {
+    fn scan(&self, range: Range) -> Result<Action, HttpError> {
         let limit = bounds::rows(self.fields.limit, "payload.limit")?;
         // The service validates the cursor, and the body limit bounds its length.
         let cursor = self.fields.cursor.as_deref().filter(|cursor| !cursor.is_empty());
@@ -281,66 +281,66 @@ impl Draft<'_> {
     }
 
     /// Selects the row by key or by value, never both.
-    fn key_or_value(&self) -> Result<Wanted, Refused> {
+    fn key_or_value(&self) -> Result<Wanted, HttpError> {
         let value = self.fields.value.as_deref().unwrap_or_default();
         match (self.key()?, value.is_empty()) {
             (Some(key), true) => Ok(Wanted::Key(key)),
             (None, false) => self.value().map(Wanted::Value),
-            (Some(_), false) => {
-                Err(Refused::bad_request("payload.key and payload.value are both given: give one"))
-            }
-            (None, true) => Err(Refused::bad_request(
+            (Some(_), false) => Err(HttpError::bad_request(
+                "payload.key and payload.value are both given: give one",
+            )),
+            (None, true) => Err(HttpError::bad_request(
                 "payload.value is missing or empty: give a value, or a payload.key",
             )),
         }
     }
 
     /// The key of a row that is addressed by its value. Such a request takes no version.
-    fn key_of(&self, value: &[u8]) -> Result<Bytes, Refused> {
+    fn key_of(&self, value: &[u8]) -> Result<Bytes, HttpError> {
         match self.fields.if_version {
             None => Ok(api::shard::key_of_value(self.collection, value)),
-            Some(_) => Err(Refused::bad_request(
+            Some(_) => Err(HttpError::bad_request(
                 "payload.if_version is given without payload.key: give the key as well",
             )),
         }
     }
 
-    fn needed_key(&self) -> Result<Bytes, Refused> {
+    fn needed_key(&self) -> Result<Bytes, HttpError> {
         self.key()?.ok_or_else(|| {
-            Refused::bad_request("payload.key is missing: this action needs the row's key")
+            HttpError::bad_request("payload.key is missing: this action needs the row's key")
         })
     }
 
-    fn key(&self) -> Result<Option<Bytes>, Refused> {
+    fn key(&self) -> Result<Option<Bytes>, HttpError> {
         match &self.fields.key {
             None => Ok(None),
-            Some(key) if key.is_empty() => Err(Refused::bad_request(format!(
+            Some(key) if key.is_empty() => Err(HttpError::bad_request(format!(
                 "payload.key is empty: give 1 to {KEY_BYTES_MAX} bytes, or leave it out"
             ))),
             Some(key) => Ok(Some(key.bytes(self.body))),
         }
     }
 
-    fn key_bound(&self, text: &Text<'_>, name: &str) -> Result<Bytes, Refused> {
+    fn key_bound(&self, text: &Text<'_>, name: &str) -> Result<Bytes, HttpError> {
         bounds::key(text.len(), name)?;
         Ok(text.bytes(self.body))
     }
 
-    fn value(&self) -> Result<Bytes, Refused> {
+    fn value(&self) -> Result<Bytes, HttpError> {
         match &self.fields.value {
             Some(value) if !value.is_empty() => Ok(value.bytes(self.body)),
-            _ => Err(Refused::bad_request(
+            _ => Err(HttpError::bad_request(
                 "payload.value is missing or empty: give a value of at least one byte",
             )),
         }
     }
 
     /// Checks a value that a read searches for.
-    fn searched(&self, value: Bytes) -> Result<Bytes, Refused> {
+    fn searched(&self, value: Bytes) -> Result<Bytes, HttpError> {
         bounds::value(value.len(), self.value_bytes_max, FIELD_NAMES.value).map(|()| value)
     }
 
-    fn bounded(&self, value: &Text<'_>, name: &str) -> Result<Bytes, Refused> {
+    fn bounded(&self, value: &Text<'_>, name: &str) -> Result<Bytes, HttpError> {
         bounds::value(value.len(), self.value_bytes_max, name)?;
         Ok(value.bytes(self.body))
     }

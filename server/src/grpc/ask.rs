@@ -18,20 +18,20 @@ use tonic::{Request, Response, Streaming};
 
 use crate::auth::Guard;
 use crate::bounds;
-use crate::grpc::{Answers, Calls, Reply, status};
+use crate::grpc::{Calls, Reply, ResponseStream, status};
 use crate::metrics::requests::{MISMATCH, OK};
 use crate::options::Options;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// A message's `op` label in metrics, and its request to the service if it is valid.
-pub(super) type Checked<A> = (&'static str, Result<A, Refused>);
+pub(super) type Checked<A> = (&'static str, Result<A, HttpError>);
 
 /// A response, and where its row was served.
-type Routed<A> = Result<(A, Option<Route>), Refused>;
+type Routed<A> = Result<(A, Option<Route>), HttpError>;
 
 #[tonic::async_trait]
 impl<S: Service> Kv for Calls<S> {
-    type StreamStream = Answers;
+    type StreamStream = ResponseStream;
 
     async fn put(&self, request: Request<kv::PutRequest>) -> Reply<kv::WriteResponse> {
         self.unary(request.map(|message| ("put", put(message, &self.0.options)))).await
@@ -57,8 +57,11 @@ impl<S: Service> Kv for Calls<S> {
         self.unary(request.map(|message| ("range", range(message)))).await
     }
 
-    async fn stream(&self, request: Request<Streaming<kv::StreamRequests>>) -> Reply<Answers> {
-        self.open(request).map(Response::new).map_err(|refused| status::of(&refused))
+    async fn stream(
+        &self,
+        request: Request<Streaming<kv::StreamRequests>>,
+    ) -> Reply<ResponseStream> {
+        self.open(request).map(Response::new).map_err(|error| status::of(&error))
     }
 }
 
@@ -73,7 +76,7 @@ pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Writ
     }
 }
 
-fn put(message: kv::PutRequest, options: &Options) -> Result<Write, Refused> {
+fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
     let kv::PutRequest { collection, key, value, condition } = message;
     let condition = match condition {
         None => Condition::Always,
@@ -83,32 +86,32 @@ fn put(message: kv::PutRequest, options: &Options) -> Result<Write, Refused> {
     write(collection, Operation::Put { key, value, condition }, options)
 }
 
-fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, Refused> {
+fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, HttpError> {
     let condition = bounds::delete_condition(message.if_version, "if_version")?;
     write(message.collection, Operation::Delete { key: message.key, condition }, options)
 }
 
-fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, Refused> {
+fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, HttpError> {
     write(message.collection, Operation::append(message.key, message.value), options)
 }
 
-fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, Refused> {
+fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, HttpError> {
     let operation = Operation::Increment { key: message.key, by: message.by.unwrap_or(1) };
     write(message.collection, operation, options)
 }
 
-fn write(collection: String, operation: Operation, options: &Options) -> Result<Write, Refused> {
+fn write(collection: String, operation: Operation, options: &Options) -> Result<Write, HttpError> {
     bounds::write(collection, operation, options.value_bytes_max, &bounds::PLAIN)
 }
 
-fn get(message: kv::GetRequest) -> Result<Get, Refused> {
+fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
     bounds::collection(&message.collection, "collection")?;
     bounds::row_key(&message.key, "key")?;
     let (key, consistency) = (message.key, consistency(message.stale));
     Ok(Get { collection: message.collection, key, consistency })
 }
 
-fn range(message: kv::RangeRequest) -> Result<Scan, Refused> {
+fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
     let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale } = message;
     bounds::collection(&collection, "collection")?;
     for (bound, field) in [(&start, "start"), (&end, "end"), (&prefix, "prefix")] {
@@ -121,58 +124,60 @@ fn range(message: kv::RangeRequest) -> Result<Scan, Refused> {
 }
 
 /// A validated request to the service.
-pub(super) trait Ask: Send + 'static {
+pub(super) trait KvRequest: Send + 'static {
     /// The response message.
-    type Answer: Send + 'static;
+    type Response: Send + 'static;
     /// Whether it may change anything.
     const WRITES: bool = false;
 
     /// Calls the service.
-    fn ask(
+    fn execute(
         self,
         guard: &Guard<impl Service>,
         call: Call,
-    ) -> impl Future<Output = Routed<Self::Answer>> + Send;
+    ) -> impl Future<Output = Routed<Self::Response>> + Send;
 
     /// Returns the response's label `code` in metrics.
-    fn code(_answer: &Self::Answer) -> &'static str {
+    fn code(_response: &Self::Response) -> &'static str {
         OK
     }
 }
 
-impl Ask for Write {
-    type Answer = kv::WriteResponse;
+impl KvRequest for Write {
+    type Response = kv::WriteResponse;
     const WRITES: bool = true;
 
-    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
-        Ok(answer(guard.write(call, self).await?.0))
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        Ok(write_response(guard.write(call, self).await?.0))
     }
 
-    fn code(answer: &Self::Answer) -> &'static str {
-        if answer.result() == Done::Mismatch { MISMATCH } else { OK }
+    fn code(response: &Self::Response) -> &'static str {
+        if response.result() == Done::Mismatch { MISMATCH } else { OK }
     }
 }
 
-impl Ask for Get {
-    type Answer = kv::GetResponse;
+impl KvRequest for Get {
+    type Response = kv::GetResponse;
 
-    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
         let found = guard.get(call, self).await?;
         Ok((kv::GetResponse { row: found.row.map(row) }, found.route))
     }
 }
 
-impl Ask for Scan {
-    type Answer = kv::RangeResponse;
+impl KvRequest for Scan {
+    type Response = kv::RangeResponse;
 
-    async fn ask(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Answer> {
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
         let page = guard.scan(call, self).await?;
         let rows = page.rows.into_iter().map(row).collect();
         Ok((kv::RangeResponse { rows, cursor: page.cursor.unwrap_or_default() }, None))
     }
 }
 
-fn answer(Written { result, replay, route }: Written) -> (kv::WriteResponse, Option<Route>) {
+fn write_response(
+    Written { result, replay, route }: Written,
+) -> (kv::WriteResponse, Option<Route>) {
     let (version, value_left_out) = (result.version(), *result.value() == Value::Omitted);
     let value = match result.value() {
         Value::Bytes(bytes) => Some(bytes.clone()),

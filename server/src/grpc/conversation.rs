@@ -15,7 +15,7 @@ use std::time::Duration;
 use api::budget::Reservation;
 use api::service::{Call, Service};
 use api::wire::kv;
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use futures::FutureExt;
 use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -25,12 +25,12 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use crate::auth::credentials::Credentials;
-use crate::auth::{Guard, Need, REFUSALS};
-use crate::door::Door;
-use crate::grpc::ask::{Ask, Checked, streamed};
+use crate::auth::{AUTH_ERRORS, Guard, Need};
+use crate::door::ServerState;
+use crate::grpc::ask::{Checked, KvRequest, streamed};
 use crate::grpc::intake::Intake;
 use crate::grpc::{status, stream_id};
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The most concurrent requests of one stream.
 const REQUESTS_OPEN_MAX: usize = 1024;
@@ -39,14 +39,14 @@ const REQUESTS_OPEN_MAX: usize = 1024;
 const REQUESTS_PER_MESSAGE_MAX: usize = 1024;
 
 /// The size at which a message of responses is full. A single response may be larger.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
 
 /// After this much silence an empty message is sent, so that proxies keep the stream open.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 
 /// One stream, from its first request to its last response.
-pub(super) struct Conversation<S> {
-    pub(super) door: Arc<Door<S>>,
+pub(super) struct RequestStream<S> {
+    pub(super) state: Arc<ServerState<S>>,
     /// The client's name, if it gave one.
     pub(super) client: Option<Arc<[u8]>>,
     /// The credentials in the stream's headers. Each request is authorized with them again (Z2).
@@ -59,10 +59,10 @@ pub(super) struct Conversation<S> {
     pub(super) outbox: mpsc::Sender<Result<kv::StreamAnswers, Status>>,
 }
 
-impl<S: Service> Conversation<S> {
+impl<S: Service> RequestStream<S> {
     /// Serves requests until the client ends the stream, or the node shuts down.
     pub(super) async fn run(self, mut inbox: Streaming<kv::StreamRequests>) {
-        let mut heard_at = Instant::now();
+        let mut sent_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
         let mut reads = self.outbox.send(Ok(greeting)).await.is_ok();
@@ -70,30 +70,30 @@ impl<S: Service> Conversation<S> {
         loop {
             tokio::select! {
                 biased;
-                () = self.door.draining.cancelled(), if reads => {
+                () = self.state.draining.cancelled(), if reads => {
                     reads = false;
                     end = Some(Status::unavailable("this node is stopping; use another one"));
                 }
                 Some(first) = open.next(), if !open.is_empty() => {
-                    let answers = gather(first, &mut open);
+                    let batch = gather(first, &mut open);
                     // If the client is gone, stop reading, but finish the open requests.
-                    reads &= self.outbox.send(Ok(answers)).await.is_ok();
-                    heard_at = Instant::now();
+                    reads &= self.outbox.send(Ok(batch)).await.is_ok();
+                    sent_at = Instant::now();
                 }
                 message = inbox.message(), if reads && open.len() < REQUESTS_OPEN_MAX => {
-                    let hold = Arc::new(self.intake.take());
+                    let reservation = Arc::new(self.intake.take());
                     match message.and_then(|message| message.map(bounded).transpose()) {
                         Ok(Some(requests)) => {
-                            let all = requests.into_iter();
-                            open.extend(all.map(|request| self.answer(request, Arc::clone(&hold))));
+                            let handle = |request| self.handle(request, Arc::clone(&reservation));
+                            open.extend(requests.into_iter().map(handle));
                         }
                         Ok(None) => reads = false,
                         Err(status) => (reads, end) = (false, Some(status)),
                     }
                 }
-                () = sleep_until(heard_at + QUIET_MAX), if reads => {
+                () = sleep_until(sent_at + QUIET_MAX), if reads => {
                     reads = self.outbox.send(Ok(kv::StreamAnswers::default())).await.is_ok();
-                    heard_at = Instant::now();
+                    sent_at = Instant::now();
                 }
                 else => break,
             }
@@ -103,41 +103,46 @@ impl<S: Service> Conversation<S> {
         }
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         request: kv::StreamRequest,
-        _hold: Arc<Reservation>,
+        _reservation: Arc<Reservation>,
     ) -> kv::StreamAnswer {
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, ..Call::within(self.timeout) };
         // A request that is older than this stream was first sent on another one, where it may have
         // been authorized and applied (H4).
         let is_repeat = request_id.is_some() && request.sent_at_ms < self.opened_ms;
-        let ambiguous =
-            |it: Refused| if is_repeat && REFUSALS.contains(&it.code) { it.unknown() } else { it };
-        let answered = match request.action.map(|action| streamed(action, &self.door.options)) {
-            Some(Either::Left(write)) => {
-                self.ask(call, write).await.map(Answered::Written).map_err(ambiguous)
-            }
-            Some(Either::Right(get)) => self.ask(call, get).await.map(Answered::Found),
-            None => Err(Refused::bad_request("the request has no action: give one")),
+        let ambiguous = |it: HttpError| {
+            if is_repeat && AUTH_ERRORS.contains(&it.code) { it.unknown() } else { it }
         };
-        let result = answered.unwrap_or_else(|refused| Answered::Refused(status::message(refused)));
+        let result = match request.action.map(|action| streamed(action, &self.state.options)) {
+            Some(Either::Left(write)) => {
+                self.execute(call, write).await.map(StreamResult::Written).map_err(ambiguous)
+            }
+            Some(Either::Right(get)) => self.execute(call, get).await.map(StreamResult::Found),
+            None => Err(HttpError::bad_request("the request has no action: give one")),
+        };
+        let result = result.unwrap_or_else(|error| StreamResult::Refused(status::message(error)));
         kv::StreamAnswer { sequence: request.sequence, result: Some(result) }
     }
 
-    async fn ask<A: Ask>(&self, call: Call, (op, asked): Checked<A>) -> Result<A::Answer, Refused> {
-        let door = &*self.door;
-        let mut measured = door.grpc_requests.begin();
-        measured.is(op);
-        let answered = async {
-            let guard = Guard::new(&self.door, self.credentials.clone(), true, Need::Any)?;
-            let _permit = door.permit()?;
-            asked?.ask(&guard, call).await.map(|(answer, _)| answer)
+    async fn execute<A: KvRequest>(
+        &self,
+        call: Call,
+        (op, checked): Checked<A>,
+    ) -> Result<A::Response, HttpError> {
+        let state = &*self.state;
+        let mut timer = state.grpc_requests.begin();
+        timer.set_op(op);
+        let result = async {
+            let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any)?;
+            let _permit = state.permit()?;
+            checked?.execute(&guard, call).await.map(|(response, _)| response)
         };
-        let answered = answered.await;
-        door.record(measured, answered.as_ref().map(A::code));
-        answered
+        let result = result.await;
+        state.record(timer, result.as_ref().map(A::code));
+        result
     }
 }
 
@@ -145,7 +150,7 @@ impl<S: Service> Conversation<S> {
 fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
     if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
         let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
-        return Err(status::of(&Refused::bad_request(text)));
+        return Err(status::of(&HttpError::bad_request(text)));
     }
     Ok(message.requests)
 }
@@ -156,11 +161,11 @@ fn gather<F: Future<Output = kv::StreamAnswer>>(
     open: &mut FuturesUnordered<F>,
 ) -> kv::StreamAnswers {
     let mut bytes = first.encoded_len();
-    let mut answers = vec![first];
-    while bytes < ANSWER_BYTES_MAX {
+    let mut responses = vec![first];
+    while bytes < RESPONSE_BYTES_MAX {
         let Some(Some(next)) = open.next().now_or_never() else { break };
         bytes += next.encoded_len();
-        answers.push(next);
+        responses.push(next);
     }
-    kv::StreamAnswers { answers, now_ms: 0 }
+    kv::StreamAnswers { answers: responses, now_ms: 0 }
 }

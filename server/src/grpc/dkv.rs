@@ -31,6 +31,6 @@ impl<S: Service> KvStore for Calls<S> {
 #[tonic::async_trait]
 impl<S: Service> ClusterService for Calls<S> {
     async fn status(&self, _: Request<StatusRequest>) -> Reply<StatusReply> {
-        dkv::status(&self.0).map(Response::new).map_err(|refused| status::of(&refused))
+        dkv::status(&self.0).map(Response::new).map_err(|error| status::of(&error))
     }
 }

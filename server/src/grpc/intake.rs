@@ -24,7 +24,7 @@ pub(crate) struct Intake(Arc<Mutex<Read>>);
 
 #[derive(Debug, Default)]
 struct Read {
-    hold: Reservation,
+    reservation: Reservation,
     /// The message's deadline, which starts when it is first waited for.
     due: Option<Pin<Box<Sleep>>>,
 }
@@ -34,19 +34,19 @@ pub(super) struct Counted {
     body: RequestBody,
     budget: MemoryBudget,
     intake: Intake,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// Wraps the request's body, and adds its [`Intake`] to the extensions.
 pub(super) fn counted(
     request: Request<RequestBody>,
     budget: &MemoryBudget,
-    patience: Duration,
+    timeout: Duration,
 ) -> Request<Counted> {
     let intake = Intake::default();
     let mut request = request.map(|body| {
         let (budget, intake) = (budget.clone(), intake.clone());
-        Counted { body, budget, intake, patience }
+        Counted { body, budget, intake, timeout }
     });
     request.extensions_mut().insert(intake);
     request
@@ -55,7 +55,7 @@ pub(super) fn counted(
 impl Intake {
     /// Takes the reservation of the message that was just decoded.
     pub(super) fn take(&self) -> Reservation {
-        std::mem::take(&mut *self.0.lock()).hold
+        std::mem::take(&mut *self.0.lock()).reservation
     }
 }
 
@@ -72,18 +72,18 @@ impl Body for Counted {
             let early = |_| Status::cancelled("the request is incomplete");
             let Some(frame) = frame.transpose().map_err(early)? else { return Poll::Ready(None) };
             let bytes = frame.data_ref().map_or(0, Bytes::len);
-            let fits = this.budget.grow(&mut this.intake.0.lock().hold, bytes);
+            let fits = this.budget.grow(&mut this.intake.0.lock().reservation, bytes);
             let busy = || Status::resource_exhausted("busy: too many large requests; try again");
             return Poll::Ready(Some(if fits { Ok(frame) } else { Err(busy()) }));
         }
         let mut read = this.intake.0.lock();
         // Between two messages there is no deadline.
-        if read.hold.is_empty() {
+        if read.reservation.is_empty() {
             return Poll::Pending;
         }
-        let due = read.due.get_or_insert_with(|| Box::pin(sleep(this.patience)));
+        let due = read.due.get_or_insert_with(|| Box::pin(sleep(this.timeout)));
         ready!(due.as_mut().poll(cx));
-        let text = format!("the message did not arrive within {:?}", this.patience);
+        let text = format!("the message did not arrive within {:?}", this.timeout);
         Poll::Ready(Some(Err(Status::deadline_exceeded(text))))
     }
 

@@ -17,12 +17,12 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::grpc::conversation::QUIET_MAX;
 use crate::health;
 
 /// How often `Watch` checks for a change.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Every service that clients can call.
 const SERVICES: [&str; 6] = [
@@ -35,14 +35,14 @@ const SERVICES: [&str; 6] = [
 ];
 
 /// The routes of these services.
-pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
+pub(crate) fn services<S: Service>(state: &Arc<ServerState<S>>) -> Router {
     let described = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(kv::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let readable = "the descriptors that the build generated are valid";
-    let health = HealthServer::new(Readiness(Arc::clone(door)));
+    let health = HealthServer::new(Readiness(Arc::clone(state)));
     Router::new()
         .route_service("/grpc.health.v1.Health/{call}", health)
         .route_service(
@@ -56,7 +56,7 @@ pub(crate) fn services<S: Service>(door: &Arc<Door<S>>) -> Router {
 }
 
 /// The health service, which runs the checks of `/readyz`.
-struct Readiness<S>(Arc<Door<S>>);
+struct Readiness<S>(Arc<ServerState<S>>);
 
 impl<S: Service> Readiness<S> {
     fn status(&self) -> ServingStatus {
@@ -95,18 +95,18 @@ impl<S: Service> Health for Readiness<S> {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let known = is_known(&request.get_ref().service);
         let readiness = Self(Arc::clone(&self.0));
-        let changes = stream::unfold((readiness, None), move |(readiness, told)| async move {
+        let changes = stream::unfold((readiness, None), move |(readiness, reported)| async move {
             let again = Instant::now() + QUIET_MAX;
             loop {
                 let stops = readiness.0.draining.is_cancelled();
                 let status = if known { readiness.status() } else { ServingStatus::ServiceUnknown };
-                if told != Some(status) || Instant::now() >= again {
+                if reported != Some(status) || Instant::now() >= again {
                     return Some((Ok(response(status)), (readiness, Some(status))));
                 }
                 if stops {
                     return None;
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
         Ok(Response::new(Box::pin(changes)))

@@ -7,7 +7,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::header;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The status is in the response headers only if the call failed before its first message.
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -22,15 +22,15 @@ const CODE: HeaderName = HeaderName::from_static("rdb-code");
 const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
 /// Returns the status of a failed call.
-pub(super) fn of(refused: &Refused) -> Status {
+pub(super) fn of(error: &HttpError) -> Status {
     let mut trailers = HeaderMap::new();
-    trailers.insert(CODE, HeaderValue::from_static(refused.code));
-    trailers.insert(header::APPLIED, HeaderValue::from_static(refused.applied_text()));
-    if refused.retry_after_ms > 0 {
-        trailers.insert(PUSHBACK, refused.retry_after_ms.into());
+    trailers.insert(CODE, HeaderValue::from_static(error.code));
+    trailers.insert(header::APPLIED, HeaderValue::from_static(error.applied_text()));
+    if error.retry_after_ms > 0 {
+        trailers.insert(PUSHBACK, error.retry_after_ms.into());
     }
     let trailers = MetadataMap::from_headers(trailers);
-    Status::with_metadata(code(refused), refused.text.clone(), trailers)
+    Status::with_metadata(code(error), error.text.clone(), trailers)
 }
 
 /// Adds our headers to an error that tonic produced itself. Such a request never reached the
@@ -49,21 +49,21 @@ pub(super) fn complete(headers: &mut HeaderMap, is_repeat: bool) {
 }
 
 /// Returns the response to a failed request on a stream.
-pub(super) fn message(refused: Refused) -> kv::Refused {
+pub(super) fn message(error: HttpError) -> kv::Refused {
     kv::Refused {
-        code: refused.code.to_owned(),
-        message: refused.text.into_owned(),
-        unknown: refused.applied == Applied::Unknown,
-        retryable: refused.retryable,
-        status: refused.status.as_u16().into(),
-        retry_after_ms: refused.retry_after_ms,
+        code: error.code.to_owned(),
+        message: error.text.into_owned(),
+        unknown: error.applied == Applied::Unknown,
+        retryable: error.retryable,
+        status: error.status.as_u16().into(),
+        retry_after_ms: error.retry_after_ms,
     }
 }
 
 /// Returns the gRPC code of an error. Clients retry `UNAVAILABLE` automatically, so it is never
 /// used for a request that may have taken effect, or for an error that needs an operator.
-pub(crate) fn code(refused: &Refused) -> Code {
-    match refused.status {
+pub(crate) fn code(error: &HttpError) -> Code {
+    match error.status {
         StatusCode::NOT_FOUND => Code::NotFound,
         StatusCode::METHOD_NOT_ALLOWED => Code::Unimplemented,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
@@ -72,8 +72,8 @@ pub(crate) fn code(refused: &Refused) -> Code {
         StatusCode::FORBIDDEN => Code::PermissionDenied,
         StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,
         StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,
-        StatusCode::SERVICE_UNAVAILABLE if !refused.retryable => Code::FailedPrecondition,
-        StatusCode::SERVICE_UNAVAILABLE if refused.applied == Applied::No => Code::Unavailable,
+        StatusCode::SERVICE_UNAVAILABLE if !error.retryable => Code::FailedPrecondition,
+        StatusCode::SERVICE_UNAVAILABLE if error.applied == Applied::No => Code::Unavailable,
         StatusCode::SERVICE_UNAVAILABLE => Code::DeadlineExceeded,
         _ => Code::InvalidArgument,
     }
@@ -88,19 +88,19 @@ mod tests {
 
     #[test]
     fn a_moving_shard_is_unavailable_and_a_cluster_without_groups_is_not() {
-        let code = |failure| code(&Refused::by_service(&failure, true));
+        let code = |failure| code(&HttpError::from_service(&failure, true));
         assert_eq!(code(RequestError::ShardMoving { shard: ShardId(7) }), Code::Unavailable);
         assert_eq!(code(RequestError::NoGroups), Code::FailedPrecondition);
     }
 
     #[test]
     fn what_may_have_run_is_never_unavailable() {
-        let refusal = Unavailable::NoLeader { group: GroupId(1) };
-        let refused = Refused::by_service(&refusal.into(), true);
+        let unavailable = Unavailable::NoLeader { group: GroupId(1) };
+        let error = HttpError::from_service(&unavailable.into(), true);
         let applied = |status: &Status| status.metadata().get("rdb-applied").cloned().unwrap();
-        let status = of(&refused);
+        let status = of(&error);
         assert_eq!((status.code(), applied(&status).as_bytes()), (Code::Unavailable, &b"no"[..]));
-        let status = of(&refused.unknown());
+        let status = of(&error.unknown());
         assert_eq!(status.code(), Code::DeadlineExceeded);
         assert_eq!(applied(&status).as_bytes(), b"unknown");
     }

@@ -11,7 +11,7 @@ pub(crate) struct Metric {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     pub(crate) labels: &'static [&'static str],
-    pub(crate) meaning: &'static str,
+    pub(crate) help: &'static str,
 }
 
 /// The type of a metric.
@@ -58,12 +58,12 @@ impl Metric {
 }
 
 macro_rules! metrics {
-    ($($id:ident: $kind:ident $name:literal [$($label:literal),*], $meaning:literal;)*) => {
+    ($($id:ident: $kind:ident $name:literal [$($label:literal),*], $help:literal;)*) => {
         $(pub(crate) const $id: Metric = Metric {
             name: $name,
             kind: Kind::$kind,
             labels: &[$($label),*],
-            meaning: $meaning,
+            help: $help,
         };)*
 
         /// Every metric, in the order of the page.
@@ -225,7 +225,7 @@ mod tests {
                 metric.kind.name(),
                 metric.unit().unwrap_or_default(),
                 labels.join(", "),
-                metric.meaning
+                metric.help
             )
         };
         ALL.iter().map(row).collect()
@@ -250,8 +250,8 @@ mod tests {
             assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{name}");
             assert_eq!(name.ends_with("_total"), metric.kind == Kind::Counter, "{name}");
             assert_eq!(name.ends_with("_info"), metric.kind == Kind::Info, "{name}");
-            assert!(metric.meaning.ends_with('.'), "{name}");
-            assert!(!metric.meaning.contains(['\n', '|', '\\', '"']), "{name}");
+            assert!(metric.help.ends_with('.'), "{name}");
+            assert!(!metric.help.contains(['\n', '|', '\\', '"']), "{name}");
         }
     }
 }

@@ -13,12 +13,12 @@ use crate::header;
 
 /// An exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum Format {
     OpenMetrics,
     Text,
 }
 
-impl Dialect {
+impl Format {
     /// Picks the format for a request with these headers.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
         if header::accepts(headers, "application/openmetrics-text") {
@@ -39,7 +39,7 @@ impl Dialect {
 /// A page of metrics that is being written.
 #[derive(Debug)]
 pub(crate) struct Exposition {
-    dialect: Dialect,
+    format: Format,
     text: String,
 }
 
@@ -51,20 +51,20 @@ pub(crate) struct Family<'e> {
 
 impl Exposition {
     /// An empty page.
-    pub(crate) fn new(dialect: Dialect) -> Self {
-        Self { dialect, text: String::new() }
+    pub(crate) fn new(format: Format) -> Self {
+        Self { format, text: String::new() }
     }
 
     /// Begins a metric family. It is written even without samples, so that a page lists all names.
     pub(crate) fn family(&mut self, metric: &'static Metric) -> Family<'_> {
-        let (name, kind) = match self.dialect {
-            Dialect::OpenMetrics => (metric.family(), metric.kind.name()),
-            Dialect::Text if metric.kind == Kind::Info => (metric.name, Kind::Gauge.name()),
-            Dialect::Text => (metric.name, metric.kind.name()),
+        let (name, kind) = match self.format {
+            Format::OpenMetrics => (metric.family(), metric.kind.name()),
+            Format::Text if metric.kind == Kind::Info => (metric.name, Kind::Gauge.name()),
+            Format::Text => (metric.name, metric.kind.name()),
         };
         let text = &mut self.text;
-        put(text, format_args!("# HELP {name} {}\n# TYPE {name} {kind}\n", metric.meaning));
-        if let (Dialect::OpenMetrics, Some(unit)) = (self.dialect, metric.unit()) {
+        put(text, format_args!("# HELP {name} {}\n# TYPE {name} {kind}\n", metric.help));
+        if let (Format::OpenMetrics, Some(unit)) = (self.format, metric.unit()) {
             put(text, format_args!("# UNIT {name} {unit}\n"));
         }
         Family { metric, text }
@@ -80,7 +80,7 @@ impl Exposition {
 
     /// Returns the whole page.
     pub(crate) fn finish(mut self) -> String {
-        if self.dialect == Dialect::OpenMetrics {
+        if self.format == Format::OpenMetrics {
             self.text.push_str("# EOF\n");
         }
         self.text
@@ -139,23 +139,15 @@ mod tests {
 
     use super::*;
 
-    const STEPS: Metric = Metric {
-        name: "rdb_steps_total",
-        kind: Kind::Counter,
-        labels: &["who"],
-        meaning: "Steps.",
-    };
-    const PAUSE: Metric = Metric {
-        name: "rdb_pause_seconds",
-        kind: Kind::Histogram,
-        labels: &[],
-        meaning: "Pauses.",
-    };
+    const STEPS: Metric =
+        Metric { name: "rdb_steps_total", kind: Kind::Counter, labels: &["who"], help: "Steps." };
+    const PAUSE: Metric =
+        Metric { name: "rdb_pause_seconds", kind: Kind::Histogram, labels: &[], help: "Pauses." };
     const RELEASE: Metric =
-        Metric { name: "rdb_release_info", kind: Kind::Info, labels: &[], meaning: "Release." };
+        Metric { name: "rdb_release_info", kind: Kind::Info, labels: &[], help: "Release." };
 
-    fn page(dialect: Dialect) -> String {
-        let mut page = Exposition::new(dialect);
+    fn page(format: Format) -> String {
+        let mut page = Exposition::new(format);
         page.family(&STEPS).sample(&["a \"b\\\n"], 3);
         let read = Distribution { buckets: vec![(0.5, 1), (1.0, 2)], count: 3, sum: 4.25 };
         page.family(&PAUSE).distribution(&[], &read);
@@ -165,7 +157,7 @@ mod tests {
 
     #[test]
     fn both_formats_show_the_same_samples() {
-        let text = page(Dialect::Text);
+        let text = page(Format::Text);
         assert_eq!(
             text,
             concat!(
@@ -184,7 +176,7 @@ mod tests {
                 "rdb_release_info 1\n",
             )
         );
-        let open = page(Dialect::OpenMetrics);
+        let open = page(Format::OpenMetrics);
         for line in [
             "# TYPE rdb_steps counter",
             "# TYPE rdb_release info",
@@ -200,15 +192,15 @@ mod tests {
     }
 
     #[test]
-    fn who_names_openmetrics_gets_it() {
-        let dialect = |accept: &'static str| {
+    fn a_client_that_accepts_openmetrics_gets_it() {
+        let format = |accept: &'static str| {
             let accept = HeaderValue::from_static(accept);
-            Dialect::accepted(&HeaderMap::from_iter([(ACCEPT, accept)]))
+            Format::accepted(&HeaderMap::from_iter([(ACCEPT, accept)]))
         };
         let prometheus =
             "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5";
-        assert_eq!(dialect(prometheus), Dialect::OpenMetrics);
-        assert_eq!(dialect("text/plain;version=0.0.4, */*;q=0.1"), Dialect::Text);
-        assert_eq!(Dialect::accepted(&HeaderMap::new()), Dialect::Text);
+        assert_eq!(format(prometheus), Format::OpenMetrics);
+        assert_eq!(format("text/plain;version=0.0.4, */*;q=0.1"), Format::Text);
+        assert_eq!(Format::accepted(&HeaderMap::new()), Format::Text);
     }
 }

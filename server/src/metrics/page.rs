@@ -8,42 +8,45 @@ use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
 
 use super::catalogue::{self as metric, Metric};
-use super::exposition::{Dialect, Exposition};
+use super::exposition::{Exposition, Format};
 use super::process::Process;
-use crate::auth::REFUSALS;
+use crate::auth::AUTH_ERRORS;
 use crate::counters::Counters;
-use crate::door::Door;
+use crate::door::ServerState;
 use crate::health;
 
 /// Collects all metrics, and writes the page. Blocks briefly on the disk.
-pub(super) fn write<S: Service>(door: &Door<S>, dialect: Dialect) -> String {
-    let metrics = door.service.metrics();
-    let mut page = Exposition::new(dialect);
-    of_node(&mut page, door);
-    of_requests(&mut page, door, &metrics);
-    of_rights(&mut page, door);
-    of_connections(&mut page, &door.counters);
-    of_certificates(&mut page, door);
-    of_cluster(&mut page, &door.service.status());
-    of_peers(&mut page, &metrics, &door.service.diagnostics());
+pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> String {
+    let metrics = state.service.metrics();
+    let mut page = Exposition::new(format);
+    of_node(&mut page, state);
+    of_requests(&mut page, state, &metrics);
+    of_auth(&mut page, state);
+    of_connections(&mut page, &state.counters);
+    of_certificates(&mut page, state);
+    of_cluster(&mut page, &state.service.status());
+    of_peers(&mut page, &metrics, &state.service.diagnostics());
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
     of_process(&mut page, Process::read());
     page.finish()
 }
 
-fn of_node<S: Service>(page: &mut Exposition, door: &Door<S>) {
+fn of_node<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
     page.family(&metric::BUILD).sample(&[env!("CARGO_PKG_VERSION")], 1);
-    page.family(&metric::SERVER_START).sample(&[], door.start_seconds);
+    page.family(&metric::SERVER_START).sample(&[], state.start_seconds);
     let mut checks = page.family(&metric::HEALTH);
-    for check in health::checks(door) {
+    for check in health::checks(state) {
         checks.sample(&["readyz", check.name], u8::from(check.failure.is_none()));
     }
 }
 
-fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, metrics: &Metrics) {
-    let apis =
-        [("command", &door.requests), ("grpc", &door.grpc_requests), ("rest", &door.rest_requests)];
+fn of_requests<S: Service>(page: &mut Exposition, state: &ServerState<S>, metrics: &Metrics) {
+    let apis = [
+        ("command", &state.requests),
+        ("grpc", &state.grpc_requests),
+        ("rest", &state.rest_requests),
+    ];
     let mut ended = page.family(&metric::REQUESTS);
     for (api, requests) in apis {
         requests.read(|op, by_code, _| {
@@ -58,20 +61,20 @@ fn of_requests<S: Service>(page: &mut Exposition, door: &Door<S>, metrics: &Metr
             took.distribution(&[api, op], &distribution);
         });
     }
-    let in_flight = door.options.requests_max.saturating_sub(door.permits.available_permits());
+    let in_flight = state.options.requests_max.saturating_sub(state.permits.available_permits());
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
-    page.family(&metric::REQUEST_PANICS).sample(&[], door.counters.panics.get());
+    page.family(&metric::REQUEST_PANICS).sample(&[], state.counters.panics.get());
     each_group(page, &metric::REQUESTS_FORWARDED, metrics, |group| group.raft.forwarded);
 }
 
-fn of_rights<S: Service>(page: &mut Exposition, door: &Door<S>) {
-    let AuthStatus { enabled, open, may_be_old } = door.auth_status();
+fn of_auth<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
+    let AuthStatus { enabled, open, may_be_old } = state.auth_status();
     page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
     page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
     page.family(&metric::AUTH_OLD).sample(&[], u8::from(may_be_old));
-    let mut refused = page.family(&metric::AUTH_REFUSED);
-    for (code, count) in REFUSALS.iter().zip(&door.auth_refusals) {
-        refused.sample(&[code], count.get());
+    let mut errors = page.family(&metric::AUTH_REFUSED);
+    for (code, count) in AUTH_ERRORS.iter().zip(&state.auth_errors) {
+        errors.sample(&[code], count.get());
     }
 }
 
@@ -87,9 +90,9 @@ fn of_connections(page: &mut Exposition, counters: &Counters) {
     page.family(&metric::HANDSHAKES_FAILED).sample(&[], counters.handshakes_failed.get());
 }
 
-fn of_certificates<S: Service>(page: &mut Exposition, door: &Door<S>) {
+fn of_certificates<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
     let mut expiry = page.family(&metric::CERTIFICATE_EXPIRY);
-    for (role, valid_until) in door.expiries.read() {
+    for (role, valid_until) in state.expiries.read() {
         expiry.sample(&[role.name()], valid_until.unix_seconds());
     }
 }
@@ -131,8 +134,8 @@ fn shards_pending(overview: &Overview) -> usize {
 
 fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics) {
     let mut reachable = page.family(&metric::PEER_REACHABLE);
-    for (peer, answers) in &metrics.peers {
-        reachable.sample(&[peer], u8::from(*answers));
+    for (peer, is_reachable) in &metrics.peers {
+        reachable.sample(&[peer], u8::from(*is_reachable));
     }
     let mut round_trips = page.family(&metric::PEER_ROUND_TRIP);
     for (peer, latency) in &diagnostics.peers {

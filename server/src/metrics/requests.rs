@@ -38,7 +38,7 @@ struct OfOp {
 
 /// Times one request, and records it on drop.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct RequestTimer {
     requests: Arc<Requests>,
     since: Instant,
     op: &'static str,
@@ -54,9 +54,9 @@ impl Requests {
     }
 
     /// Starts timing a request whose headers have arrived.
-    pub(crate) fn begin(self: &Arc<Self>) -> Measured {
+    pub(crate) fn begin(self: &Arc<Self>) -> RequestTimer {
         let since = Instant::now();
-        Measured { requests: Arc::clone(self), since, op: NO_OP, code: CLIENT_GONE }
+        RequestTimer { requests: Arc::clone(self), since, op: NO_OP, code: CLIENT_GONE }
     }
 
     /// Calls `show` with each operation, its counts by result, and its durations.
@@ -71,9 +71,9 @@ impl Requests {
     }
 }
 
-impl Measured {
+impl RequestTimer {
     /// Sets the request's operation.
-    pub(crate) fn is(&mut self, op: &'static str) {
+    pub(crate) fn set_op(&mut self, op: &'static str) {
         self.op = op;
     }
 
@@ -83,12 +83,12 @@ impl Measured {
     }
 
     /// Records the request with this result.
-    pub(crate) fn ended(mut self, code: &'static str) {
+    pub(crate) fn finish(mut self, code: &'static str) {
         self.code = code;
     }
 }
 
-impl Drop for Measured {
+impl Drop for RequestTimer {
     fn drop(&mut self) {
         let op = self.requests.by_op.get(self.op).expect("every operation is registered");
         op.took.record(self.since.elapsed());
@@ -115,12 +115,12 @@ mod tests {
         let requests = Arc::new(Requests::new(["get", "put"]));
         for _ in 0..2 {
             let mut get = requests.begin();
-            get.is("get");
-            get.ended(OK);
+            get.set_op("get");
+            get.finish(OK);
         }
-        requests.begin().ended("bad_request");
+        requests.begin().finish("bad_request");
         let mut put = requests.begin();
-        put.is("put");
+        put.set_op("put");
         drop(put);
         let expected = [("get", OK, 2), ("none", "bad_request", 1), ("put", CLIENT_GONE, 1)];
         assert_eq!(counted(&requests), expected.map(|(op, code, n)| (op.to_owned(), code, n)));

@@ -20,12 +20,12 @@ const PIECE_BYTES: usize = 32 << 10;
 pub(crate) struct Pieces {
     rest: Bytes,
     /// Released with the last piece.
-    _hold: Reservation,
+    _reservation: Reservation,
 }
 
 impl Pieces {
-    pub(crate) fn new(body: Bytes, hold: Reservation) -> Self {
-        Self { rest: body, _hold: hold }
+    pub(crate) fn new(body: Bytes, reservation: Reservation) -> Self {
+        Self { rest: body, _reservation: reservation }
     }
 }
 

@@ -11,26 +11,26 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
 use crate::query::Query;
-use crate::refused::Refused;
+use crate::refused::HttpError;
 use crate::reply::{JSON_LINES, Reply};
 use crate::{bounds, header};
 
 /// The response format.
 #[derive(Clone, Copy)]
-pub(super) enum Form {
+pub(super) enum Format {
     Json,
     Lines,
 }
 
 #[derive(Serialize)]
 struct Rows<'r> {
-    rows: Vec<Shown<'r>>,
+    rows: Vec<ListedRow<'r>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<&'r str>,
 }
 
 #[derive(Serialize)]
-struct Shown<'r> {
+struct ListedRow<'r> {
     key: Cow<'r, str>,
     value: Cow<'r, str>,
     /// The encoding of both key and value: `text`, or `base64` if either is not UTF-8.
@@ -39,7 +39,7 @@ struct Shown<'r> {
 }
 
 /// Parses the query. An empty parameter counts as absent.
-pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), Refused> {
+pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Format), HttpError> {
     let known = ["prefix", "start", "end", "limit", "cursor", "consistency", "format"];
     let query = Query::parse(head.uri.query(), &known)?;
     let key = |name| {
@@ -53,21 +53,21 @@ pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Form), 
     let (limit, cursor) = (bounds::rows(limit, "limit")?, text("cursor")?.map(str::to_owned));
     let weight = |media_type| quality(&head.headers, media_type);
     let lines = weight(JSON_LINES).max(weight("application/jsonl"));
-    let form = match text("format")? {
-        None if lines > 0 && lines >= weight("application/json") => Form::Lines,
-        None | Some("json") => Form::Json,
-        Some("ndjson" | "jsonl") => Form::Lines,
-        Some(_) => return Err(Refused::bad_request("format is unknown: give json or ndjson")),
+    let format = match text("format")? {
+        None if lines > 0 && lines >= weight("application/json") => Format::Lines,
+        None | Some("json") => Format::Json,
+        Some("ndjson" | "jsonl") => Format::Lines,
+        Some(_) => return Err(HttpError::bad_request("format is unknown: give json or ndjson")),
     };
-    Ok((Scan { collection, range, limit, cursor, consistency: query.consistency()? }, form))
+    Ok((Scan { collection, range, limit, cursor, consistency: query.consistency()? }, format))
 }
 
 /// Renders the page. The cursor is also in a header, because JSON lines have no place for it.
-pub(super) fn reply(page: &Page, form: Form) -> Reply {
-    let (rows, cursor) = (page.rows.iter().map(shown), page.cursor.as_deref());
-    let mut reply = match form {
-        Form::Json => Reply::json(&Rows { rows: rows.collect(), cursor }),
-        Form::Lines => Reply::lines(rows),
+pub(super) fn reply(page: &Page, format: Format) -> Reply {
+    let (rows, cursor) = (page.rows.iter().map(listed), page.cursor.as_deref());
+    let mut reply = match format {
+        Format::Json => Reply::json(&Rows { rows: rows.collect(), cursor }),
+        Format::Lines => Reply::lines(rows),
     };
     if let Some(Ok(cursor)) = cursor.map(HeaderValue::from_str) {
         reply.headers.insert(header::CURSOR, header::unindexed(cursor));
@@ -75,10 +75,10 @@ pub(super) fn reply(page: &Page, form: Form) -> Reply {
     reply
 }
 
-fn shown(Row { key, value, version }: &Row) -> Shown<'_> {
+fn listed(Row { key, value, version }: &Row) -> ListedRow<'_> {
     let (key, value, encoding) = match (str::from_utf8(key), str::from_utf8(value)) {
         (Ok(key), Ok(value)) => (key.into(), value.into(), "text"),
         _ => (STANDARD.encode(key).into(), STANDARD.encode(value).into(), "base64"),
     };
-    Shown { key, value, encoding, version: *version }
+    ListedRow { key, value, encoding, version: *version }
 }

@@ -5,7 +5,7 @@ use api::limits::CONDITION_VERSIONS_MAX;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName};
 
-use crate::refused::Refused;
+use crate::refused::HttpError;
 
 /// The `If-Match` and `If-None-Match` headers of a request.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ enum Tags {
 }
 
 impl Preconditions {
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Refused> {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, HttpError> {
         let if_match = Tags::of(headers, &IF_MATCH)?;
         Ok(Self { if_match, if_none_match: Tags::of(headers, &IF_NONE_MATCH)? })
     }
@@ -71,14 +71,14 @@ impl Preconditions {
 
 impl Tags {
     /// Parses a header. A version without quotes is accepted too, because shells strip them.
-    fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, Refused> {
+    fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, HttpError> {
         let values = headers.get_all(name).iter();
         let tags = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
         let tags = Vec::from_iter(tags.map(<[u8]>::trim_ascii).take(CONDITION_VERSIONS_MAX));
         if tags.len() == CONDITION_VERSIONS_MAX {
             let text =
                 format!("header {name} has {CONDITION_VERSIONS_MAX} tags or more: name fewer");
-            return Err(Refused::bad_request(text));
+            return Err(HttpError::bad_request(text));
         }
         if tags.is_empty() || tags.contains(&&b"*"[..]) {
             return Ok((!tags.is_empty()).then_some(Self::Any));

@@ -8,19 +8,19 @@ use api::{GroupId, RequestId, Unavailable};
 use fake::Mishap;
 use serde_json::json;
 
-use crate::harness::{Answer, Node, start, start_with};
+use crate::harness::{Node, Response, start, start_with};
 
 const DRAIN: &str = "POST /v1/nodes/n1/drain";
 const MOVE: &str = "POST /v1/shards/move";
 const SET: &str = "PATCH /v1/cluster/settings";
 
-async fn ask(node: &Node, line: &str, body: &str, headers: &[(&str, &str)]) -> Answer {
+async fn send(node: &Node, line: &str, body: &str, headers: &[(&str, &str)]) -> Response {
     let (method, path) = line.split_once(' ').unwrap();
     let mut request = node.http.request(method.parse().unwrap(), node.url(path));
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    Answer::read(request.body(body.to_owned()).send().await.unwrap()).await
+    Response::read(request.body(body.to_owned()).send().await.unwrap()).await
 }
 
 #[tokio::test]
@@ -35,10 +35,10 @@ async fn a_member_shows_nodes_and_settings() {
 }
 
 #[tokio::test]
-async fn each_route_gives_its_order() {
+async fn each_route_submits_its_admin_op() {
     let node = start().await;
     node.fake.becomes(NodeState::Draining);
-    for (line, body, order) in [
+    for (line, body, op) in [
         (DRAIN, "", AdminOp::Drain("n1".into())),
         ("POST /v1/nodes/n1/undrain", "{}", AdminOp::Undrain("n1".into())),
         ("DELETE /v1/nodes/n1", "", AdminOp::Remove("n1".into())),
@@ -46,12 +46,12 @@ async fn each_route_gives_its_order() {
         (SET, r#"{"replace_after_ms":null}"#, AdminOp::Set(vec![Setting::ReplaceAfterMs(None)])),
     ] {
         for (query, dry_run, status) in [("", false, 202), ("?dry_run=true", true, 200)] {
-            let answer = ask(&node, &format!("{line}{query}"), body, &[]).await;
-            assert_eq!((answer.status, &answer.json()["dry_run"]), (status, &json!(dry_run)));
-            assert_eq!(node.fake.orders.lock().pop(), Some((order.clone(), dry_run)));
+            let response = send(&node, &format!("{line}{query}"), body, &[]).await;
+            assert_eq!((response.status, &response.json()["dry_run"]), (status, &json!(dry_run)));
+            assert_eq!(node.fake.orders.lock().pop(), Some((op.clone(), dry_run)));
         }
     }
-    ask(&node, DRAIN, "", &[("idempotency-key", "k")]).await;
+    send(&node, DRAIN, "", &[("idempotency-key", "k")]).await;
     let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
     assert_eq!(node.fake.last_call.lock().clone().unwrap().request_id, Some(id));
 }
@@ -60,7 +60,7 @@ async fn each_route_gives_its_order() {
 async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
     let node = start().await;
     for query in ["dry-run=true", "dry_run=ture", "dry_run=", "dry_run&dry_run=false", "wait=5s"] {
-        assert_eq!(ask(&node, &format!("{DRAIN}?{query}"), "", &[]).await.status, 400, "{query}");
+        assert_eq!(send(&node, &format!("{DRAIN}?{query}"), "", &[]).await.status, 400, "{query}");
     }
     for (line, body, status) in [
         (DRAIN, r#"{"dry_run":true}"#, 400),
@@ -87,20 +87,20 @@ async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
         ("GET /v1/map?number=-2", "", 400),
         ("GET /v1/moves?number=1", "", 400),
     ] {
-        let answer = ask(&node, line, body, &[]).await;
-        let said = (answer.status, answer.header("rdb-applied"));
-        assert_eq!(said, (status, Some("no")), "{line} {body}");
+        let response = send(&node, line, body, &[]).await;
+        let actual = (response.status, response.header("rdb-applied"));
+        assert_eq!(actual, (status, Some("no")), "{line} {body}");
     }
     for shards in [r#""""#, r#"",""#, r#""9-3""#, "[]", "[65537]", "1024", "-1", "1.5", "null"] {
         let body = format!(r#"{{"shards":{shards},"to":1}}"#);
-        assert_eq!(ask(&node, MOVE, &body, &[]).await.status, 400, "{shards}");
+        assert_eq!(send(&node, MOVE, &body, &[]).await.status, 400, "{shards}");
     }
-    assert_eq!(ask(&node, DRAIN, "", &[("origin", "https://other.invalid")]).await.status, 403);
+    assert_eq!(send(&node, DRAIN, "", &[("origin", "https://other.invalid")]).await.status, 403);
     assert_eq!(node.fake.calls(), 0);
 }
 
 #[tokio::test]
-async fn a_refusal_has_its_status_and_code() {
+async fn an_error_has_its_status_and_code() {
     let node = start().await;
     for (failure, status) in [
         (RequestError::NoSuchNode { name: "x".into(), nodes: vec![] }, 404),
@@ -110,8 +110,8 @@ async fn a_refusal_has_its_status_and_code() {
         (Unavailable::NoLeader { group: GroupId(0) }.into(), 503),
     ] {
         node.fake.plan([Mishap::Fail(failure.clone())]);
-        let answer = ask(&node, DRAIN, "", &[]).await;
-        assert_eq!((answer.status, answer.header("rdb-error")), (status, Some(failure.code())));
+        let response = send(&node, DRAIN, "", &[]).await;
+        assert_eq!((response.status, response.header("rdb-error")), (status, Some(failure.code())));
     }
 }
 
@@ -120,13 +120,13 @@ async fn a_wait_holds_a_permit_until_the_work_is_done_or_its_time_is_over() {
     let node = start_with(|options| options.requests_max = 1).await;
     node.fake.becomes(NodeState::Draining);
     let line = format!("{DRAIN}?wait=true");
-    let late = ask(&node, &line, "", &[("rdb-timeout-ms", "50")]).await;
+    let late = send(&node, &line, "", &[("rdb-timeout-ms", "50")]).await;
     assert_eq!((late.status, &late.json()["steps"][0]["action"]), (202, &json!("drop")));
-    let (done, ()) = tokio::join!(ask(&node, &line, "", &[]), async {
+    let (done, ()) = tokio::join!(send(&node, &line, "", &[]), async {
         while node.fake.calls() < 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        assert_eq!(ask(&node, DRAIN, "", &[]).await.status, 429);
+        assert_eq!(send(&node, DRAIN, "", &[]).await.status, 429);
         node.fake.becomes(NodeState::Drained);
     });
     assert_eq!((done.status, &done.json()["steps"]), (200, &json!([])));
@@ -138,9 +138,9 @@ async fn shards_are_a_list_a_number_or_an_array() {
     for (shards, list) in
         [(json!("17, 40-63"), "17,40-63"), (json!(0), "0"), (json!([3, 2]), "2-3")]
     {
-        ask(&node, MOVE, &json!({"shards": shards, "to": 3}).to_string(), &[]).await;
-        let order = AdminOp::Pin { shards: list.parse().unwrap(), to: 3 };
-        assert_eq!(node.fake.orders.lock().pop(), Some((order, false)));
+        send(&node, MOVE, &json!({"shards": shards, "to": 3}).to_string(), &[]).await;
+        let op = AdminOp::Pin { shards: list.parse().unwrap(), to: 3 };
+        assert_eq!(node.fake.orders.lock().pop(), Some((op, false)));
     }
 }
 
@@ -158,9 +158,9 @@ async fn a_group_is_added_once_it_has_formed_and_has_its_shards() {
         if let Some(overview) = &mut node.fake.known.lock().as_mut().unwrap().cluster {
             (overview.groups, overview.transfers) = (groups.clone(), transfers.clone());
         }
-        let answer = ask(&node, "POST /v1/groups", "", &[]).await;
-        assert_eq!((answer.status, &answer.json()["group"]), (status, &json!(3)));
-        assert_eq!(answer.json()["transfers"], json!(transfers));
+        let response = send(&node, "POST /v1/groups", "", &[]).await;
+        assert_eq!((response.status, &response.json()["group"]), (status, &json!(3)));
+        assert_eq!(response.json()["transfers"], json!(transfers));
         assert_eq!(node.get("/v1/groups").await.json(), json!({"groups": groups}));
     }
 }

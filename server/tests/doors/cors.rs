@@ -53,7 +53,7 @@ async fn a_foreign_page_writes_nowhere_and_reads_nothing() {
         "POST /grpc.health.v1.Health/Check",
     ] {
         let response = node.send(line, &page, b"").await;
-        assert_eq!(response.told(), (403, "foreign_origin"), "{line}");
+        assert_eq!(response.status_and_code(), (403, "foreign_origin"), "{line}");
         assert_eq!(response.header("access-control-allow-origin"), None, "{line}");
     }
     assert_eq!(node.fake.calls(), 0);

@@ -4,7 +4,7 @@ use api::{GroupId, Unavailable};
 use fake::Mishap;
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Node, start, start_with};
+use crate::harness::{Node, Response, start, start_with};
 
 /// `hex(sha256("test", 0, "test1"))`.
 const TEST1_KEY: &str = "9bf47d37f697d4ef4723c36977c36fba6efdbac441725c4ddc719194c2bd3019";
@@ -17,17 +17,17 @@ fn triple(collection: &str, key: &str, value: &str) -> Value {
     json!({ "collection": collection, "key": key, "value": value })
 }
 
-async fn ask(node: &Node, action: &str, payload: Value) -> Answer {
+async fn send(node: &Node, action: &str, payload: Value) -> Response {
     node.post(request(action, payload)).await
 }
 
 /// Sends a command that must succeed, and returns the response body.
 async fn ok(node: &Node, action: &str, payload: Value) -> Value {
-    let answer = ask(node, action, payload).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/json"));
-    assert_eq!(answer.header("rdb-served-by"), Some("n1"));
-    answer.json()
+    let response = send(node, action, payload).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    assert_eq!(response.header("content-type"), Some("application/json"));
+    assert_eq!(response.header("rdb-served-by"), Some("n1"));
+    response.json()
 }
 
 #[tokio::test]
@@ -52,8 +52,8 @@ async fn r1_to_r7_values_come_and_go() {
 async fn bodies_are_bytewise_what_rdbv2_sends() {
     let node = start().await;
     let body = r#"{"action":"get","payload":{"collection":"test","value":"nope"}}"#;
-    let answer = node.post(body).await;
-    assert_eq!(answer.text, r#"{"collection":"test","key":"","value":""}"#);
+    let response = node.post(body).await;
+    assert_eq!(response.text, r#"{"collection":"test","key":"","value":""}"#);
 }
 
 #[tokio::test]
@@ -124,11 +124,11 @@ async fn r12_to_r15_nonsense_is_400_and_changes_nothing() {
         r#"{"action":"put","payload":{"collection":"c","value":7}}"#,
     ];
     for body in bodies {
-        let answer = node.post(body).await;
-        assert_eq!(answer.status, 400, "{body}: {answer:?}");
-        assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
-        assert_eq!(answer.header("rdb-applied"), Some("no"));
-        assert!(!answer.text.ends_with('\n'));
+        let response = node.post(body).await;
+        assert_eq!(response.status, 400, "{body}: {response:?}");
+        assert_eq!(response.header("content-type"), Some("text/plain; charset=utf-8"));
+        assert_eq!(response.header("rdb-applied"), Some("no"));
+        assert!(!response.text.ends_with('\n'));
     }
     assert_eq!(node.fake.calls(), 0);
     ok(&node, "put", json!({ "collection": "c", "value": "v" })).await;
@@ -153,9 +153,9 @@ async fn r18_other_methods_are_405() {
     for method in ["GET", "PUT", "DELETE", "OPTIONS", "PATCH", "BREW"] {
         let method = reqwest::Method::from_bytes(method.as_bytes()).unwrap();
         let request = node.http.request(method, node.url("/command"));
-        let answer = Answer::read(request.send().await.unwrap()).await;
-        assert_eq!((answer.status, &*answer.text), (405, "http method not allowed"));
-        assert_eq!(answer.header("allow"), Some("POST"));
+        let response = Response::read(request.send().await.unwrap()).await;
+        assert_eq!((response.status, &*response.text), (405, "http method not allowed"));
+        assert_eq!(response.header("allow"), Some("POST"));
     }
 }
 
@@ -163,33 +163,33 @@ async fn r18_other_methods_are_405() {
 async fn r19_without_a_leader_it_says_so() {
     let node = start().await;
     node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(3) }.into())]);
-    let answer = ask(&node, "put", json!({ "collection": "c", "value": "v" })).await;
-    assert_eq!(answer.status, 503);
-    assert!(answer.text.starts_with("no leader available"), "{}", answer.text);
-    assert_eq!(answer.header("retry-after"), Some("1"));
-    assert_eq!(answer.header("rdb-applied"), Some("no"));
+    let response = send(&node, "put", json!({ "collection": "c", "value": "v" })).await;
+    assert_eq!(response.status, 503);
+    assert!(response.text.starts_with("no leader available"), "{}", response.text);
+    assert_eq!(response.header("retry-after"), Some("1"));
+    assert_eq!(response.header("rdb-applied"), Some("no"));
 }
 
 #[tokio::test]
 async fn rows_have_keys_and_versions() {
     let node = start().await;
     let row = json!({ "collection": "c", "key": "k", "value": "1" });
-    let answer = ask(&node, "put", row.clone()).await;
-    assert_eq!((answer.status, answer.json()), (200, row.clone()));
-    assert_eq!(answer.header("rdb-version"), Some("1"));
-    assert_eq!(answer.header("rdb-group"), Some("1"));
-    assert_eq!(answer.header("rdb-leader"), Some("rdb_replica_3"));
-    let shard: u16 = answer.header("rdb-shard").unwrap().parse().unwrap();
+    let response = send(&node, "put", row.clone()).await;
+    assert_eq!((response.status, response.json()), (200, row.clone()));
+    assert_eq!(response.header("rdb-version"), Some("1"));
+    assert_eq!(response.header("rdb-group"), Some("1"));
+    assert_eq!(response.header("rdb-leader"), Some("rdb_replica_3"));
+    let shard: u16 = response.header("rdb-shard").unwrap().parse().unwrap();
     assert_eq!(shard, api::shard::of_key("c", b"k").0);
     let key = json!({ "collection": "c", "key": "k" });
-    let answer = ask(&node, "get", key.clone()).await;
-    assert_eq!((answer.json(), answer.header("rdb-version")), (row.clone(), Some("1")));
+    let response = send(&node, "get", key.clone()).await;
+    assert_eq!((response.json(), response.header("rdb-version")), (row.clone(), Some("1")));
     let more = json!({ "collection": "c", "key": "k", "value": "2" });
     assert_eq!(ok(&node, "append", more).await["value"], "12");
-    let answer = ask(&node, "delete", key.clone()).await;
-    assert_eq!(answer.json()["value"], "12");
-    let answer = ask(&node, "get", key.clone()).await;
-    assert_eq!((answer.json(), answer.header("rdb-version")), (triple("c", "", ""), Some("0")));
+    let response = send(&node, "delete", key.clone()).await;
+    assert_eq!(response.json()["value"], "12");
+    let response = send(&node, "get", key.clone()).await;
+    assert_eq!((response.json(), response.header("rdb-version")), (triple("c", "", ""), Some("0")));
     assert_eq!(ok(&node, "delete", key).await, triple("c", "", ""));
 }
 
@@ -201,18 +201,18 @@ async fn a_condition_that_fails_shows_the_present_row() {
         payload["expected"] = expected;
         payload
     };
-    let answer = ask(&node, "cas", cas("1", json!("0"))).await;
-    assert_eq!((answer.status, answer.json()), (409, triple("c", "", "")));
-    assert_eq!(answer.header("rdb-version"), Some("0"));
-    assert_eq!(answer.header("content-type"), Some("application/json"));
+    let response = send(&node, "cas", cas("1", json!("0"))).await;
+    assert_eq!((response.status, response.json()), (409, triple("c", "", "")));
+    assert_eq!(response.header("rdb-version"), Some("0"));
+    assert_eq!(response.header("content-type"), Some("application/json"));
     ok(&node, "cas", cas("1", Value::Null)).await;
-    let answer = ask(&node, "cas", cas("2", Value::Null)).await;
-    assert_eq!((answer.status, answer.json()), (409, triple("c", "k", "1")));
-    assert_eq!(answer.header("rdb-version"), Some("1"));
-    assert_eq!(answer.header("rdb-applied"), Some("no"));
+    let response = send(&node, "cas", cas("2", Value::Null)).await;
+    assert_eq!((response.status, response.json()), (409, triple("c", "k", "1")));
+    assert_eq!(response.header("rdb-version"), Some("1"));
+    assert_eq!(response.header("rdb-applied"), Some("no"));
     ok(&node, "cas", cas("2", json!("1"))).await;
     let put = json!({ "collection": "c", "key": "k", "value": "3", "if_version": 1 });
-    assert_eq!(ask(&node, "put", put).await.status, 409);
+    assert_eq!(send(&node, "put", put).await.status, 409);
     let delete = json!({ "collection": "c", "key": "k", "if_version": 2 });
     assert_eq!(ok(&node, "delete", delete).await["value"], "2");
 }
@@ -241,8 +241,8 @@ async fn long_lists_come_in_pages() {
         }
         assert_eq!(keys, ["k0", "k1", "k2", "k3", "k4"], "{action}");
     }
-    let answer = ask(&node, "range", json!({ "collection": "c", "cursor": "elsewhere" })).await;
-    assert_eq!(answer.status, 400, "{answer:?}");
+    let response = send(&node, "range", json!({ "collection": "c", "cursor": "elsewhere" })).await;
+    assert_eq!(response.status, 400, "{response:?}");
 }
 
 #[tokio::test]
@@ -250,9 +250,9 @@ async fn other_bytes_under_the_key_of_a_value_are_a_conflict() {
     let node = start().await;
     node.fake.plant("test", TEST1_KEY.as_bytes(), b"else");
     for action in ["put", "get", "delete"] {
-        let answer = ask(&node, action, json!({ "collection": "test", "value": "test1" })).await;
-        assert_eq!(answer.status, 409, "{action}");
-        assert!(answer.text.starts_with("other bytes are stored"), "{action}: {}", answer.text);
+        let response = send(&node, action, json!({ "collection": "test", "value": "test1" })).await;
+        assert_eq!(response.status, 409, "{action}");
+        assert!(response.text.starts_with("other bytes are stored"), "{action}: {}", response.text);
     }
 }
 
@@ -260,11 +260,11 @@ async fn other_bytes_under_the_key_of_a_value_are_a_conflict() {
 async fn rows_that_are_no_text_are_not_shown_as_text() {
     let node = start().await;
     node.fake.plant("c", b"k", b"\xff");
-    let get = ask(&node, "get", json!({ "collection": "c", "key": "k" })).await;
-    let range = ask(&node, "range", json!({ "collection": "c" })).await;
-    for answer in [get, range] {
-        assert_eq!(answer.status, 409);
-        assert!(answer.text.contains("not UTF-8"), "{}", answer.text);
+    let get = send(&node, "get", json!({ "collection": "c", "key": "k" })).await;
+    let range = send(&node, "range", json!({ "collection": "c" })).await;
+    for response in [get, range] {
+        assert_eq!(response.status, 409);
+        assert!(response.text.contains("not UTF-8"), "{}", response.text);
     }
 }
 
@@ -277,9 +277,9 @@ async fn a_write_that_happened_is_no_failure_because_its_bytes_are_no_text() {
     let delete = json!({ "collection": "c", "key": "k" });
     let cases = [("put", mismatch, 409), ("append", append, 200), ("delete", delete, 200)];
     for (action, payload, status) in cases {
-        let answer = ask(&node, action, payload).await;
-        assert_eq!((answer.status, answer.json()), (status, triple("c", "k", "")), "{action}");
-        assert_eq!(answer.header("rdb-value"), Some("not-text"), "{action}");
+        let response = send(&node, action, payload).await;
+        assert_eq!((response.status, response.json()), (status, triple("c", "k", "")), "{action}");
+        assert_eq!(response.header("rdb-value"), Some("not-text"), "{action}");
     }
     assert_eq!(node.fake.value("c", b"k"), None);
 }
@@ -318,7 +318,7 @@ async fn a_key_makes_retries_one_request() {
 }
 
 #[tokio::test]
-async fn consistency_is_linearizable_unless_asked_for_by_name() {
+async fn consistency_is_linearizable_unless_stale_is_requested() {
     use api::service::Consistency::{Linearizable, Stale};
     let node = start().await;
     let get = |more: &str| {
@@ -332,8 +332,8 @@ async fn consistency_is_linearizable_unless_asked_for_by_name() {
     ];
     for (field, query, expected) in cases {
         let url = node.url(&format!("/command{query}"));
-        let answer = node.http.post(url).body(get(field)).send().await.unwrap();
-        assert_eq!(answer.status(), 200);
+        let response = node.http.post(url).body(get(field)).send().await.unwrap();
+        assert_eq!(response.status(), 200);
         assert_eq!(*node.fake.last_consistency.lock(), Some(expected), "{field} {query}");
     }
     for query in ["?consistency=weak", "?consistency", "?consistency=stale&consistency=weak"] {
@@ -347,9 +347,9 @@ async fn a_web_page_of_another_host_writes_only_where_it_may() {
     let put = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
     let page = [("origin", "https://evil.example"), ("content-type", "text/plain")];
     let node = start().await;
-    let refused = node.post_with(put, &page).await;
-    assert_eq!((refused.status, refused.header("rdb-error")), (403, Some("foreign_origin")));
-    assert_eq!((refused.header("rdb-applied"), node.fake.calls()), (Some("no"), 0));
+    let rejected = node.post_with(put, &page).await;
+    assert_eq!((rejected.status, rejected.header("rdb-error")), (403, Some("foreign_origin")));
+    assert_eq!((rejected.header("rdb-applied"), node.fake.calls()), (Some("no"), 0));
     let own = node.url("");
     assert_eq!(node.post_with(put, &[("origin", own.trim_end_matches('/'))]).await.status, 200);
     let node = start_with(|options| options.allowed_origins = vec!["*".to_owned()]).await;
@@ -357,13 +357,13 @@ async fn a_web_page_of_another_host_writes_only_where_it_may() {
 }
 
 #[tokio::test]
-async fn a_compressed_body_is_refused_as_one() {
+async fn a_compressed_body_is_rejected_as_one() {
     let node = start().await;
     for route in ["POST /command", "PUT /v1/kv/c/k", "POST /put", "POST /v0/kv", "POST /v1/groups"]
     {
-        let answer = node.send(route, &[("content-encoding", "gzip")], b"\x1f\x8b\x08\0").await;
-        assert_eq!((answer.status, answer.header("accept-encoding")), (415, Some("identity")));
-        assert!(answer.text.contains("the body is compressed"), "{route}: {}", answer.text);
+        let response = node.send(route, &[("content-encoding", "gzip")], b"\x1f\x8b\x08\0").await;
+        assert_eq!((response.status, response.header("accept-encoding")), (415, Some("identity")));
+        assert!(response.text.contains("the body is compressed"), "{route}: {}", response.text);
     }
 }
 

@@ -28,8 +28,8 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
     node.shutdown.cancel();
     assert_eq!(read_to_close(&mut idle).await, "");
     assert_eq!(read_to_close(&mut fresh).await, "");
-    let answer = read_to_close(&mut busy).await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = read_to_close(&mut busy).await;
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     assert_eq!(node.task.await.unwrap(), Drained { cut: 0, abandoned: 0 });
     assert!(TcpStream::connect(node.address).await.is_err());
 }
@@ -51,7 +51,7 @@ async fn what_takes_too_long_is_cut() {
 }
 
 #[tokio::test]
-async fn notice_is_given_before_the_door_closes() {
+async fn readiness_fails_before_the_listener_closes() {
     let node = start_with(|options| options.drain_notice = Duration::from_millis(400)).await;
     node.shutdown.cancel();
     sleep(Duration::from_millis(50)).await;

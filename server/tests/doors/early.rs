@@ -23,7 +23,7 @@ const EARLY: [(&str, &str); 5] = [
 ];
 
 #[tokio::test]
-async fn who_sends_first_and_reads_then_gets_its_answer() {
+async fn a_client_that_sends_everything_before_reading_gets_its_response() {
     let node = start().await;
     let length = format!("content-length: {BODY_BYTES}\r\n\r\n");
     let chunked = format!("transfer-encoding: chunked\r\n\r\n{BODY_BYTES:x}\r\n");
@@ -36,9 +36,9 @@ async fn who_sends_first_and_reads_then_gets_its_answer() {
             let request = [head.as_bytes(), &vec![b' '; BODY_BYTES], end.as_bytes()].concat();
             let sent = socket.write_all(&request).await;
             assert!(sent.is_ok(), "{line}: {sent:?}");
-            let answer = read_to_close(&mut socket).await;
-            assert!(answer.starts_with(start), "{line}: {answer}");
-            assert!(answer.contains("\r\nconnection: close\r\n"), "{line}: {answer}");
+            let response = read_to_close(&mut socket).await;
+            assert!(response.starts_with(start), "{line}: {response}");
+            assert!(response.contains("\r\nconnection: close\r\n"), "{line}: {response}");
         }
     }
     assert_eq!(node.fake.calls(), 0);
@@ -56,21 +56,24 @@ async fn a_connection_lasts_if_its_request_has_come_to_its_end() {
          1\r\n{\r\n0\r\n\r\n",
     ] {
         socket.write_all(request.as_bytes()).await.unwrap();
-        let answer = read_until(&mut socket, "\r\n\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 ") && !answer.contains("connection"), "{answer}");
+        let response = read_until(&mut socket, "\r\n\r\n").await;
+        assert!(
+            response.starts_with("HTTP/1.1 ") && !response.contains("connection"),
+            "{response}"
+        );
     }
     assert_eq!(node.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
-async fn over_http2_an_early_answer_ends_its_stream_and_no_other() {
+async fn over_http2_an_early_response_ends_its_stream_and_no_other() {
     let node = start().await;
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
     let post = |path: &str, body: Vec<u8>| {
         client.post(format!("http://{}{path}", node.address)).body(body).send()
     };
     assert_eq!(post("/command", PUT.into()).await.unwrap().status(), 200);
-    let mut answers = JoinSet::new();
+    let mut responses = JoinSet::new();
     for (path, body, status) in [
         ("/command", vec![0; BODY_BYTES], 413),
         ("/nowhere", vec![0; BODY_BYTES], 404),
@@ -80,11 +83,11 @@ async fn over_http2_an_early_answer_ends_its_stream_and_no_other() {
     .cycle()
     .take(24)
     {
-        let answer = post(path, body);
-        answers.spawn(async move { (answer.await.unwrap().status().as_u16(), status) });
+        let response = post(path, body);
+        responses.spawn(async move { (response.await.unwrap().status().as_u16(), status) });
     }
-    while let Some(answered) = answers.join_next().await {
-        let (came, expected) = answered.unwrap();
+    while let Some(result) = responses.join_next().await {
+        let (came, expected) = result.unwrap();
         assert_eq!(came, expected);
     }
     assert_eq!(node.counters.accepted.get(), 1);
@@ -100,7 +103,7 @@ async fn over_http2_a_client_that_expects_100_continue_gets_time_to_end_its_stre
     let block = [head(), field("expect", "100-continue"), length].concat();
     let sent = Instant::now();
     http2.send(&frame(HEADERS, END_HEADERS, 1, &block)).await;
-    http2.hears("the response", |heard| heard.statuses.len() == 1).await;
-    http2.hears("the end of the stream", |heard| !heard.resets.is_empty()).await;
+    http2.wait_for("the response", |received| received.statuses.len() == 1).await;
+    http2.wait_for("the end of the stream", |received| !received.resets.is_empty()).await;
     assert!(sent.elapsed() >= linger::SILENCE_MAX, "{:?}", sent.elapsed());
 }

@@ -53,15 +53,15 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
     ];
     for (failure, status, applied, text) in cases {
         node.fake.plan([Mishap::Fail(failure.clone()), Mishap::Fail(failure.clone())]);
-        let answer = node.post(PUT).await;
-        assert_eq!(answer.status, status, "{failure:?}");
-        assert_eq!(answer.header("rdb-applied"), Some(applied), "{failure:?}");
-        assert!(answer.text.starts_with(text), "{failure:?}: {}", answer.text);
+        let response = node.post(PUT).await;
+        assert_eq!(response.status, status, "{failure:?}");
+        assert_eq!(response.header("rdb-applied"), Some(applied), "{failure:?}");
+        assert!(response.text.starts_with(text), "{failure:?}: {}", response.text);
         let later = (status == 503 || status == 429).then_some("1");
-        assert_eq!(answer.header("retry-after"), later, "{failure:?}");
-        let answer = node.post_with(PUT, &PROBLEM).await;
-        assert_eq!(answer.header("content-type"), Some("application/problem+json"));
-        let problem = answer.json();
+        assert_eq!(response.header("retry-after"), later, "{failure:?}");
+        let response = node.post_with(PUT, &PROBLEM).await;
+        assert_eq!(response.header("content-type"), Some("application/problem+json"));
+        let problem = response.json();
         assert_eq!(problem["code"], failure.code());
         assert_eq!(problem["status"], status);
         assert_eq!(problem["applied"], applied);
@@ -73,16 +73,16 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
 async fn problems_name_the_limit_and_its_setting() {
     let node = start_with(|options| options.value_bytes_max = 10).await;
     let put = json!({ "action": "put", "payload": { "collection": "c", "value": "12345678901" } });
-    let answer = node.post_with(put.to_string(), &PROBLEM).await;
-    let problem = answer.json();
-    assert_eq!(answer.status, 413);
+    let response = node.post_with(put.to_string(), &PROBLEM).await;
+    let problem = response.json();
+    assert_eq!(response.status, 413);
     assert_eq!((&problem["limit"], &problem["retryable"]), (&json!(10), &json!(false)));
     assert_eq!(problem["setting"], "limits.value_bytes_max");
     let append = json!({ "action": "append", "payload":
         { "collection": "c", "key": "k", "value": "123456" } });
     assert_eq!(node.post(append.to_string()).await.status, 200);
-    let answer = node.post_with(append.to_string(), &PROBLEM).await;
-    assert_eq!((answer.status, answer.json()["limit"].as_u64()), (413, Some(10)));
+    let response = node.post_with(append.to_string(), &PROBLEM).await;
+    assert_eq!((response.status, response.json()["limit"].as_u64()), (413, Some(10)));
 }
 
 #[tokio::test]
@@ -90,19 +90,19 @@ async fn a_failed_read_changed_nothing() {
     let node = start().await;
     let waited = Duration::from_secs(1);
     node.fake.plan([Mishap::Fail(Unavailable::Unknown { group: GroupId(1), waited }.into())]);
-    let answer = node.post(GET).await;
-    assert_eq!((answer.status, answer.header("rdb-applied")), (504, Some("no")));
+    let response = node.post(GET).await;
+    assert_eq!((response.status, response.header("rdb-applied")), (504, Some("no")));
 }
 
 #[tokio::test]
-async fn a_service_that_does_not_answer_is_given_up_on_in_time() {
+async fn a_call_times_out_if_the_service_does_not_respond() {
     let node = start().await;
     node.fake.plan([Mishap::Slow(Duration::from_secs(3)), Mishap::Slow(Duration::from_secs(3))]);
     let started = Instant::now();
-    let answer = node.post_with(PUT, &[("Rdb-Timeout-Ms", "100")]).await;
-    assert_eq!((answer.status, answer.header("rdb-applied")), (504, Some("unknown")));
-    let answer = node.post_with(GET, &[("Rdb-Timeout-Ms", "100")]).await;
-    assert_eq!((answer.status, answer.header("rdb-applied")), (504, Some("no")));
+    let response = node.post_with(PUT, &[("Rdb-Timeout-Ms", "100")]).await;
+    assert_eq!((response.status, response.header("rdb-applied")), (504, Some("unknown")));
+    let response = node.post_with(GET, &[("Rdb-Timeout-Ms", "100")]).await;
+    assert_eq!((response.status, response.header("rdb-applied")), (504, Some("no")));
     assert!(started.elapsed() < Duration::from_secs(2));
     let call = node.fake.last_call.lock().clone().unwrap();
     assert_eq!(call.timeout, Duration::from_millis(100));
@@ -112,8 +112,8 @@ async fn a_service_that_does_not_answer_is_given_up_on_in_time() {
 async fn a_panic_is_one_clients_500() {
     let node = start().await;
     node.fake.plan([Mishap::Panic]);
-    let answer = node.post(PUT).await;
-    assert_eq!((answer.status, answer.header("rdb-applied")), (500, Some("unknown")));
+    let response = node.post(PUT).await;
+    assert_eq!((response.status, response.header("rdb-applied")), (500, Some("unknown")));
     assert_eq!(node.counters.panics.get(), 1);
     assert_eq!(node.post(PUT).await.status, 200);
 }
@@ -126,9 +126,9 @@ async fn beyond_the_requests_limit_it_is_busy() {
     while node.fake.calls() == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let answer = node.post(GET).await;
-    assert_eq!((answer.status, answer.header("retry-after")), (429, Some("1")));
-    assert!(answer.text.starts_with("busy: "), "{}", answer.text);
+    let response = node.post(GET).await;
+    assert_eq!((response.status, response.header("retry-after")), (429, Some("1")));
+    assert!(response.text.starts_with("busy: "), "{}", response.text);
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);
     assert_eq!(node.post(GET).await.status, 200);
 }

@@ -39,11 +39,11 @@ pub const INITIAL_WINDOW_SIZE: u16 = 4;
 pub const REFUSED_STREAM: u32 = 7;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A summary of the frames that the server sent.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct Received {
     /// Frames by kind.
     pub frames: BTreeMap<u8, usize>,
     /// The error codes of the streams that it reset.
@@ -57,7 +57,7 @@ pub struct Heard {
 /// A TLS connection that speaks HTTP/2 frame by frame.
 pub struct Http2 {
     writing: WriteHalf<TlsStream<TcpStream>>,
-    pub heard: Arc<Mutex<Heard>>,
+    pub received: Arc<Mutex<Received>>,
     reading: JoinHandle<()>,
 }
 
@@ -112,9 +112,9 @@ impl Http2 {
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(name, node.connect().await).await.unwrap();
         let (reading, writing) = tokio::io::split(stream);
-        let heard = Arc::new(Mutex::new(Heard::default()));
-        let reading = tokio::spawn(listen(reading, Arc::clone(&heard)));
-        let mut this = Self { writing, heard, reading };
+        let received = Arc::new(Mutex::new(Received::default()));
+        let reading = tokio::spawn(listen(reading, Arc::clone(&received)));
+        let mut this = Self { writing, received, reading };
         assert!(this.send(&[PREFACE, &settings(sent)].concat()).await);
         this
     }
@@ -125,7 +125,7 @@ impl Http2 {
             self.writing.write_all(bytes).await?;
             self.writing.flush().await
         };
-        matches!(timeout(PATIENCE, sent).await, Ok(Ok(()))) && !self.reading.is_finished()
+        matches!(timeout(TIMEOUT, sent).await, Ok(Ok(()))) && !self.reading.is_finished()
     }
 
     /// Sends the bytes repeatedly until the server closes, and returns how often it sent them.
@@ -144,19 +144,19 @@ impl Http2 {
     }
 
     /// Waits until the received frames satisfy `enough`.
-    pub async fn hears(&self, what: &str, enough: impl Fn(&Heard) -> bool) {
+    pub async fn wait_for(&self, what: &str, enough: impl Fn(&Received) -> bool) {
         let waiting = async {
-            while !enough(&self.heard.lock()) {
+            while !enough(&self.received.lock()) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let waited = timeout(PATIENCE, waiting).await;
-        waited.unwrap_or_else(|_| panic!("{what}: {:?}", self.heard.lock()));
+        let waited = timeout(TIMEOUT, waiting).await;
+        waited.unwrap_or_else(|_| panic!("{what}: {:?}", self.received.lock()));
     }
 }
 
 /// Reads frames until the connection ends, and keeps only their summary.
-async fn listen(mut stream: ReadHalf<TlsStream<TcpStream>>, heard: Arc<Mutex<Heard>>) {
+async fn listen(mut stream: ReadHalf<TlsStream<TcpStream>>, received: Arc<Mutex<Received>>) {
     loop {
         let mut head = [0; 9];
         if stream.read_exact(&mut head).await.is_err() {
@@ -168,12 +168,12 @@ async fn listen(mut stream: ReadHalf<TlsStream<TcpStream>>, heard: Arc<Mutex<Hea
             return;
         }
         let code = |at: usize| u32::from_be_bytes(payload[at..at + 4].try_into().unwrap());
-        let mut heard = heard.lock();
-        *heard.frames.entry(head[3]).or_default() += 1;
+        let mut received = received.lock();
+        *received.frames.entry(head[3]).or_default() += 1;
         match head[3] {
-            HEADERS => heard.statuses.push(payload[0]),
-            RST_STREAM => heard.resets.push(code(0)),
-            GOAWAY => heard.goaway = Some(code(4)),
+            HEADERS => received.statuses.push(payload[0]),
+            RST_STREAM => received.resets.push(code(0)),
+            GOAWAY => received.goaway = Some(code(4)),
             _ => {}
         }
     }

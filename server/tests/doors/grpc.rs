@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{GroupId, Unavailable};
@@ -29,13 +29,13 @@ fn put(key: &str, value: &str) -> kv::PutRequest {
     kv::PutRequest { collection, key, value, condition: None }
 }
 
-fn told(status: &Status) -> (Code, &str, &str) {
+fn status_and_code(status: &Status) -> (Code, &str, &str) {
     let trailer = |name| status.metadata().get(name).map_or("", |value| value.to_str().unwrap());
     (status.code(), trailer("rdb-code"), trailer("rdb-applied"))
 }
 
 /// Opens a stream, and reads the node's first message.
-async fn converse(
+async fn open_stream(
     client: &KvClient<Channel>,
     name: Option<&'static str>,
 ) -> (mpsc::Sender<kv::StreamRequests>, Streaming<kv::StreamAnswers>, u64) {
@@ -44,10 +44,10 @@ async fn converse(
     if let Some(name) = name {
         request.metadata_mut().insert("rdb-client", name.parse().unwrap());
     }
-    let mut answers = client.clone().stream(request).await.unwrap().into_inner();
-    let greeting = answers.message().await.unwrap().unwrap();
+    let mut responses = client.clone().stream(request).await.unwrap().into_inner();
+    let greeting = responses.message().await.unwrap().unwrap();
     assert!(greeting.answers.is_empty());
-    (requests, answers, greeting.now_ms)
+    (requests, responses, greeting.now_ms)
 }
 
 pub(crate) fn append(sequence: u64, sent_at_ms: u64) -> kv::StreamRequests {
@@ -56,16 +56,17 @@ pub(crate) fn append(sequence: u64, sent_at_ms: u64) -> kv::StreamRequests {
     kv::StreamRequests { requests: vec![kv::StreamRequest { sequence, sent_at_ms, action }] }
 }
 
-pub(crate) async fn written(answers: &mut Streaming<kv::StreamAnswers>) -> kv::WriteResponse {
-    let answered = answers.message().await.unwrap().unwrap().answers;
-    let [kv::StreamAnswer { result: Some(Answered::Written(written)), .. }] = &answered[..] else {
-        panic!("{answered:?}")
+pub(crate) async fn written(responses: &mut Streaming<kv::StreamAnswers>) -> kv::WriteResponse {
+    let result = responses.message().await.unwrap().unwrap().answers;
+    let [kv::StreamAnswer { result: Some(StreamResult::Written(written)), .. }] = &result[..]
+    else {
+        panic!("{result:?}")
     };
     written.clone()
 }
 
 #[tokio::test]
-async fn every_call_has_its_answer() {
+async fn unary_calls_return_their_results() {
     let node = start().await;
     let mut client = client(&node).await;
     let written = client.put(put("k", "v")).await.unwrap();
@@ -93,61 +94,61 @@ async fn every_call_has_its_answer() {
 async fn a_failed_call_says_whether_it_took_effect() {
     let node = start().await;
     let mut client = client(&node).await;
-    let refused = client.put(put("", "v")).await.unwrap_err();
-    assert_eq!(told(&refused), (Code::InvalidArgument, "bad_request", "no"));
-    let refused = client.put(put(&"k".repeat(481), "v")).await.unwrap_err();
-    assert!(refused.message().contains("at most 480 bytes"), "{refused}");
-    let refused = client.put(put("k", &"v".repeat(3 << 20))).await.unwrap_err();
-    assert_eq!(told(&refused), (Code::OutOfRange, "too_large", "no"));
+    let rejected = client.put(put("", "v")).await.unwrap_err();
+    assert_eq!(status_and_code(&rejected), (Code::InvalidArgument, "bad_request", "no"));
+    let rejected = client.put(put(&"k".repeat(481), "v")).await.unwrap_err();
+    assert!(rejected.message().contains("at most 480 bytes"), "{rejected}");
+    let rejected = client.put(put("k", &"v".repeat(3 << 20))).await.unwrap_err();
+    assert_eq!(status_and_code(&rejected), (Code::OutOfRange, "too_large", "no"));
     assert_eq!(node.fake.calls(), 0);
     let unknown = Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
     node.fake.plan([Mishap::RunThenFail(unknown.into())]);
-    let refused = client.put(put("k", "v")).await.unwrap_err();
-    assert_eq!(told(&refused), (Code::DeadlineExceeded, "outcome_unknown", "unknown"));
+    let rejected = client.put(put("k", "v")).await.unwrap_err();
+    assert_eq!(status_and_code(&rejected), (Code::DeadlineExceeded, "outcome_unknown", "unknown"));
     let page = node.get("/metrics").await.text;
     let counted = r#"rdb_requests_total{api="grpc",op="put",code="outcome_unknown"} 1"#;
     assert!(page.contains(counted), "{page}");
 }
 
 #[tokio::test]
-async fn a_quiet_stream_gets_a_sign_of_life() {
+async fn a_quiet_stream_gets_keepalives() {
     let node = start().await;
-    let (requests, mut answers, _) = converse(&client(&node).await, None).await;
+    let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
     for _ in 0..2 {
-        assert!(answers.message().await.unwrap().unwrap().answers.is_empty());
+        assert!(responses.message().await.unwrap().unwrap().answers.is_empty());
     }
     requests.send(append(1, 0)).await.unwrap();
-    assert_eq!(written(&mut answers).await.result(), Done::Done);
+    assert_eq!(written(&mut responses).await.result(), Done::Done);
 }
 
 #[tokio::test]
 async fn a_request_that_is_streamed_twice_runs_once() {
     let node = start().await;
-    let (requests, mut answers, now_ms) = converse(&client(&node).await, Some("me")).await;
+    let (requests, mut responses, now_ms) = open_stream(&client(&node).await, Some("me")).await;
     requests.send(append(1, now_ms)).await.unwrap();
-    assert!(!written(&mut answers).await.replay);
-    let (again, mut answers, _) = converse(&client(&node).await, Some("me")).await;
+    assert!(!written(&mut responses).await.replay);
+    let (again, mut responses, _) = open_stream(&client(&node).await, Some("me")).await;
     again.send(append(1, now_ms)).await.unwrap();
-    assert!(written(&mut answers).await.replay);
-    let (other, mut answers, _) = converse(&client(&node).await, Some("you")).await;
+    assert!(written(&mut responses).await.replay);
+    let (other, mut responses, _) = open_stream(&client(&node).await, Some("you")).await;
     other.send(append(1, now_ms)).await.unwrap();
-    assert!(!written(&mut answers).await.replay);
-    let (nobody, mut answers, _) = converse(&client(&node).await, None).await;
-    nobody.send(append(1, now_ms)).await.unwrap();
-    assert!(!written(&mut answers).await.replay);
+    assert!(!written(&mut responses).await.replay);
+    let (unnamed, mut responses, _) = open_stream(&client(&node).await, None).await;
+    unnamed.send(append(1, now_ms)).await.unwrap();
+    assert!(!written(&mut responses).await.replay);
     assert_eq!(node.fake.value("c", b"k").unwrap(), "xxx");
 }
 
 #[tokio::test]
 async fn one_slow_request_holds_up_no_other() {
     let node = start().await;
-    let (requests, mut answers, _) = converse(&client(&node).await, None).await;
+    let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
     node.fake.plan([Mishap::Slow(Duration::from_secs(1))]);
     requests.send(append(1, 0)).await.unwrap();
     requests.send(append(2, 0)).await.unwrap();
-    let first = answers.message().await.unwrap().unwrap();
+    let first = responses.message().await.unwrap().unwrap();
     assert_eq!(first.answers[0].sequence, 2);
-    let second = answers.message().await.unwrap().unwrap();
+    let second = responses.message().await.unwrap().unwrap();
     assert_eq!(second.answers[0].sequence, 1);
 }
 
@@ -156,20 +157,20 @@ async fn an_idle_stream_stays_open_on_a_lively_connection() {
     let stall = Duration::from_millis(500);
     let node = start_with(|options| options.timeouts.stall = stall).await;
     let mut client = client(&node).await;
-    let (requests, mut answers, _) = converse(&client, None).await;
+    let (requests, mut responses, _) = open_stream(&client, None).await;
     // In total, this takes longer than the stall timeout.
     for _ in 0..5 {
         sleep(stall / 3).await;
         client.put(put("other", "v")).await.unwrap();
     }
     requests.send(append(1, 0)).await.unwrap();
-    written(&mut answers).await;
+    written(&mut responses).await;
 }
 
 #[tokio::test]
 async fn a_message_that_stops_half_way_is_given_up() {
-    let patience = Duration::from_millis(200);
-    let node = start_with(|options| options.timeouts.body = patience).await;
+    let body_timeout = Duration::from_millis(200);
+    let node = start_with(|options| options.timeouts.body = body_timeout).await;
     // A message of 16 bytes, of which four come.
     let half = Ok::<_, std::io::Error>(Frame::data(&b"\0\0\0\0\x10half"[..]));
     let then_nothing = stream::iter([half]).chain(stream::pending());
@@ -182,24 +183,24 @@ async fn a_message_that_stops_half_way_is_given_up() {
         .header("te", "trailers")
         .body(body)
         .send();
-    let answer = timeout(Duration::from_secs(5), sent).await.unwrap().unwrap();
-    assert_eq!(answer.headers()["grpc-status"], "4", "{answer:?}");
-    assert!(started.elapsed() >= patience);
+    let response = timeout(Duration::from_secs(5), sent).await.unwrap().unwrap();
+    assert_eq!(response.headers()["grpc-status"], "4", "{response:?}");
+    assert!(started.elapsed() >= body_timeout);
     assert_eq!(node.fake.calls(), 0);
 }
 
 #[tokio::test]
 async fn a_node_that_stops_finishes_what_a_stream_has_begun() {
     let node = start().await;
-    let (requests, mut answers, _) = converse(&client(&node).await, None).await;
+    let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
     node.fake.plan([Mishap::Slow(Duration::from_millis(300))]);
     requests.send(append(1, 0)).await.unwrap();
     while node.fake.calls() == 0 {
         sleep(Duration::from_millis(1)).await;
     }
     node.shutdown.cancel();
-    written(&mut answers).await;
-    let end = answers.message().await.unwrap_err();
+    written(&mut responses).await;
+    let end = responses.message().await.unwrap_err();
     assert_eq!(end.code(), Code::Unavailable);
     let drained = node.task.await.unwrap();
     assert_eq!((drained.cut, drained.abandoned), (0, 0));

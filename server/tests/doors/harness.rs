@@ -32,13 +32,13 @@ pub struct Node {
 
 /// A fully read response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub headers: HeaderMap,
     pub text: String,
 }
 
-impl Answer {
+impl Response {
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -48,7 +48,7 @@ impl Answer {
     }
 
     /// Returns the status, and the error code if there is one.
-    pub fn told(&self) -> (u16, &str) {
+    pub fn status_and_code(&self) -> (u16, &str) {
         (self.status, self.header("rdb-error").unwrap_or_default())
     }
 
@@ -136,7 +136,7 @@ impl Node {
     }
 
     /// Posts a command.
-    pub async fn post(&self, body: impl Into<reqwest::Body>) -> Answer {
+    pub async fn post(&self, body: impl Into<reqwest::Body>) -> Response {
         self.post_with(body, &[]).await
     }
 
@@ -145,24 +145,24 @@ impl Node {
         &self,
         body: impl Into<reqwest::Body>,
         headers: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let mut request = self.http.post(self.url("/command")).body(body);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        Answer::read(request.send().await.unwrap()).await
+        Response::read(request.send().await.unwrap()).await
     }
 
     /// Sends a request such as `PUT /v1/kv/c/k`.
-    pub async fn send(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub async fn send(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
         let (method, path) = line.split_once(' ').unwrap();
         let request = self.http.request(method.parse().unwrap(), self.url(path));
         let request = headers.iter().fold(request, |request, it| request.header(it.0, it.1));
-        Answer::read(request.body(body.to_vec()).send().await.unwrap()).await
+        Response::read(request.body(body.to_vec()).send().await.unwrap()).await
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
-        Answer::read(self.http.get(self.url(path)).send().await.unwrap()).await
+    pub async fn get(&self, path: &str) -> Response {
+        Response::read(self.http.get(self.url(path)).send().await.unwrap()).await
     }
 
     pub async fn connect(&self) -> TcpStream {

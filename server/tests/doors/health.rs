@@ -33,9 +33,9 @@ async fn unknown_paths_and_methods_are_said_to_be() {
     for path in ["/commands", "/command/", "/v1", "/..%2f", "/%00"] {
         assert_eq!(node.get(path).await.status, 404, "{path}");
     }
-    let answer = node.http.post(node.url("/livez")).send().await.unwrap();
-    assert_eq!(answer.status(), 405);
-    assert_eq!(answer.headers()["allow"], "GET, HEAD");
+    let response = node.http.post(node.url("/livez")).send().await.unwrap();
+    assert_eq!(response.status(), 405);
+    assert_eq!(response.headers()["allow"], "GET, HEAD");
 }
 
 #[tokio::test]

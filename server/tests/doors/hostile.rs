@@ -63,7 +63,7 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn every_hostile_body_is_refused_quickly_and_goes_no_further() {
+async fn every_malformed_body_is_rejected_quickly_and_goes_no_further() {
     let node = start().await;
     node.get("/livez").await;
     for body in corpus() {
@@ -71,22 +71,22 @@ async fn every_hostile_body_is_refused_quickly_and_goes_no_further() {
         // Client and server run on this thread.
         let cpu_time = || Duration::from(ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap());
         let mut quickest = Duration::MAX;
-        let mut answer = None;
+        let mut response = None;
         for _ in 0..5 {
             let before = cpu_time();
-            answer = Some(node.post(body.clone()).await);
+            response = Some(node.post(body.clone()).await);
             quickest = quickest.min(cpu_time() - before);
         }
-        let answer = answer.unwrap();
-        assert_eq!(answer.status, 400, "{shown}: {answer:?}");
+        let response = response.unwrap();
+        assert_eq!(response.status, 400, "{shown}: {response:?}");
         assert!(quickest < QUICKLY, "{shown}: {quickest:?}");
-        assert!(answer.text.bytes().all(|b| (0x20..0x7f).contains(&b)), "{}", answer.text);
+        assert!(response.text.bytes().all(|b| (0x20..0x7f).contains(&b)), "{}", response.text);
     }
     assert_eq!(node.fake.calls(), 0);
 }
 
 #[tokio::test]
-async fn bad_headers_are_refused_and_go_no_further() {
+async fn bad_headers_are_rejected_and_go_no_further() {
     let node = start().await;
     let body = r#"{"action":"put","payload":{"collection":"c","value":"v"}}"#;
     let long = "k".repeat(256);
@@ -104,24 +104,24 @@ async fn bad_headers_are_refused_and_go_no_further() {
 }
 
 #[tokio::test]
-async fn a_length_over_the_limit_is_refused_before_a_byte_is_read() {
+async fn a_length_over_the_limit_is_rejected_before_a_byte_is_read() {
     let node = start().await;
     let mut socket = node.connect().await;
     let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 99999999999\r\n\r\n";
     socket.write_all(head.as_bytes()).await.unwrap();
-    let answer = read_until(&mut socket, "value_bytes_max").await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    assert!(answer.contains("at most 6356992 bytes"), "{answer}");
+    let response = read_until(&mut socket, "value_bytes_max").await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(response.contains("at most 6356992 bytes"), "{response}");
 }
 
 #[tokio::test]
-async fn who_asks_whether_to_go_on_with_too_much_is_told_not_to() {
+async fn expect_continue_with_too_large_a_body_gets_413() {
     let node = start().await;
     let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 99999999\r\n\
         Expect: 100-continue\r\n\r\n";
-    let answer = node.raw(head.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    assert!(!answer.contains("100 Continue"), "{answer}");
+    let response = node.raw(head.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(!response.contains("100 Continue"), "{response}");
 }
 
 #[tokio::test]
@@ -134,12 +134,12 @@ async fn chunks_without_end_are_cut_off_at_the_limit() {
     for _ in 0..40 {
         socket.write_all(chunk.as_bytes()).await.unwrap();
     }
-    let answer = read_until(&mut socket, "value_bytes_max").await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = read_until(&mut socket, "value_bytes_max").await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
 }
 
 #[tokio::test]
-async fn malformed_http_is_refused() {
+async fn malformed_http_is_rejected() {
     let node = start().await;
     let body = r#"{"action":"put","payload":{"collection":"c","value":"v"}}"#;
     let length = body.len();
@@ -167,9 +167,9 @@ async fn malformed_http_is_refused() {
         // The server may close before all of it is sent.
         let _closed = socket.write_all(request.as_bytes()).await;
         let shown = &request[..request.len().min(80)];
-        let answer = read_until(&mut socket, "\r\n\r\n").await;
-        let refused = answer.is_empty() || answer.starts_with("HTTP/1.1 4");
-        assert!(refused, "{shown:?}: {answer}");
+        let response = read_until(&mut socket, "\r\n\r\n").await;
+        let rejected = response.is_empty() || response.starts_with("HTTP/1.1 4");
+        assert!(rejected, "{shown:?}: {response}");
     }
     assert_eq!(node.fake.calls(), 0);
 }
@@ -186,23 +186,23 @@ async fn two_framings_of_one_body_smuggle_nothing_in() {
     ];
     for framing in framings {
         let head = format!("POST /command HTTP/1.1\r\nHost: n1\r\n{framing}\r\n0\r\n\r\n");
-        let answers = node.raw(format!("{head}{smuggled}").as_bytes()).await;
-        assert_eq!(answers.matches("HTTP/1.1 ").count(), 1, "{framing}: {answers}");
-        assert!(answers.starts_with("HTTP/1.1 400 "), "{framing}: {answers}");
+        let responses = node.raw(format!("{head}{smuggled}").as_bytes()).await;
+        assert_eq!(responses.matches("HTTP/1.1 ").count(), 1, "{framing}: {responses}");
+        assert!(responses.starts_with("HTTP/1.1 400 "), "{framing}: {responses}");
     }
     assert_eq!(node.fake.calls(), 0);
 }
 
 #[tokio::test]
-async fn pipelined_requests_are_each_answered_in_turn() {
+async fn pipelined_requests_get_their_responses_in_order() {
     let node = start().await;
     let get = http1(r#"{"action":"get","payload":{"collection":"c","value":"nope"}}"#);
     let mut socket = node.connect().await;
     socket.write_all(format!("{get}{}{get}", http1("{")).as_bytes()).await.unwrap();
-    let mut answers = String::new();
-    while answers.matches("HTTP/1.1 ").count() < 3 {
-        answers += &read_until(&mut socket, "\r\n\r\n").await;
+    let mut responses = String::new();
+    while responses.matches("HTTP/1.1 ").count() < 3 {
+        responses += &read_until(&mut socket, "\r\n\r\n").await;
     }
-    let statuses: Vec<_> = answers.split("HTTP/1.1 ").skip(1).map(|a| &a[..3]).collect();
+    let statuses: Vec<_> = responses.split("HTTP/1.1 ").skip(1).map(|a| &a[..3]).collect();
     assert_eq!(statuses, ["200", "400", "200"]);
 }

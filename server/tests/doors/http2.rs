@@ -32,7 +32,7 @@ fn attacked(attack: impl AsyncFnOnce(&Node, &Path)) -> u64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let taken = measure(|| {
         runtime.block_on(async {
-            let (node, _tls) = start_tls_with(folder.path(), impatient).await;
+            let (node, _tls) = start_tls_with(folder.path(), short_timeouts).await;
             node.fake.plant("c", b"k", b"value");
             attack(&node, folder.path()).await;
             serves(&node).await;
@@ -41,7 +41,7 @@ fn attacked(attack: impl AsyncFnOnce(&Node, &Path)) -> u64 {
     taken.bytes_max
 }
 
-fn impatient(options: &mut Options) {
+fn short_timeouts(options: &mut Options) {
     options.timeouts.header = Duration::from_millis(500);
     options.timeouts.body = Duration::from_millis(300);
     options.timeouts.idle = Duration::from_millis(500);
@@ -114,20 +114,20 @@ fn a_head_of_nothing_but_empty_frames_ends_the_connection() {
 fn floods_of_settings_and_pings_end_with_the_time_for_a_request() {
     let floods = [settings(&[(INITIAL_WINDOW_SIZE, 65_535)]), frame(PING, 0, 0, &[7; 8])];
     for flood in floods.map(|frame| frame.repeat(200)) {
-        for asks in [false, true] {
+        for has_request in [false, true] {
             let memory = attacked(async |node, folder| {
                 let mut http2 = Http2::open(node, folder, &[]).await;
-                if asks {
+                if has_request {
                     assert!(http2.send(&request(1, GET)).await);
-                    http2.hears("a response", |heard| heard.statuses == [OK]).await;
+                    http2.wait_for("a response", |received| received.statuses == [OK]).await;
                 }
                 let started = Instant::now();
-                while http2.send(&flood).await && http2.heard.lock().goaway.is_none() {
+                while http2.send(&flood).await && http2.received.lock().goaway.is_none() {
                     assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
                     serves(node).await;
                 }
                 // After a request, the server sends GOAWAY first and aborts only later.
-                assert!(asks || http2.closes_within(Duration::from_secs(5)).await);
+                assert!(has_request || http2.closes_within(Duration::from_secs(5)).await);
             });
             assert!(memory < MEMORY_MAX, "{memory} bytes");
         }
@@ -135,7 +135,7 @@ fn floods_of_settings_and_pings_end_with_the_time_for_a_request() {
 }
 
 #[test]
-fn a_head_that_is_too_long_is_refused_and_the_connection_goes_on() {
+fn a_head_that_is_too_long_is_rejected_and_the_connection_goes_on() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
         // More than a list of headers may have, in as many frames as it takes.
@@ -148,28 +148,33 @@ fn a_head_that_is_too_long_is_refused_and_the_connection_goes_on() {
             let flags = if number + 1 == rest.len() { END_HEADERS } else { 0 };
             assert!(http2.send(&frame(CONTINUATION, flags, 1, piece)).await);
         }
-        http2.hears("a rejection", |heard| heard.statuses.len() + heard.resets.len() > 0).await;
-        assert_ne!(http2.heard.lock().statuses, [OK]);
+        http2
+            .wait_for("a rejection", |received| received.statuses.len() + received.resets.len() > 0)
+            .await;
+        assert_ne!(http2.received.lock().statuses, [OK]);
         assert!(http2.send(&request(3, GET)).await);
-        http2.hears("a response", |heard| heard.statuses.last() == Some(&OK)).await;
+        http2.wait_for("a response", |received| received.statuses.last() == Some(&OK)).await;
         assert_eq!(node.fake.calls(), 1);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }
 
 #[test]
-fn streams_beyond_the_limit_are_refused_and_those_within_it_time_out() {
+fn streams_beyond_the_limit_are_rejected_and_those_within_it_time_out() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
         let open = |stream| frame(HEADERS, END_HEADERS, stream, &head());
         let streams: Vec<_> = (0..300).flat_map(|n| open(2 * n + 1)).collect();
         assert!(http2.send(&streams).await);
-        http2.hears("resets", |heard| heard.resets.len() >= 44 || heard.goaway.is_some()).await;
-        let refused =
-            |heard: &crate::frames::Heard| heard.resets.iter().all(|code| *code == REFUSED_STREAM);
-        assert!(refused(&http2.heard.lock()), "{:?}", http2.heard.lock());
+        http2
+            .wait_for("resets", |received| received.resets.len() >= 44 || received.goaway.is_some())
+            .await;
+        let rejected = |received: &crate::frames::Received| {
+            received.resets.iter().all(|code| *code == REFUSED_STREAM)
+        };
+        assert!(rejected(&http2.received.lock()), "{:?}", http2.received.lock());
         serves(node).await;
-        http2.hears("time-outs", |heard| heard.statuses.len() == 256).await;
+        http2.wait_for("time-outs", |received| received.statuses.len() == 256).await;
         assert_eq!(node.fake.calls(), 1, "only the bystander's request reaches the service");
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
@@ -182,7 +187,7 @@ fn a_body_of_nothing_but_empty_frames_ends_with_its_time() {
         assert!(http2.send(&frame(HEADERS, END_HEADERS, 1, &head())).await);
         let empty = frame(DATA, 0, 1, &[]).repeat(100);
         let started = Instant::now();
-        while http2.heard.lock().statuses.is_empty() && http2.send(&empty).await {
+        while http2.received.lock().statuses.is_empty() && http2.send(&empty).await {
             assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
         }
         assert_eq!(node.fake.calls(), 0);
@@ -192,7 +197,7 @@ fn a_body_of_nothing_but_empty_frames_ends_with_its_time() {
 
 /// The client requests large responses, reads none of them, and keeps the connection active.
 #[test]
-fn answers_that_are_not_taken_end_the_connection() {
+fn unread_responses_end_the_connection() {
     for window in [0, 1] {
         let memory = attacked(async |node, folder| {
             node.fake.plant("c", b"large", &vec![b'v'; 1_000_000]);
@@ -214,7 +219,7 @@ fn answers_that_are_not_taken_end_the_connection() {
 
 /// The client leaves one response unread, while it keeps making and reading other requests.
 #[test]
-fn one_answer_that_is_not_taken_is_enough_to_end_the_connection() {
+fn one_unread_response_is_enough_to_end_the_connection() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[(INITIAL_WINDOW_SIZE, 0)]).await;
         assert!(http2.send(&request(1, GET)).await);
@@ -228,7 +233,7 @@ fn one_answer_that_is_not_taken_is_enough_to_end_the_connection() {
             assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
             sleep(Duration::from_millis(20)).await;
         }
-        assert!(http2.heard.lock().statuses.len() > 5);
+        assert!(http2.received.lock().statuses.len() > 5);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }

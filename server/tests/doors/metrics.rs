@@ -11,14 +11,14 @@ use api::service::RequestError;
 use api::{GroupId, Unavailable};
 use fake::Mishap;
 
-use crate::harness::{Answer, Node, start};
+use crate::harness::{Node, Response, start};
 
 /// Every sample of a page, by its series.
 async fn scrape(node: &Node) -> BTreeMap<String, f64> {
-    let answer = node.get("/metrics").await;
-    assert_eq!(answer.status, 200);
-    assert_eq!(answer.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
-    let samples = answer.text.lines().filter(|line| !line.starts_with('#'));
+    let response = node.get("/metrics").await;
+    assert_eq!(response.status, 200);
+    assert_eq!(response.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
+    let samples = response.text.lines().filter(|line| !line.starts_with('#'));
     let samples = samples.map(|line| {
         let (series, value) = line.rsplit_once(' ').unwrap();
         (series.to_owned(), value.parse().unwrap_or_else(|error| panic!("{line}: {error}")))
@@ -64,13 +64,13 @@ async fn a_failing_check_shows() {
 }
 
 #[tokio::test]
-async fn figures_have_their_names_and_what_is_unknown_is_absent() {
+async fn metrics_have_their_names_and_unknown_values_are_absent() {
     let node = start().await;
     let absent = scrape(&node).await;
     for name in ["rdb_raft_term", "rdb_wal_fsync", "rdb_storage", "rdb_tls_cert"] {
         assert!(!absent.keys().any(|series| series.starts_with(name)), "{name} in {absent:?}");
     }
-    *node.fake.metrics.lock() = figures();
+    *node.fake.metrics.lock() = sample_metrics();
     let samples = scrape(&node).await;
     for (series, value) in [
         (r#"rdb_raft_has_leader{group="1"}"#, 1.0),
@@ -119,7 +119,7 @@ async fn a_node_counts_states_steps_and_warnings_until_it_is_removed() {
     assert!(!scrape(&node).await.keys().any(|series| series.starts_with("rdb_cluster")));
 }
 
-fn figures() -> Metrics {
+fn sample_metrics() -> Metrics {
     let (sync, entries) = (DurationHistogram::default(), SizeHistogram::default());
     sync.record(std::time::Duration::from_millis(2));
     entries.record(12);
@@ -146,8 +146,8 @@ async fn prometheus_gets_openmetrics() {
     let node = start().await;
     let accept = "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5";
     let request = node.http.get(node.url("/metrics")).header("accept", accept);
-    let answer = Answer::read(request.send().await.unwrap()).await;
+    let response = Response::read(request.send().await.unwrap()).await;
     let expected = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    assert_eq!(answer.header("content-type"), Some(expected));
-    assert!(answer.text.ends_with("# EOF\n"), "{}", answer.text);
+    assert_eq!(response.header("content-type"), Some(expected));
+    assert!(response.text.ends_with("# EOF\n"), "{}", response.text);
 }

@@ -14,12 +14,12 @@ const APPEND: &str = r#"{"action":"append","payload":{"collection":"c","key":"k"
 /// [`APPEND`] as a gRPC message.
 const APPEND_CALL: &[u8] = b"\0\0\0\0\x09\x0a\x01c\x12\x01k\x1a\x01x";
 
-struct Authority {
+struct Ca {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl Ca {
     fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -38,10 +38,9 @@ impl Authority {
     }
 
     fn caller(&self, node: &Node, role: Option<&str>) -> reqwest::Client {
-        let authority = reqwest::Certificate::from_pem(self.pem.as_bytes()).unwrap();
-        let builder = reqwest::Client::builder()
-            .tls_certs_only([authority])
-            .resolve("localhost", node.address);
+        let ca = reqwest::Certificate::from_pem(self.pem.as_bytes()).unwrap();
+        let builder =
+            reqwest::Client::builder().tls_certs_only([ca]).resolve("localhost", node.address);
         match role.map(|role| self.sign(role)) {
             Some((chain, key)) => {
                 let both = format!("{chain}{key}");
@@ -54,13 +53,13 @@ impl Authority {
     }
 }
 
-async fn mutual(folder: &Path) -> (Node, Authority) {
-    let authority = Authority::new();
-    let (chain, key) = authority.sign("node");
+async fn mutual(folder: &Path) -> (Node, Ca) {
+    let ca = Ca::new();
+    let (chain, key) = ca.sign("node");
     std::fs::write(folder.join("chain.pem"), chain).unwrap();
     std::fs::write(folder.join("key.pem"), key).unwrap();
-    std::fs::write(folder.join("ca.pem"), &authority.pem).unwrap();
-    (start_mutual(folder).await, authority)
+    std::fs::write(folder.join("ca.pem"), &ca.pem).unwrap();
+    (start_mutual(folder).await, ca)
 }
 
 /// Sends an append twice with the same proxy id, and returns the last response body.
@@ -68,9 +67,9 @@ async fn after_two(node: &Node, http: &reqwest::Client, name: &str) -> String {
     let mut last = String::new();
     for _ in 0..2 {
         let request = http.post(node.url("/command")).header("rdb-proxy-request", name);
-        let answer = request.body(APPEND).send().await.unwrap();
-        assert_eq!(answer.status().as_u16(), 200);
-        last = answer.text().await.unwrap();
+        let response = request.body(APPEND).send().await.unwrap();
+        assert_eq!(response.status().as_u16(), 200);
+        last = response.text().await.unwrap();
     }
     last
 }
@@ -78,13 +77,13 @@ async fn after_two(node: &Node, http: &reqwest::Client, name: &str) -> String {
 #[tokio::test]
 async fn only_the_proxys_certificate_makes_its_names_count() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
+    let (node, ca) = mutual(folder.path()).await;
     let name = "1700000000000-a";
-    let proxy = authority.caller(&node, Some("proxy"));
+    let proxy = ca.caller(&node, Some("proxy"));
     let row = |value: &str| format!(r#"{{"collection":"c","key":"k","value":"{value}"}}"#);
     assert_eq!(after_two(&node, &proxy, name).await, row("x"));
     for (role, value) in [(None, "xxx"), (Some("client"), "xxxxx"), (Some("node"), "xxxxxxx")] {
-        let other = authority.caller(&node, role);
+        let other = ca.caller(&node, role);
         assert_eq!(after_two(&node, &other, name).await, row(value), "as {role:?}");
     }
     let request = proxy.post(node.url("/command")).header("rdb-proxy-request", "no time");
@@ -94,9 +93,9 @@ async fn only_the_proxys_certificate_makes_its_names_count() {
 #[tokio::test]
 async fn what_the_proxy_repeats_is_never_said_to_be_not_applied() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
-    let proxy = authority.caller(&node, Some("proxy"));
-    let anyone = authority.caller(&node, None);
+    let (node, ca) = mutual(folder.path()).await;
+    let proxy = ca.caller(&node, Some("proxy"));
+    let anyone = ca.caller(&node, None);
     let read = r#"{"action":"get","payload":{"collection":"c","key":"k"}}"#;
     for (http, repeat, body, applied) in [
         (&proxy, false, APPEND, "no"),
@@ -110,22 +109,22 @@ async fn what_the_proxy_repeats_is_never_said_to_be_not_applied() {
         if repeat {
             request = request.header("rdb-proxy-repeat", "true");
         }
-        let answer = request.send().await.unwrap();
-        assert!(answer.status().is_client_error() || answer.status().is_server_error());
-        assert_eq!(answer.headers()["rdb-applied"], applied, "{body} {repeat}");
+        let response = request.send().await.unwrap();
+        assert!(response.status().is_client_error() || response.status().is_server_error());
+        assert_eq!(response.headers()["rdb-applied"], applied, "{body} {repeat}");
         node.fake.forget_plan();
     }
 }
 
 #[tokio::test]
-async fn an_order_that_the_proxy_repeats_keeps_its_id_and_may_have_been_applied() {
+async fn an_admin_op_that_the_proxy_repeats_keeps_its_id_and_may_have_been_applied() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
+    let (node, ca) = mutual(folder.path()).await;
     for (role, applied) in [(Some("proxy"), "unknown"), (None, "no")] {
-        let request = authority.caller(&node, role).delete(node.url("/v1/nodes/n9"));
+        let request = ca.caller(&node, role).delete(node.url("/v1/nodes/n9"));
         let request = request.header("rdb-proxy-request", "1700000000000-a");
-        let answer = request.header("rdb-proxy-repeat", "true").send().await.unwrap();
-        assert_eq!(answer.headers()["rdb-applied"], applied);
+        let response = request.header("rdb-proxy-repeat", "true").send().await.unwrap();
+        assert_eq!(response.headers()["rdb-applied"], applied);
         assert_eq!(
             node.fake.last_call.lock().clone().unwrap().request_id.is_some(),
             role.is_some()
@@ -147,19 +146,19 @@ async fn call(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let answer = request.send().await.unwrap();
-    assert_eq!(answer.status().as_u16(), 200);
-    let said = |name| Some(answer.headers().get(name)?.to_str().unwrap().to_owned());
-    Some((said("grpc-status")?, said("rdb-applied")?))
+    let response = request.send().await.unwrap();
+    assert_eq!(response.status().as_u16(), 200);
+    let actual = |name| Some(response.headers().get(name)?.to_str().unwrap().to_owned());
+    Some((actual("grpc-status")?, actual("rdb-applied")?))
 }
 
 #[tokio::test]
 async fn a_call_that_the_proxy_names_runs_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
+    let (node, ca) = mutual(folder.path()).await;
     let name = ("rdb-proxy-request", "1700000000000-a");
     for (role, value) in [(Some("proxy"), "x"), (None, "xxx"), (Some("node"), "xxxxx")] {
-        let http = authority.caller(&node, role);
+        let http = ca.caller(&node, role);
         for _ in 0..2 {
             assert_eq!(call(&node, &http, &[name], APPEND_CALL).await, None);
         }
@@ -170,8 +169,8 @@ async fn a_call_that_the_proxy_names_runs_once() {
 #[tokio::test]
 async fn a_call_that_the_proxy_repeats_is_never_said_to_be_not_applied() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
-    let (proxy, anyone) = (authority.caller(&node, Some("proxy")), authority.caller(&node, None));
+    let (node, ca) = mutual(folder.path()).await;
+    let (proxy, anyone) = (ca.caller(&node, Some("proxy")), ca.caller(&node, None));
     let (first, repeat) = (&[][..], &[("rdb-proxy-repeat", "true")][..]);
     for (http, headers, message, status, applied) in [
         (&proxy, first, APPEND_CALL, "14", "no"),
@@ -181,19 +180,19 @@ async fn a_call_that_the_proxy_repeats_is_never_said_to_be_not_applied() {
         (&anyone, repeat, APPEND_CALL, "14", "no"),
     ] {
         node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())]);
-        let refused = call(&node, http, headers, message).await;
-        assert_eq!(refused, Some((status.to_owned(), applied.to_owned())), "{headers:?}");
+        let rejected = call(&node, http, headers, message).await;
+        assert_eq!(rejected, Some((status.to_owned(), applied.to_owned())), "{headers:?}");
         node.fake.forget_plan();
     }
 }
 
 #[tokio::test]
-async fn a_certificate_of_a_stranger_is_refused_and_none_is_fine() {
+async fn a_certificate_from_an_unknown_ca_is_rejected_and_none_is_fine() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, authority) = mutual(folder.path()).await;
-    let stranger = Authority { pem: authority.pem.clone(), ..Authority::new() };
+    let (node, ca) = mutual(folder.path()).await;
+    let stranger = Ca { pem: ca.pem.clone(), ..Ca::new() };
     let stranger = stranger.caller(&node, Some("proxy"));
     assert!(stranger.get(node.url("/livez")).send().await.is_err());
-    let anyone = authority.caller(&node, None);
+    let anyone = ca.caller(&node, None);
     assert_eq!(anyone.get(node.url("/livez")).send().await.unwrap().status().as_u16(), 200);
 }

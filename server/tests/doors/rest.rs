@@ -23,19 +23,23 @@ async fn a_row_is_written_read_and_removed_under_conditions() {
         ("DELETE", None, "", 404, None),
         ("PATCH", None, "", 405, None),
     ] {
-        let answer =
+        let response =
             node.send(&format!("{method} /v1/kv/c/k"), header.as_slice(), body.as_ref()).await;
-        assert_eq!((answer.status, answer.header("etag")), (status, etag), "{method} {header:?}");
+        assert_eq!(
+            (response.status, response.header("etag")),
+            (status, etag),
+            "{method} {header:?}"
+        );
         if status >= 400 {
-            assert_eq!(answer.header("content-type"), Some("application/problem+json"));
-            assert_eq!(answer.json()["applied"], "no");
+            assert_eq!(response.header("content-type"), Some("application/problem+json"));
+            assert_eq!(response.json()["applied"], "no");
         }
     }
     node.fake.plant("c", b"page", b"<script>");
     let head = node.send("HEAD /v1/kv/c/page", &[], b"").await;
-    let said =
+    let actual =
         ["content-length", "content-type", "x-content-type-options"].map(|it| head.header(it));
-    assert_eq!(said, ["8", "application/octet-stream", "nosniff"].map(Some));
+    assert_eq!(actual, ["8", "application/octet-stream", "nosniff"].map(Some));
 }
 
 #[tokio::test]
@@ -55,18 +59,21 @@ async fn keys_and_values_are_bytes_and_keys_are_decoded_once() {
     assert!(node.fake.has_collection("b\u{fc}cher/1"));
     let long = format!("c/{}", "k".repeat(481));
     for path in ["c", "c/", "/k", "c/%", "c/%4g", "c/a?key=b", "c?key=a&key=b", "c/a?ky=b", &long] {
-        let answer = node.send(&format!("PUT /v1/kv/{path}"), &[], b"v").await;
-        assert_eq!(answer.told(), (400, "bad_request"), "{path}");
+        let response = node.send(&format!("PUT /v1/kv/{path}"), &[], b"v").await;
+        assert_eq!(response.status_and_code(), (400, "bad_request"), "{path}");
     }
     assert_eq!(node.send("PUT /v1/kv/c/k", &[], &[0; 1024]).await.status, 204);
-    assert_eq!(node.send("PUT /v1/kv/c/k", &[], &[0; 1025]).await.told(), (413, "too_large"));
+    assert_eq!(
+        node.send("PUT /v1/kv/c/k", &[], &[0; 1025]).await.status_and_code(),
+        (413, "too_large")
+    );
 }
 
 #[tokio::test]
-async fn appends_and_increments_answer_the_new_value_and_run_once_under_a_key() {
+async fn appends_and_increments_return_the_new_value_and_run_once_under_a_key() {
     let node = start().await;
     let once = [("idempotency-key", "a")];
-    for (query, headers, body, said) in [
+    for (query, headers, body, actual) in [
         ("increment", &[][..], "", Ok("1")),
         ("increment&by=-5", &once, "", Ok("-4")),
         ("increment&by=-5", &once, "", Ok("-4")),
@@ -80,9 +87,13 @@ async fn appends_and_increments_answer_the_new_value_and_run_once_under_a_key() 
         ("increment", &[], "", Err("not_a_number")),
         ("prepend", &[], "x", Err("bad_request")),
     ] {
-        let answer =
+        let response =
             node.send(&format!("POST /v1/kv/c/n?op={query}"), headers, body.as_ref()).await;
-        assert_eq!(answer.header("rdb-error").map_or(Ok(&*answer.text), Err), said, "{query}");
+        assert_eq!(
+            response.header("rdb-error").map_or(Ok(&*response.text), Err),
+            actual,
+            "{query}"
+        );
     }
     let command = r#"{"action":"increment","payload":{"collection":"c","key":"m","by":-2}}"#;
     assert_eq!(node.post(command).await.json()["value"], "-2");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::auth::{Change, Enforcement, TokenHash};
 use api::service::{Range, RequestError};
 use api::wire::kv;
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use fake::Mishap;
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::grpc::{append, client, written};
-use crate::harness::{Answer, Node, read_until, start_with};
+use crate::harness::{Node, Response, read_until, start_with};
 
 /// Starts a node that rejects anonymous requests, with the tokens `admin` and `app`, which has
 /// `role`.
@@ -36,7 +36,7 @@ fn rules(allow: &str, prefixes: &[&str]) -> Value {
     json!({"rules": Vec::from_iter(prefixes.iter().map(rule))})
 }
 
-async fn by(token: &str, node: &Node, line: &str, body: &str) -> Answer {
+async fn by(token: &str, node: &Node, line: &str, body: &str) -> Response {
     node.send(line, &[("authorization", &format!("Bearer {token}"))], body.as_ref()).await
 }
 
@@ -66,8 +66,8 @@ async fn a_range_is_cut_to_the_allowed_prefixes_before_it_is_read() {
         }
     }
     for made_up in ["0", ".0", "632f.0", "62.0"] {
-        let answer = by("app", &node, &format!("GET /v1/kv/c?cursor={made_up}"), "").await;
-        assert_eq!(answer.told(), (400, "bad_cursor"));
+        let response = by("app", &node, &format!("GET /v1/kv/c?cursor={made_up}"), "").await;
+        assert_eq!(response.status_and_code(), (400, "bad_cursor"));
     }
     let is_cut =
         |range: &Range| matches!(range, Range::Keys(it) if it.prefix == "b/" || it.prefix == "d/");
@@ -91,34 +91,34 @@ async fn write_alone_shows_no_value() {
         ("POST /v1/kv/c/k?op=increment", String::new()),
     ] {
         node.fake.plant("c", b"k", b"777000");
-        let answer = by("app", &node, line, &body).await;
-        assert_eq!(answer.header("rdb-value"), Some("withheld"), "{answer:?}");
-        assert!(!answer.text.contains("777"), "{answer:?}");
+        let response = by("app", &node, line, &body).await;
+        assert_eq!(response.header("rdb-value"), Some("withheld"), "{response:?}");
+        assert!(!response.text.contains("777"), "{response:?}");
     }
-    let refused = by("app", &node, "GET /v1/kv/c/k", "").await.json();
-    assert_eq!(["code", "missing", "applied"].map(|it| &refused[it]), ["forbidden", "read", "no"]);
+    let rejected = by("app", &node, "GET /v1/kv/c/k", "").await.json();
+    assert_eq!(["code", "missing", "applied"].map(|it| &rejected[it]), ["forbidden", "read", "no"]);
     let page = by("admin", &node, "GET /metrics", "").await.text;
     assert!(page.contains(r#"rdb_auth_refused_total{code="forbidden"} 1"#), "{page}");
 }
 
 #[tokio::test]
-async fn each_request_of_a_stream_is_judged_anew_and_one_sent_before_may_have_run() {
+async fn each_request_of_a_stream_is_authorized_and_a_resent_one_may_have_run() {
     let node = closed(rules("write", &[""])).await;
     let (requests, outbox) = tokio::sync::mpsc::channel(8);
     let mut request = tonic::Request::new(ReceiverStream::new(outbox));
     request.metadata_mut().insert("authorization", "Bearer app".parse().unwrap());
     request.metadata_mut().insert("rdb-client", "me".parse().unwrap());
-    let mut answers = client(&node).await.stream(request).await.unwrap().into_inner();
-    let now_ms = answers.message().await.unwrap().unwrap().now_ms;
+    let mut responses = client(&node).await.stream(request).await.unwrap().into_inner();
+    let now_ms = responses.message().await.unwrap().unwrap().now_ms;
     requests.send(append(1, now_ms)).await.unwrap();
-    let done = written(&mut answers).await;
+    let done = written(&mut responses).await;
     assert_eq!((done.value, done.value_left_out), (None, true));
     revoke(&node);
     for (sent_at_ms, unknown) in [(now_ms, false), (now_ms - 1, true)] {
         requests.send(append(2, sent_at_ms)).await.unwrap();
-        let answer = answers.message().await.unwrap().unwrap().answers.remove(0).result;
-        let Some(Answered::Refused(refused)) = answer else { panic!("{answer:?}") };
-        assert_eq!((refused.status, refused.unknown), (401, unknown));
+        let response = responses.message().await.unwrap().unwrap().answers.remove(0).result;
+        let Some(StreamResult::Refused(rejected)) = response else { panic!("{response:?}") };
+        assert_eq!((rejected.status, rejected.unknown), (401, unknown));
     }
     assert_eq!(node.fake.calls(), 1);
 }
@@ -138,7 +138,7 @@ async fn a_head_that_was_let_in_does_not_outlive_its_token() {
 }
 
 #[tokio::test]
-async fn a_principal_over_its_share_is_refused_and_the_others_are_not() {
+async fn a_principal_over_its_share_is_rejected_and_the_others_are_not() {
     let node = closed(rules("read", &[""])).await;
     node.fake.plan(vec![Mishap::Slow(Duration::from_secs(60)); 4]);
     let slow = join_all((0..4).map(|_| by("app", &node, "GET /v1/kv/c/k", "")));
@@ -146,28 +146,34 @@ async fn a_principal_over_its_share_is_refused_and_the_others_are_not() {
         while node.fake.calls() < 4 {
             sleep(Duration::from_millis(5)).await;
         }
-        assert_eq!(by("app", &node, "GET /v1/kv/c/k", "").await.told(), (429, "over_share"));
+        assert_eq!(
+            by("app", &node, "GET /v1/kv/c/k", "").await.status_and_code(),
+            (429, "over_share")
+        );
         assert_eq!(by("admin", &node, "GET /v1/kv/c", "").await.status, 200);
     };
     tokio::select! {
-        answers = slow => panic!("{answers:?}"),
+        responses = slow => panic!("{responses:?}"),
         () = others => {}
     }
 }
 
 #[tokio::test]
-async fn a_principal_ahead_of_a_rate_is_refused() {
+async fn a_principal_ahead_of_a_rate_is_rejected() {
     for limit in ["requests_per_second", "bytes_per_second"] {
         let mut role = rules("write", &[""]);
         role["limits"] = json!({limit: 1});
         let node = closed(role).await;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for _ in 0..50 {
-            answers.push(by("app", &node, "PUT /v1/kv/c/k", "value").await);
+            responses.push(by("app", &node, "PUT /v1/kv/c/k", "value").await);
         }
-        let (done, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status == 204);
-        assert_eq!((answers[0].status, node.fake.calls()), (204, done.len()));
-        assert!(refused[0].told() == (429, "rate_limited") && refused[0].text.contains(limit));
+        let (done, rejected): (Vec<_>, Vec<_>) = responses.iter().partition(|it| it.status == 204);
+        assert_eq!((responses[0].status, node.fake.calls()), (204, done.len()));
+        assert!(
+            rejected[0].status_and_code() == (429, "rate_limited")
+                && rejected[0].text.contains(limit)
+        );
         assert_eq!(by("admin", &node, "PUT /v1/kv/c/k", "value").await.status, 204);
     }
 }
@@ -189,16 +195,16 @@ async fn a_rate_limit_says_how_long_to_wait_in_every_api() {
     let (requests, outbox) = tokio::sync::mpsc::channel(1);
     let open =
         tonic::Request::from_parts(metadata.clone(), <_>::default(), ReceiverStream::new(outbox));
-    let mut answers = client(&node).await.stream(open).await.unwrap().into_inner();
-    answers.message().await.unwrap();
+    let mut responses = client(&node).await.stream(open).await.unwrap().into_inner();
+    responses.message().await.unwrap();
     assert_eq!(by("app", &node, "GET /v1/kv/c/k", "").await.status, 200);
 
     let http = by("app", &node, "GET /v1/kv/c/k", "").await;
     let get = tonic::Request::from_parts(metadata, <_>::default(), kv::GetRequest::default());
     let unary = client(&node).await.get(get).await.unwrap_err();
     requests.send(append(1, 0)).await.unwrap();
-    let streamed = answers.message().await.unwrap().unwrap().answers.remove(0).result;
-    let Some(Answered::Refused(streamed)) = streamed else { panic!("{streamed:?}") };
+    let streamed = responses.message().await.unwrap().unwrap().answers.remove(0).result;
+    let Some(StreamResult::Refused(streamed)) = streamed else { panic!("{streamed:?}") };
     let pushback = unary.metadata().get("grpc-retry-pushback-ms").unwrap().to_str().unwrap();
     for wait_ms in [
         http.header("retry-after").unwrap().parse::<u64>().unwrap() * 1000,
@@ -243,30 +249,37 @@ async fn a_retry_for_a_generated_secret_says_that_the_token_may_exist() {
     node.fake.plan(vec![Mishap::Fail(RequestError::IdReused); 2]);
     let retry = by("admin", &node, "POST /v1/auth/tokens", r#"{"role":"app"}"#).await;
     assert_eq!(
-        (retry.told(), retry.header("rdb-applied")),
+        (retry.status_and_code(), retry.header("rdb-applied")),
         ((409, "secret_lost"), Some("unknown"))
     );
     let own = json!({"role": "app", "hash": TokenHash::of("own")}).to_string();
     let reused = by("admin", &node, "POST /v1/auth/tokens", &own).await;
-    assert_eq!(reused.told(), (422, "idempotency_key_reused"));
+    assert_eq!(reused.status_and_code(), (422, "idempotency_key_reused"));
 }
 
 #[tokio::test]
-async fn guesses_end_in_429_and_a_right_token_from_the_same_address_passes() {
+async fn guesses_end_in_429_and_a_valid_token_from_the_same_address_passes() {
     let node = closed(json!({})).await;
     let guesses = join_all((0..100).map(|_| by("wrong", &node, "GET /v1/status", ""))).await;
-    let told = std::collections::BTreeSet::from_iter(guesses.iter().map(Answer::told));
-    assert_eq!(told, [(401, "unknown_token"), (429, "too_many_guesses")].into());
+    let codes =
+        std::collections::BTreeSet::from_iter(guesses.iter().map(Response::status_and_code));
+    assert_eq!(codes, [(401, "unknown_token"), (429, "too_many_guesses")].into());
     assert_eq!(by("admin", &node, "GET /v1/status", "").await.status, 200);
 }
 
 #[tokio::test]
-async fn a_node_that_lacks_the_rights_lets_nobody_in() {
+async fn a_node_without_its_auth_store_admits_no_request() {
     let node = closed(json!({})).await;
     for (enforcement, status) in [(Enforcement::Pending, 503), (Enforcement::Unknown, 200)] {
         *node.fake.enforcement.lock() = Some(enforcement);
-        assert_eq!(by("admin", &node, "GET /v1/kv/c/k", "").await.told(), (503, "not_ready"));
-        assert_eq!(node.send("POST /v1/groups", &[], b"").await.told(), (503, "not_ready"));
+        assert_eq!(
+            by("admin", &node, "GET /v1/kv/c/k", "").await.status_and_code(),
+            (503, "not_ready")
+        );
+        assert_eq!(
+            node.send("POST /v1/groups", &[], b"").await.status_and_code(),
+            (503, "not_ready")
+        );
         assert_eq!(node.get("/v1/status").await.status, status);
         assert_eq!((node.get("/livez").await.status, node.fake.calls()), (200, 0));
     }
@@ -282,8 +295,11 @@ async fn the_one_time_code_is_good_for_one_token() {
         let body = json!({"hash": TokenHash::of(token)}).to_string();
         node.send("POST /v1/auth/enable", &[("rdb-admin-code", code)], body.as_ref()).await
     };
-    assert_eq!(node.get("/v1/auth/roles").await.told(), (409, "rights_off"));
-    assert_eq!(node.send("POST /v1/auth/enable", &[], b"").await.told(), (401, "unauthenticated"));
+    assert_eq!(node.get("/v1/auth/roles").await.status_and_code(), (409, "rights_off"));
+    assert_eq!(
+        node.send("POST /v1/auth/enable", &[], b"").await.status_and_code(),
+        (401, "unauthenticated")
+    );
     let code = read();
     for (code, token, status) in
         [("x", "a", 401), (&code, "a", 200), (&code, "a", 200), (&code, "b", 401)]

@@ -23,7 +23,7 @@ async fn trickle(node: &Node, bytes: &str) -> Duration {
     started.elapsed()
 }
 
-async fn impatient() -> Node {
+async fn short_timeouts() -> Node {
     start_with(|options| {
         options.timeouts.header = Duration::from_millis(300);
         options.timeouts.body = Duration::from_millis(300);
@@ -34,15 +34,15 @@ async fn impatient() -> Node {
 
 #[tokio::test]
 async fn heads_that_trickle_in_are_cut_off() {
-    let node = impatient().await;
+    let node = short_timeouts().await;
     let took = trickle(&node, "POST /command HTTP/1.1\r\nX-Header: aaaaaaaaaaaaaaaaaaaaaaaa").await;
     assert!(took < Duration::from_secs(2), "{took:?}");
     assert_eq!(node.counters.cut_slow.get(), 1);
 }
 
 #[tokio::test]
-async fn whoever_says_nothing_may_wait_as_between_requests() {
-    let node = impatient().await;
+async fn a_silent_new_connection_gets_the_idle_timeout() {
+    let node = short_timeouts().await;
     let opened = Instant::now();
     let mut socket = node.connect().await;
     assert_eq!(read_to_close(&mut socket).await, "");
@@ -51,24 +51,24 @@ async fn whoever_says_nothing_may_wait_as_between_requests() {
 }
 
 #[tokio::test]
-async fn bodies_that_stall_are_answered_and_cut_off() {
-    let node = impatient().await;
+async fn bodies_that_stall_get_408_and_are_cut_off() {
+    let node = short_timeouts().await;
     let mut socket = node.connect().await;
     let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 100\r\n\r\n{";
     socket.write_all(head.as_bytes()).await.unwrap();
-    let answer = read_to_close(&mut socket).await;
-    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+    let response = read_to_close(&mut socket).await;
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
     assert_eq!(node.fake.calls(), 0);
 }
 
 #[tokio::test]
 async fn between_requests_a_connection_may_wait_longer_than_within_one() {
-    let node = impatient().await;
+    let node = short_timeouts().await;
     let mut socket = node.connect().await;
     for _ in 0..2 {
         socket.write_all(http1(PUT).as_bytes()).await.unwrap();
-        let answer = read_until(&mut socket, "\"v\"}").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = read_until(&mut socket, "\"v\"}").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         sleep(Duration::from_millis(450)).await;
     }
     let idle = Instant::now();
@@ -124,8 +124,8 @@ async fn beyond_the_connections_limit_they_are_closed_at_once() {
         read_until(&mut socket, "JSON object").await;
         kept.push(socket);
     }
-    let mut refused = node.connect().await;
-    assert_eq!(read_to_close(&mut refused).await, "");
+    let mut rejected = node.connect().await;
+    assert_eq!(read_to_close(&mut rejected).await, "");
     assert_eq!(node.counters.refused_full.get(), 1);
     drop(kept.pop());
     sleep(Duration::from_millis(100)).await;
@@ -171,13 +171,13 @@ async fn plain_http2_is_spoken_to_who_speaks_it() {
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
     let url = format!("http://{}/command", node.address);
     let requests = (0..200).map(|_| client.post(&url).body(PUT).send());
-    let mut answers = tokio::task::JoinSet::new();
+    let mut responses = tokio::task::JoinSet::new();
     requests.for_each(|request| {
-        answers.spawn(request);
+        responses.spawn(request);
     });
-    while let Some(answer) = answers.join_next().await {
-        let answer = answer.unwrap().unwrap();
-        assert_eq!(answer.version(), reqwest::Version::HTTP_2);
-        assert_eq!(answer.status(), 200);
+    while let Some(response) = responses.join_next().await {
+        let response = response.unwrap().unwrap();
+        assert_eq!(response.version(), reqwest::Version::HTTP_2);
+        assert_eq!(response.status(), 200);
     }
 }

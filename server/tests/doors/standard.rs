@@ -21,13 +21,13 @@ async fn channel(node: &Node) -> Channel {
 async fn health_is_what_readyz_says() {
     let node = start().await;
     let mut client = HealthClient::new(channel(&node).await);
-    let asked = |service: &str| HealthCheckRequest { service: service.to_owned() };
+    let request = |service: &str| HealthCheckRequest { service: service.to_owned() };
     for service in ["", "rdb.v1.Kv"] {
-        let answer = client.check(asked(service)).await.unwrap();
-        assert_eq!(answer.get_ref().status(), ServingStatus::Serving);
+        let response = client.check(request(service)).await.unwrap();
+        assert_eq!(response.get_ref().status(), ServingStatus::Serving);
     }
-    assert_eq!(client.check(asked("other")).await.unwrap_err().code(), Code::NotFound);
-    let mut changes = client.watch(asked("")).await.unwrap().into_inner();
+    assert_eq!(client.check(request("other")).await.unwrap_err().code(), Code::NotFound);
+    let mut changes = client.watch(request("")).await.unwrap().into_inner();
     let mut next = async || changes.message().await.unwrap().unwrap().status();
     assert_eq!(next().await, ServingStatus::Serving);
     *node.fake.unready.lock() = Some("read-only".to_owned());
@@ -38,11 +38,13 @@ async fn health_is_what_readyz_says() {
 async fn reflection_describes_the_interface() {
     let node = start().await;
     let mut client = ServerReflectionClient::new(channel(&node).await);
-    let ask = MessageRequest::ListServices(String::new());
-    let asked = ServerReflectionRequest { host: String::new(), message_request: Some(ask) };
-    let mut answers = client.server_reflection_info(once(asked)).await.unwrap().into_inner();
-    let answer = answers.message().await.unwrap().unwrap().message_response;
-    let Some(MessageResponse::ListServicesResponse(list)) = answer else { panic!("{answer:?}") };
+    let send = MessageRequest::ListServices(String::new());
+    let request = ServerReflectionRequest { host: String::new(), message_request: Some(send) };
+    let mut responses = client.server_reflection_info(once(request)).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().unwrap().message_response;
+    let Some(MessageResponse::ListServicesResponse(list)) = response else {
+        panic!("{response:?}")
+    };
     let names: Vec<_> = list.service.iter().map(|service| service.name.as_str()).collect();
     assert!(names.contains(&"rdb.v1.Kv") && names.contains(&"grpc.health.v1.Health"), "{names:?}");
     let mut health = HealthClient::new(channel(&node).await);

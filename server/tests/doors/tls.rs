@@ -13,8 +13,8 @@ const GET: &str = r#"{"action":"get","payload":{"collection":"c","key":"k"}}"#;
 async fn the_client_chooses_between_http2_and_http1() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
-    let answer = node.http.post(node.url("/command")).body(GET).send().await.unwrap();
-    assert_eq!((answer.status().as_u16(), answer.version()), (200, reqwest::Version::HTTP_2));
+    let response = node.http.post(node.url("/command")).body(GET).send().await.unwrap();
+    assert_eq!((response.status().as_u16(), response.version()), (200, reqwest::Version::HTTP_2));
     let pem = std::fs::read(folder.path().join("chain.pem")).unwrap();
     let old = reqwest::Client::builder()
         .tls_certs_only([reqwest::Certificate::from_pem(&pem).unwrap()])
@@ -22,8 +22,8 @@ async fn the_client_chooses_between_http2_and_http1() {
         .http1_only()
         .build()
         .unwrap();
-    let answer = old.post(node.url("/command")).body(GET).send().await.unwrap();
-    assert_eq!((answer.status().as_u16(), answer.version()), (200, reqwest::Version::HTTP_11));
+    let response = old.post(node.url("/command")).body(GET).send().await.unwrap();
+    assert_eq!((response.status().as_u16(), response.version()), (200, reqwest::Version::HTTP_11));
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn a_new_certificate_is_shown_to_new_connections_only() {
 }
 
 #[tokio::test]
-async fn what_is_no_tls_is_refused_and_counted() {
+async fn what_is_no_tls_is_rejected_and_counted() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
     let garbage = node.raw(b"SSH-2.0-OpenSSH_9.2\r\n").await;
@@ -58,16 +58,16 @@ async fn what_is_no_tls_is_refused_and_counted() {
 
 /// Sends a small request, and one that is larger than the server reads.
 #[tokio::test]
-async fn plain_http_is_told_to_use_tls_and_reaches_nothing() {
+async fn plain_http_gets_a_hint_to_use_tls_and_reaches_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
     for length in [GET.len(), 1 << 20] {
         let head =
             format!("POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: {length}\r\n\r\n");
-        let answer = node.raw(&[head.as_bytes(), &vec![b' '; length]].concat()).await;
-        assert!(answer.starts_with("HTTP/1.1 400 "), "{answer:?}");
-        assert!(answer.contains("\r\nrdb-applied: no\r\n"), "{answer:?}");
-        assert!(answer.ends_with("use https://\n"), "{answer:?}");
+        let response = node.raw(&[head.as_bytes(), &vec![b' '; length]].concat()).await;
+        assert!(response.starts_with("HTTP/1.1 400 "), "{response:?}");
+        assert!(response.contains("\r\nrdb-applied: no\r\n"), "{response:?}");
+        assert!(response.ends_with("use https://\n"), "{response:?}");
     }
     while node.counters.handshakes_failed.get() < 2 {
         sleep(Duration::from_millis(5)).await;

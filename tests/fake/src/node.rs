@@ -284,12 +284,12 @@ impl Admin for Fake {
     async fn administer(
         &self,
         call: Call,
-        order: AdminOp,
+        op: AdminOp,
         dry_run: bool,
     ) -> Result<Plan, RequestError> {
         let after = self.mishap(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
-        let node_id = match &order {
+        let node_id = match &op {
             AdminOp::Drain(name)
             | AdminOp::Shrink(name)
             | AdminOp::Undrain(name)
@@ -299,14 +299,14 @@ impl Admin for Fake {
             }
             _ => None,
         };
-        let group = match order {
+        let group = match op {
             AdminOp::AddGroup { .. } => overview.groups.last().map(|group| group.gid),
             AdminOp::RemoveGroup { gid, .. }
             | AdminOp::KeepGroup(gid)
             | AdminOp::Pin { to: gid, .. } => Some(gid),
             _ => None,
         };
-        self.orders.lock().push((order, dry_run));
+        self.orders.lock().push((op, dry_run));
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
         let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
         after.map_or(Ok(plan), Err)

@@ -7,19 +7,19 @@ use super::*;
 
 #[track_caller]
 fn assert_unparsable(body: impl AsRef<[u8]>) {
-    let text = refusal(body);
+    let text = rejection(body);
     assert!(text.starts_with("unable to parse JSON object: "), "{text}");
     assert!(text.contains(" at line ") && text.contains(" column "), "{text}");
 }
 
-fn refusal(body: impl AsRef<[u8]>) -> String {
+fn rejection(body: impl AsRef<[u8]>) -> String {
     let body = body.as_ref();
-    let refused = match parse(body) {
+    let error = match parse(body) {
         Ok(fields) => panic!("{} was taken: {fields:?}", String::from_utf8_lossy(body)),
-        Err(refused) => refused,
+        Err(error) => error,
     };
-    assert_eq!(refused.status, StatusCode::BAD_REQUEST);
-    refused.text.into_owned()
+    assert_eq!(error.status, StatusCode::BAD_REQUEST);
+    error.text.into_owned()
 }
 
 /// A payload with an unknown field that nests `depth` arrays.
@@ -56,7 +56,7 @@ fn null_is_absence_except_where_it_is_expected() {
 }
 
 #[test]
-fn what_is_no_json_object_is_refused_with_rdbv2s_words() {
+fn what_is_no_json_object_is_rejected_with_rdbv2s_words() {
     let bodies: [&[u8]; 16] = [
         b"",
         b" ",
@@ -96,9 +96,9 @@ fn a_field_of_a_wrong_type_is_named() {
             "payload.if_version must be a whole number, without quotes",
         ),
     ] {
-        assert_eq!(refusal(body), text, "{body}");
+        assert_eq!(rejection(body), text, "{body}");
     }
-    assert_eq!(refusal(r#"{"payload":{"value":1"#), "payload.value must be a string");
+    assert_eq!(rejection(r#"{"payload":{"value":1"#), "payload.value must be a string");
     assert_unparsable(r#"{"payload":{"value":"#);
 }
 
@@ -110,12 +110,12 @@ fn a_byte_order_mark_is_skipped() {
 
 #[test]
 fn a_field_given_twice_is_named() {
-    let text = refusal(br#"{"action":"get","action":"put"}"#);
+    let text = rejection(br#"{"action":"get","action":"put"}"#);
     assert_eq!(text, "field \"action\" is given twice; give it once");
     // The same name by another spelling.
-    let text = refusal(br#"{"payload":{"key":"a","\u006bey":"b"}}"#);
+    let text = rejection(br#"{"payload":{"key":"a","\u006bey":"b"}}"#);
     assert_eq!(text, "field \"key\" is given twice; give it once");
-    let text = refusal(b"{\"\\u001b[31m\":1,\"\\u001b[31m\":1}");
+    let text = rejection(b"{\"\\u001b[31m\":1,\"\\u001b[31m\":1}");
     assert_eq!(text, "field \"\\u{1b}[31m\" is given twice; give it once");
 }
 
@@ -126,7 +126,7 @@ fn objects_have_a_bounded_number_of_fields() {
         format!("{{{}}}", fields.join(","))
     };
     assert!(parse(fields(FIELDS_MAX).as_bytes()).is_ok());
-    let text = refusal(fields(FIELDS_MAX + 1));
+    let text = rejection(fields(FIELDS_MAX + 1));
     assert_eq!(text, "too many fields in one object: at most 64");
 }
 
@@ -142,23 +142,23 @@ fn nesting_ends_at_the_limit() {
 
 proptest! {
     #[test]
-    fn arbitrary_bytes_are_refused_or_read(body in any::<Vec<u8>>()) {
-        if let Err(refused) = parse(&body) {
-            prop_assert_eq!(refused.status, StatusCode::BAD_REQUEST);
+    fn arbitrary_bytes_are_rejected_or_read(body in any::<Vec<u8>>()) {
+        if let Err(error) = parse(&body) {
+            prop_assert_eq!(error.status, StatusCode::BAD_REQUEST);
         }
     }
 
     /// Bytes that look like requests get further than arbitrary ones.
     #[test]
-    fn scrambled_requests_are_refused_or_read(
+    fn scrambled_requests_are_rejected_or_read(
         parts in prop::collection::vec(prop::sample::select(vec![
             "{", "}", "[", "]", ":", ",", "\"", "\\", "\\u", "d800", "null", "1e999", "-", "0.1",
             "\"action\"", "\"payload\"", "\"put\"", "\"value\"", "\"key\"", "\"expected\"",
             "\"limit\"", "\"ttl_ms\"", "\"x\"", " ", "\u{0}", "\u{fc}",
         ]), 0..40),
     ) {
-        if let Err(refused) = parse(parts.concat().as_bytes()) {
-            prop_assert_eq!(refused.status, StatusCode::BAD_REQUEST);
+        if let Err(error) = parse(parts.concat().as_bytes()) {
+            prop_assert_eq!(error.status, StatusCode::BAD_REQUEST);
         }
     }
 

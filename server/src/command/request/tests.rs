@@ -9,18 +9,18 @@ use crate::command::parse::parse;
 
 const VALUE_BYTES_MAX: usize = 1000;
 
-fn read(body: &str) -> Result<Request, Refused> {
+fn read(body: &str) -> Result<Request, HttpError> {
     let body = Bytes::copy_from_slice(body.as_bytes());
     check_fields(&body, None)
 }
 
-fn check_fields(body: &Bytes, asked: Option<Consistency>) -> Result<Request, Refused> {
+fn check_fields(body: &Bytes, requested: Option<Consistency>) -> Result<Request, HttpError> {
     let fields = parse(body)?;
-    check(Verb::of(fields.action.as_deref())?, fields, body, VALUE_BYTES_MAX, asked)
+    check(Verb::of(fields.action.as_deref())?, fields, body, VALUE_BYTES_MAX, requested)
 }
 
 fn action(body: &str) -> Action {
-    read(body).unwrap_or_else(|refused| panic!("{body}: {refused:?}")).action
+    read(body).unwrap_or_else(|error| panic!("{body}: {error:?}")).action
 }
 
 /// The action of a request in collection `c` with these further fields.
@@ -104,7 +104,7 @@ fn the_catalogues_actions_take_rdbv2s_superfluous_fields() {
 }
 
 #[test]
-fn refusals_name_the_field_and_what_to_do() {
+fn errors_name_the_field_and_what_to_do() {
     let key = "k".repeat(KEY_BYTES_MAX + 1);
     let long_key = format!(r#""key":"{key}""#);
     let cases = [
@@ -133,17 +133,17 @@ fn refusals_name_the_field_and_what_to_do() {
         ("fly", "", "action is unknown: give one of put, get"),
     ];
     for (action, payload, expected) in cases {
-        let refused = read(&request(action, payload)).unwrap_err();
-        assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{action} {payload}");
-        assert!(refused.text.contains(expected), "{action} {payload}: {}", refused.text);
+        let error = read(&request(action, payload)).unwrap_err();
+        assert_eq!(error.status, StatusCode::BAD_REQUEST, "{action} {payload}");
+        assert!(error.text.contains(expected), "{action} {payload}: {}", error.text);
     }
     for body in ["{}", r#"{"action":""}"#, r#"{"payload":{"collection":"c"}}"#] {
         assert!(read(body).unwrap_err().text.starts_with("action is missing"), "{body}");
     }
     for payload in ["{}", r#"{"collection":""}"#, "null"] {
         let body = format!(r#"{{"action":"put","payload":{payload}}}"#);
-        let refused = read(&body).unwrap_err();
-        assert!(refused.text.starts_with("payload.collection is missing or empty"), "{body}");
+        let error = read(&body).unwrap_err();
+        assert!(error.text.starts_with("payload.collection is missing or empty"), "{body}");
     }
 }
 
@@ -151,9 +151,9 @@ fn refusals_name_the_field_and_what_to_do() {
 fn limits_hold_to_the_byte() {
     let value = |bytes: usize| request("put", &format!(r#""value":"{}""#, "v".repeat(bytes)));
     assert!(read(&value(VALUE_BYTES_MAX)).is_ok());
-    let refused = read(&value(VALUE_BYTES_MAX + 1)).unwrap_err();
-    assert_eq!(refused.status, StatusCode::PAYLOAD_TOO_LARGE);
-    assert!(refused.text.contains("at most 1000 bytes (setting limits.value_bytes_max)"));
+    let error = read(&value(VALUE_BYTES_MAX + 1)).unwrap_err();
+    assert_eq!(error.status, StatusCode::PAYLOAD_TOO_LARGE);
+    assert!(error.text.contains("at most 1000 bytes (setting limits.value_bytes_max)"));
     let key = |bytes: usize| request("get", &format!(r#""key":"{}""#, "k".repeat(bytes)));
     assert!(read(&key(KEY_BYTES_MAX)).is_ok());
     assert!(read(&key(KEY_BYTES_MAX + 1)).is_err());
@@ -168,7 +168,7 @@ fn limits_hold_to_the_byte() {
 #[test]
 fn field_and_query_may_name_one_consistency() {
     let body = Bytes::from(request("get", r#""key":"k","consistency":"stale""#));
-    let check = |asked| check_fields(&body, asked);
+    let check = |requested| check_fields(&body, requested);
     assert_eq!(check(None).unwrap().consistency, Consistency::Stale);
     assert_eq!(check(Some(Consistency::Stale)).unwrap().consistency, Consistency::Stale);
     assert!(check(Some(Consistency::Linearizable)).is_err());
@@ -196,14 +196,14 @@ proptest! {
         payload.extend(fields.into_iter().map(|(name, text)| (name.to_owned(), text.into())));
         payload.extend(numbers.into_iter().map(|(name, n)| (name.to_owned(), n.into())));
         let body = serde_json::json!({ "action": action, "payload": payload }).to_string();
-        if let Err(refused) = read(&body) {
-            prop_assert!(refused.status.is_client_error());
+        if let Err(error) = read(&body) {
+            prop_assert!(error.status.is_client_error());
         }
     }
 }
 
 #[test]
-fn an_unknown_action_is_answered_with_all_that_there_are() {
+fn the_error_for_an_unknown_action_lists_all_actions() {
     assert_eq!(
         read(&request("sing", "")).unwrap_err().text,
         "action is unknown: give one of put, get, delete, append, increment, cas, range, find, \
