@@ -6,7 +6,7 @@ use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, 
 use api::service::{Consistency, InvalidWrite, Write};
 use api::{Condition, Operation};
 
-use crate::refused::{HttpError, Limit};
+use crate::http::error::{HttpError, Limit};
 
 /// What an API calls the parts of a write, for its error messages.
 pub(crate) struct FieldNames {

@@ -3,11 +3,16 @@
 //! The crate is generic over [`api::service::Service`]. It parses and validates requests, and
 //! renders responses, but makes no decision about data.
 //!
-//! A request passes [`serve`] (accept), `connection` (TLS, HTTP, timeouts) and `dispatch`, which
-//! finds its `route` and has `auth` identify the principal. A front end validates the request, and
-//! `call` passes it to the service through its `auth::Guard`. Requests from the gateway arrive
-//! through [`relayed`] and take the same routes. Every error becomes an `HttpError`, which says
-//! whether the request took effect. [`options`] has the settings.
+//! A request passes these modules:
+//!
+//! 1. `net` accepts the connection, and handles TLS and timeouts.
+//! 2. `http` finds the route, and has `auth` identify the principal. Requests from the gateway
+//!    arrive through [`relayed`], and take the same routes.
+//! 3. A front end validates the request: `command`, `rest`, `grpc`, `admin`, or one in `compat`.
+//! 4. `call` runs it against the service, through the request's `auth::Guard`.
+//!
+//! Every error becomes an `HttpError`, which says whether the request took effect. [`options`] has
+//! the settings, and `state` what all routes share.
 //!
 //! Leadership, sharding and durability are implemented in `raft` and `control`. Flags and
 //! configuration files are read in `cmd`.
@@ -23,44 +28,25 @@
 //! * H6: request ids, client identities and retry marks in the proxy's headers are accepted from
 //!   the proxy only.
 
-pub mod counters;
-pub mod expiry;
 pub mod options;
-pub mod relayed;
-pub mod serve;
-pub mod tls;
 
-mod activity;
-mod admission;
+mod admin;
 mod auth;
-mod backups;
-mod body;
 mod bounds;
 mod call;
 mod clock;
-mod cluster;
 mod command;
-mod connection;
-mod dispatch;
-mod dkv;
-mod door;
-mod form;
+mod compat;
 mod grpc;
-mod header;
-mod health;
-mod introspect;
+mod http;
 mod metrics;
-mod origin;
-mod plain;
-mod proxy;
-mod query;
-mod ravel;
-mod refused;
-mod reply;
+mod net;
 mod rest;
-mod route;
-mod snapshots;
+mod state;
 
+pub use http::relayed;
+pub use metrics::{counters, expiry};
+pub use net::{serve, tls};
 pub use options::{Options, Timeouts};
 pub use serve::{Drained, Server};
 pub use tls::Tls;

@@ -9,8 +9,8 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};
 use certificates::Subject;
 
-use crate::proxy::Caller;
-use crate::{header, query};
+use crate::http::proxy::Caller;
+use crate::http::{header, query};
 
 /// The credentials of one request.
 #[derive(Clone, Debug)]

@@ -18,8 +18,8 @@ use super::principal::{Need, Principal, UNKNOWN_TOKEN};
 use super::quota::{Quota, Share};
 use super::range;
 use crate::clock::now_ms;
-use crate::door::ServerState;
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
+use crate::state::ServerState;
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 
 use super::credentials::Credentials;
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
 
 pub(super) const UNAUTHENTICATED: &str = "unauthenticated";
 pub(super) const UNKNOWN_TOKEN: &str = "unknown_token";

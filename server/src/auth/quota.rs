@@ -18,11 +18,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::pace::RateLimiter;
 use super::principal::{OVER_SHARE, Principal, RATE_LIMITED};
-use crate::door::ServerState;
+use super::rate::RateLimiter;
+use crate::http::error::HttpError;
 use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, RESPONSE_BYTES_IN_FLIGHT};
-use crate::refused::HttpError;
+use crate::state::ServerState;
 
 /// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);

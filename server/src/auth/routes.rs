@@ -14,12 +14,12 @@ use tokio::task::spawn_blocking;
 
 use super::Guard;
 use super::principal::{self, Need};
-use crate::body::{self, RequestBody};
-use crate::proxy::Caller;
-use crate::query::{self, Query};
-use crate::refused::HttpError;
-use crate::reply::Reply;
-use crate::{form, header};
+use crate::http::body::{self, RequestBody};
+use crate::http::error::HttpError;
+use crate::http::proxy::Caller;
+use crate::http::query::{self, Query};
+use crate::http::reply::Reply;
+use crate::http::{header, json};
 
 /// The resource that a path names. Names are still percent-encoded.
 #[derive(Debug)]
@@ -140,18 +140,18 @@ fn change(
     let deletes = method == Method::DELETE;
     Ok(match resource {
         Resource::Enable => {
-            let Enable { hash, closed } = form::object_or_none(body, r#"{"closed":true}"#)?;
+            let Enable { hash, closed } = json::object_or_none(body, r#"{"closed":true}"#)?;
             Change::Enable { hash: or_new(hash), closed }
         }
         Resource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
         Resource::Role(name) => {
             let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
-            let (name, change) = (decoded(&name)?, form::object(body, example)?);
+            let (name, change) = (decoded(&name)?, json::object(body, example)?);
             Change::PutRole { name, change, replace: method == Method::PUT }
         }
         Resource::Tokens => {
             let example = r#"{"role":"app","name":"web","ttl_ms":86400000}"#;
-            let NewToken { hash, role, name, ttl_ms } = form::object(body, example)?;
+            let NewToken { hash, role, name, ttl_ms } = json::object(body, example)?;
             Change::CreateToken { hash: or_new(hash), role, name, ttl_ms }
         }
         // The id is not echoed, because the client may have sent the secret by mistake.
@@ -160,7 +160,7 @@ fn change(
         })?),
         Resource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
         Resource::Certificate(name) => {
-            let NewBinding { role } = form::object(body, r#"{"role":"app"}"#)?;
+            let NewBinding { role } = json::object(body, r#"{"role":"app"}"#)?;
             Change::PutCertificate { name: decoded(&name)?, role }
         }
         Resource::Roles | Resource::Certificates | Resource::Audit => {

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use crate::form::NOT_JSON;
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
+use crate::http::json::NOT_JSON;
 
 /// The UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

@@ -11,10 +11,10 @@ use axum::http::StatusCode;
 use serde::Serialize;
 
 use crate::auth::Shown;
-use crate::header;
+use crate::http::error::HttpError;
+use crate::http::header;
+use crate::http::reply::Reply;
 use crate::metrics::requests::MISMATCH;
-use crate::refused::HttpError;
-use crate::reply::Reply;
 
 /// The three fields that every response has.
 #[derive(Clone, Copy, Serialize)]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::bounds::{self, FieldNames};
 use crate::command::parse::{Expected, Fields, Skipped, Text};
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
 
 /// A request within all limits.
 #[derive(Debug, PartialEq, Eq)]

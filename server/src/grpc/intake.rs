@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
-use crate::body::RequestBody;
+use crate::http::body::RequestBody;
 
 /// The memory reservation and deadline of the message that a call is receiving.
 #[derive(Clone, Debug, Default)]

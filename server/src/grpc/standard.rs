@@ -17,9 +17,9 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
-use crate::door::ServerState;
-use crate::grpc::conversation::QUIET_MAX;
-use crate::health;
+use crate::admin::health;
+use crate::grpc::stream::QUIET_MAX;
+use crate::state::ServerState;
 
 /// How often `Watch` checks for a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

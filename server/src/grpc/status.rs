@@ -6,8 +6,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use crate::header;
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
+use crate::http::header;
 
 /// The status is in the response headers only if the call failed before its first message.
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -22,7 +22,7 @@ const CODE: HeaderName = HeaderName::from_static("rdb-code");
 const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
 /// Returns the status of a failed call.
-pub(super) fn of(error: &HttpError) -> Status {
+pub(crate) fn of(error: &HttpError) -> Status {
     let mut trailers = HeaderMap::new();
     trailers.insert(CODE, HeaderValue::from_static(error.code));
     trailers.insert(header::APPLIED, HeaderValue::from_static(error.applied_text()));

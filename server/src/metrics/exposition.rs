@@ -9,7 +9,7 @@ use api::meter::Distribution;
 use axum::http::HeaderMap;
 
 use super::catalogue::{Kind, Metric};
-use crate::header;
+use crate::http::header;
 
 /// An exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,10 +10,10 @@ use api::{GroupId, ShardSet};
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Exposition, Format};
 use super::process::Process;
+use crate::admin::health;
 use crate::auth::AUTH_ERRORS;
-use crate::counters::Counters;
-use crate::door::ServerState;
-use crate::health;
+use crate::metrics::counters::Counters;
+use crate::state::ServerState;
 
 /// Collects all metrics, and writes the page. Blocks briefly on the disk.
 pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> String {

@@ -10,10 +10,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
-use crate::query::Query;
-use crate::refused::HttpError;
-use crate::reply::{JSON_LINES, Reply};
-use crate::{bounds, header};
+use crate::bounds;
+use crate::http::error::HttpError;
+use crate::http::header;
+use crate::http::query::Query;
+use crate::http::reply::{JSON_LINES, Reply};
 
 /// The response format.
 #[derive(Clone, Copy)]

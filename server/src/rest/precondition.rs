@@ -5,7 +5,7 @@ use api::limits::CONDITION_VERSIONS_MAX;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName};
 
-use crate::refused::HttpError;
+use crate::http::error::HttpError;
 
 /// The `If-Match` and `If-None-Match` headers of a request.
 #[derive(Debug)]

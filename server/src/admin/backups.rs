@@ -1,0 +1,71 @@
+//! Serves backups: `POST /v1/backups` takes the cut, `GET /v1/backups/{id}` reads its spools, and
+//! `DELETE` releases them.
+//!
+//! Every response is short, and every request can be retried at any node. A backup therefore works
+//! through the proxy, and survives the loss of the node that began it. The client writes the file.
+
+use std::sync::Arc;
+
+use api::backup::{BackupId, Spool};
+use api::service::Service;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+
+use crate::auth::{Guard, Need};
+use crate::http::body::RequestBody;
+use crate::http::error::HttpError;
+use crate::http::proxy::Caller;
+use crate::http::query::Query;
+use crate::http::reply::Reply;
+
+/// A parsed backup request.
+enum Action {
+    Cut,
+    Read(BackupId, Spool, u64),
+    Release(BackupId),
+}
+
+/// Takes a cut or, with an id, reads or releases its spools.
+pub(crate) async fn handle<S: Service>(
+    guard: Guard<S>,
+    (caller, head, _): (&Caller, &Parts, RequestBody),
+    id: Option<String>,
+) -> Result<Reply, HttpError> {
+    let action = action(id.as_deref(), head)?;
+    let state = &guard.state;
+    let call = guard.authorize(state.call(caller, &head.headers)?, Need::KnownAdmin)?;
+    let (service, timeout) = (Arc::clone(&state.service), call.timeout);
+    let read = async move {
+        let read = match action {
+            Action::Cut => service.start_backup(call).await.map(|cut| Reply::json(&cut)),
+            Action::Read(id, spool, offset) => {
+                let frames = service.read_backup(id, spool, offset).await;
+                frames.map(|frames| Reply::of("application/octet-stream", frames))
+            }
+            Action::Release(id) => {
+                service.release_backup(id).await;
+                Ok(Reply::bare(StatusCode::NO_CONTENT))
+            }
+        };
+        read.map_err(|failure| HttpError::from_service(&failure, false))
+    };
+    let reply = state.execute(timeout, false, Default::default(), read).await?;
+    reply.private().reserve(guard.response_budget(), false)
+}
+
+fn action(id: Option<&str>, head: &Parts) -> Result<Action, HttpError> {
+    let Some(id) = id else { return Query::parse(head.uri.query(), &[]).map(|_| Action::Cut) };
+    if head.method == Method::DELETE {
+        Query::parse(head.uri.query(), &[])?;
+        let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");
+        return id.parse().map(Action::Release).map_err(invalid);
+    }
+    let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
+    let group = query.number("group")?.and_then(|group| group.try_into().ok());
+    match (id.parse(), group, query.number("node")?) {
+        (Ok(id), Some(group), Some(node)) => {
+            Ok(Action::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
+        }
+        _ => Err(HttpError::bad_request("give the id, group and node from POST /v1/backups")),
+    }
+}

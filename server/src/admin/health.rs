@@ -1,0 +1,64 @@
+//! Serves the liveness and readiness probes.
+//!
+//! `/livez` shows only that the event loop runs, because nothing else should make an orchestrator
+//! kill a node. `/readyz` is for proxies. It does not require a leader, or a single election would
+//! take every node out of the proxy.
+
+use api::service::{Check, Service};
+use axum::http::StatusCode;
+
+use crate::http::reply::Reply;
+use crate::state::ServerState;
+
+/// `GET /readyz`, `GET /readyz?verbose`.
+pub(crate) fn ready<S: Service>(state: &ServerState<S>, query: Option<&str>) -> Reply {
+    let verbose = query.is_some_and(|query| {
+        query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="))
+    });
+    let (status, text) = report(&checks(state), verbose);
+    Reply::text(status, text)
+}
+
+/// Returns the node's readiness checks, and the listener's.
+pub(crate) fn checks<S: Service>(state: &ServerState<S>) -> Vec<Check> {
+    let mut checks = state.service.readiness();
+    let draining = state.draining.is_cancelled();
+    let failure = draining.then(|| "the node is stopping".to_owned());
+    checks.push(Check { name: "accepting", failure });
+    checks
+}
+
+/// Lists all checks if `verbose` is set or one of them fails. Otherwise it returns `ok`.
+fn report(checks: &[Check], verbose: bool) -> (StatusCode, String) {
+    let ready = checks.iter().all(|check| check.failure.is_none());
+    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    if ready && !verbose {
+        return (status, "ok".to_owned());
+    }
+    let mut text = String::new();
+    for Check { name, failure } in checks {
+        text += &match failure {
+            None => format!("[+]{name} ok\n"),
+            Some(reason) => format!("[-]{name} failed: {reason}\n"),
+        };
+    }
+    text.push_str(if ready { "ready" } else { "not ready" });
+    (status, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_check_is_listed_even_without_verbose() {
+        let good = Check { name: "identity", failure: None };
+        let bad = Check { name: "storage", failure: Some("read-only".to_owned()) };
+        assert_eq!(report(std::slice::from_ref(&good), false), (StatusCode::OK, "ok".to_owned()));
+        let (status, text) = report(std::slice::from_ref(&good), true);
+        assert_eq!((status, &*text), (StatusCode::OK, "[+]identity ok\nready"));
+        let (status, text) = report(&[good, bad], false);
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(text, "[+]identity ok\n[-]storage failed: read-only\nnot ready");
+    }
+}

@@ -1,0 +1,7 @@
+//! The routes for operators: cluster changes, backups, snapshots, status and health.
+
+pub(crate) mod backups;
+pub(crate) mod cluster;
+pub(crate) mod health;
+pub(crate) mod snapshots;
+pub(crate) mod status;

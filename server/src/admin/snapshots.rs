@@ -1,0 +1,24 @@
+//! Serves requests to take snapshots.
+//!
+//! The request only sets a flag, and the response is sent before the work begins, so it needs no
+//! permit. Its body is ignored.
+
+use api::Unavailable;
+use api::service::{RequestError, Service};
+use axum::http::StatusCode;
+
+use crate::http::error::HttpError;
+use crate::http::reply::Reply;
+use crate::state::ServerState;
+
+/// `POST /v1/snapshots`.
+pub(crate) fn request<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
+    // A stopping node accepts no new work.
+    let requested = if state.draining.is_cancelled() {
+        Err(RequestError::Unavailable(Unavailable::Stopping))
+    } else {
+        state.service.request_snapshots()
+    };
+    let requested = requested.map_err(|failure| HttpError::from_service(&failure, false))?;
+    Ok(Reply::json(&requested).status(StatusCode::ACCEPTED))
+}

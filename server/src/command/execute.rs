@@ -1,0 +1,57 @@
+//! Executes a validated `/command` request.
+
+use api::service::{Call, Found, Get, RequestError, Scan, Service};
+
+use crate::auth::Guard;
+use crate::command::reply;
+use crate::command::request::{Action, Request};
+use crate::http::error::HttpError;
+use crate::http::reply::Reply;
+
+/// Calls the service, and renders its result in rdbv2's format.
+pub(crate) async fn execute<S: Service>(
+    guard: &Guard<S>,
+    call: Call,
+    request: Request,
+) -> Result<Reply, HttpError> {
+    let Request { collection, action, consistency } = request;
+    match action {
+        Action::Write(write) => {
+            let (written, shown) = guard.write(call, write.clone()).await?;
+            reply::written(&write, &written, shown)
+        }
+        Action::Get { key } => {
+            let get = Get { collection: collection.clone(), key, consistency };
+            let found = guard.get(call, get).await?;
+            reply::found(&collection, &found)
+        }
+        Action::GetValue { key, value } => {
+            let get = Get { collection: collection.clone(), key, consistency };
+            let found = guard.get_value(call, get).await?;
+            match &found {
+                Found { row: Some(row), .. } if row.value != value => {
+                    Err(HttpError::from_service(&RequestError::ValueKeyConflict, false))
+                }
+                found => reply::found(&collection, found),
+            }
+        }
+        Action::Scan { range, limit, cursor } => {
+            let collection_name = collection.clone();
+            let scan = Scan { collection, range, limit, cursor, consistency };
+            let page = guard.scan(call, scan).await?;
+            reply::page(&collection_name, &page)
+        }
+        Action::Create => {
+            let ran = guard.create_collection(call, collection.clone()).await?;
+            Ok(reply::catalogue(&collection, "created", ran))
+        }
+        Action::Drop => {
+            let ran = guard.drop_collection(call, collection.clone()).await?;
+            Ok(reply::catalogue(&collection, "dropped", ran))
+        }
+        Action::List => {
+            let names = guard.list_collections(call).await?;
+            Ok(reply::collections(&names))
+        }
+    }
+}

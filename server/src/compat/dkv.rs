@@ -1,0 +1,147 @@
+//! Serves dkv's REST routes under `/v0`, and holds what they share with its gRPC methods.
+//!
+//! Both use the messages of `api/proto/dkv.proto`. In JSON, bytes are base64.
+
+mod grpc;
+
+use std::sync::Arc;
+
+use api::service::{Consistency, Get, Service, Write};
+use api::wire::dkv;
+use api::wire::error::Format;
+use api::{Condition, Operation, Unavailable};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Map, json};
+
+use crate::auth::Guard;
+use crate::bounds;
+use crate::http::body::{self, RequestBody};
+use crate::http::error::HttpError;
+use crate::http::json;
+use crate::http::proxy::Caller;
+use crate::http::query::{self, Query};
+use crate::http::reply::Reply;
+use crate::metrics::requests::{OK, RequestTimer};
+use crate::options::Options;
+use crate::state::ServerState;
+
+/// The prefix of dkv's REST routes.
+pub(crate) const PATH: &str = "/v0/";
+
+/// The message in the response to a put.
+pub(crate) const SUCCESS: &str = "success";
+
+/// The collection that holds dkv's rows.
+const COLLECTION: &str = "dkv";
+
+const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
+
+#[derive(Deserialize)]
+struct Put {
+    key: Option<String>,
+    value: Option<String>,
+}
+
+pub(crate) fn no_row() -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
+}
+
+/// Handles a put or a get.
+pub(crate) async fn handle<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
+    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
+    let (call, call_guard) = (state.call(caller, &head.headers)?, Arc::clone(&guard));
+    let timeout = call.timeout;
+    if head.method.is_safe() {
+        timer.set_op("get");
+        let get = get(key(head)?)?;
+        let found = async move { call_guard.get(call, get).await };
+        let found = state.execute(timeout, false, Default::default(), found).await?;
+        let Some(row) = found.row else {
+            let mut reply = no_row().reply(Format::Dkv);
+            // Metrics count it as an answer like any other.
+            reply.code = OK;
+            return Ok(reply.private());
+        };
+        let shown = json!({"key": STANDARD.encode(row.key), "value": STANDARD.encode(row.value)});
+        let reply = Reply::json(&shown).of_row(found.route.as_ref(), row.version);
+        return reply.private().reserve(guard.response_budget(), false);
+    }
+    timer.set_op("put");
+    let (bytes, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
+    let Put { key, value } = json::row(&bytes, EXAMPLE)?;
+    let field = |text: Option<String>, name| decode(&text.unwrap_or_default(), name);
+    let write = put(field(key, "key")?, field(value, "value")?, &state.options)?;
+    let written = async move { call_guard.write(call, write).await };
+    let (written, _) = state.execute(timeout, true, reservation, written).await?;
+    let reply = Reply::json(&json!({"message": SUCCESS})).replay(written.replay);
+    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+}
+
+/// Reads the key from the rest of the path, including slashes, or from the query.
+fn key(head: &Parts) -> Result<Bytes, HttpError> {
+    let query = Query::parse(head.uri.query(), &["key"])?;
+    match (head.uri.path().strip_prefix("/v0/kv/key/").unwrap_or_default(), query.text("key")?) {
+        // Query decoding has turned each plus into a space.
+        ("", key) => decode(&key.unwrap_or_default().replace(' ', "+"), "key"),
+        (key, None) => decode(&query::segment(key, "the key")?, "key"),
+        (_, Some(_)) => Err(HttpError::bad_request("path and query both name a key: give one")),
+    }
+}
+
+/// Decodes base64 in either alphabet, with or without padding and line breaks.
+fn decode(text: &str, field: &str) -> Result<Bytes, HttpError> {
+    let text = text.replace('-', "+").replace('_', "/").replace(['\r', '\n'], "");
+    STANDARD_NO_PAD.decode(text.trim_end_matches('=')).map(Bytes::from).map_err(|error| {
+        let text = format!("type mismatch, parameter: {field}, invalid base64: {error}");
+        HttpError::bad_request(text)
+    })
+}
+
+pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, HttpError> {
+    let operation = Operation::Put { key, value, condition: Condition::Always };
+    bounds::write(COLLECTION.to_owned(), operation, options.value_bytes_max, &bounds::PLAIN)
+}
+
+pub(crate) fn get(key: Bytes) -> Result<Get, HttpError> {
+    bounds::row_key(&key, "key")?;
+    Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
+}
+
+/// Returns the leader of the first data group, and all other nodes as followers.
+pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpError> {
+    let status = state.service.status();
+    let reason = status.reason.unwrap_or_default();
+    let not_ready = || HttpError::from_service(&Unavailable::NotReady { reason }.into(), false);
+    let overview = status.cluster.ok_or_else(not_ready)?;
+    let leader = overview.groups.into_iter().find(|it| it.gid > 0).and_then(|it| it.leader);
+    let mut cluster = dkv::Cluster::default();
+    for node in overview.nodes {
+        let addr = state.options.advertised.get(&node.name).cloned().unwrap_or(node.address);
+        let node = dkv::Node { id: node.name, addr };
+        match leader.as_ref() == Some(&node.id) {
+            true => cluster.leader = Some(node),
+            false => drop(cluster.followers.insert(node.id.clone(), node)),
+        }
+    }
+    Ok(dkv::StatusReply { node_id: status.node, cluster: Some(cluster) })
+}
+
+/// Renders [`status`] as JSON.
+pub(crate) fn show_status<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
+    let dkv::StatusReply { node_id, cluster } = status(state)?;
+    let dkv::Cluster { leader, followers } = cluster.unwrap_or_default();
+    let shown = |node: dkv::Node| json!({"id": node.id, "addr": node.addr});
+    let followers = Map::from_iter(followers.into_iter().map(|(id, node)| (id, shown(node))));
+    let cluster = json!({"leader": leader.map(shown), "followers": followers});
+    Ok(Reply::json(&json!({"nodeId": node_id, "cluster": cluster})))
+}

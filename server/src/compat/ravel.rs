@@ -1,0 +1,158 @@
+//! Serves Ravel's `/put`, `/get` and `/delete`. A row stores its value's JSON text verbatim.
+
+use std::sync::Arc;
+
+use api::service::{Call, Consistency, Get, RequestError, Service, Write};
+use api::wire::error::Format;
+use api::{Condition, Operation};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::auth::Guard;
+use crate::bounds::{self, FieldNames, PLAIN};
+use crate::http::body::{self, RequestBody};
+use crate::http::error::HttpError;
+use crate::http::json;
+use crate::http::proxy::Caller;
+use crate::http::query::Query;
+use crate::http::reply::Reply;
+use crate::metrics::requests::{OK, RequestTimer};
+
+/// The collection that holds Ravel's rows.
+const COLLECTION: &str = "ravel";
+
+const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
+
+/// The operation that a path names.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Verb {
+    Put,
+    Get,
+    Delete,
+}
+
+/// Ravel reads field names in either letter case.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RavelRow {
+    #[serde(alias = "Key")]
+    key: String,
+    #[serde(alias = "Val", deserialize_with = "even_null")]
+    val: Option<Box<RawValue>>,
+    #[serde(alias = "Value", deserialize_with = "even_null")]
+    value: Option<Box<RawValue>>,
+}
+
+#[derive(Serialize)]
+struct Found<'r> {
+    key: &'r str,
+    val: &'r RawValue,
+}
+
+fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::deserialize(json).map(Some)
+}
+
+/// Returns the response to `GET /`.
+pub(crate) fn greeting() -> Reply {
+    Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
+}
+
+pub(crate) async fn handle<S: Service>(
+    guard: Guard<S>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    verb: Verb,
+    timer: &mut RequestTimer,
+) -> Result<Reply, HttpError> {
+    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
+    timer.set_op(match verb {
+        Verb::Put => "put",
+        Verb::Get => "get",
+        Verb::Delete => "delete",
+    });
+    let (bytes, reservation) =
+        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
+    let row = read(head, &bytes)?;
+    let (key, condition) = (Bytes::from(row.key.clone()), Condition::Always);
+    let operation = match verb {
+        Verb::Put => Some(Operation::Put { key, value: row.value()?, condition }),
+        Verb::Delete => Some(Operation::Delete { key, condition }),
+        Verb::Get => None,
+    };
+    let (limit, names) = (state.options.value_bytes_max, FieldNames { value: "val", ..PLAIN });
+    let request = operation.map(|it| bounds::write(COLLECTION.to_owned(), it, limit, &names));
+    let request = request.transpose()?;
+    let (call, call_guard) = (state.call(caller, &head.headers)?, Arc::clone(&guard));
+    let (timeout, writes) = (call.timeout, request.is_some());
+    let executed = async move {
+        match request {
+            Some(request) => write(&call_guard, call, request).await,
+            None => get(&call_guard, call, &row.key).await,
+        }
+    };
+    state
+        .execute(timeout, writes, reservation, executed)
+        .await?
+        .private()
+        .reserve(guard.response_budget(), writes)
+}
+
+/// Parses the body, whatever its `Content-Type`. The key is in the body or in the query.
+fn read(head: &Parts, body: &[u8]) -> Result<RavelRow, HttpError> {
+    let mut row: RavelRow = json::row(body, EXAMPLE)?;
+    match Query::parse(head.uri.query(), &["key"])?.text("key")? {
+        Some(key) if row.key.is_empty() => key.clone_into(&mut row.key),
+        Some(key) if key != row.key => {
+            return Err(HttpError::bad_request("body and query name different keys: give one"));
+        }
+        Some(_) | None => {}
+    }
+    if row.key.is_empty() {
+        return Err(json::wrong("key is missing or empty", EXAMPLE));
+    }
+    bounds::key(row.key.len(), "key")?;
+    Ok(row)
+}
+
+impl RavelRow {
+    fn value(&self) -> Result<Bytes, HttpError> {
+        let [val, value] = [&self.val, &self.value].map(|it| it.as_deref().map(RawValue::get));
+        if val.zip(value).is_some_and(|(val, value)| val != value) {
+            return Err(HttpError::bad_request("val and value differ: give one of them"));
+        }
+        let text = val.or(value).ok_or_else(|| json::wrong("val is missing", EXAMPLE))?;
+        Ok(Bytes::copy_from_slice(text.as_bytes()))
+    }
+}
+
+async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, HttpError> {
+    let (written, _) = guard.write(call, write).await?;
+    let reply = Reply::json(&json!({"msg": "ok"})).replay(written.replay);
+    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+}
+
+async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Reply, HttpError> {
+    let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
+    let found =
+        guard.get(call, Get { collection, key: key.to_owned().into(), consistency }).await?;
+    // Other APIs treat a cluster without groups as empty. Ravel's users wait for the first group.
+    if found.route.is_none() && !guard.state.service.has_groups() {
+        return Err(HttpError::from_service(&RequestError::NoGroups, false));
+    }
+    let Some(row) = found.row else {
+        let mut reply = HttpError::new(StatusCode::NOT_FOUND, "not_found", "Key not found")
+            .reply(Format::Ravel);
+        // Metrics count it as an answer like any other.
+        reply.code = OK;
+        return Ok(reply);
+    };
+    let val = serde_json::from_slice(&row.value).map_err(|_| {
+        let text = format!("the value is not JSON; read it at /v1/kv/{COLLECTION}, or replace it");
+        HttpError::new(StatusCode::CONFLICT, "not_json", text)
+    })?;
+    Ok(Reply::json(&Found { key, val }).of_row(found.route.as_ref(), row.version))
+}

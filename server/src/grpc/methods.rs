@@ -1,0 +1,203 @@
+//! Implements the methods of `rdb.v1`: validates each message, calls the service, and converts
+//! the result.
+//!
+//! Every request that reaches the service is within all limits (H1).
+
+use api::outcome::Value;
+use api::service::{
+    Bounds, Call, Consistency, Get, Range, Route, Row, Scan, Service, Write, WriteResult, Written,
+};
+use api::wire::kv;
+use api::wire::kv::kv_server::Kv;
+use api::wire::kv::put_request::Condition as Given;
+use api::wire::kv::stream_request::Action;
+use api::wire::kv::write_response::Result as Done;
+use api::{Condition, Operation};
+use futures::future::Either;
+use tonic::{Request, Response, Streaming};
+
+use crate::auth::Guard;
+use crate::bounds;
+use crate::grpc::{Calls, Reply, ResponseStream, status};
+use crate::http::error::HttpError;
+use crate::metrics::requests::{MISMATCH, OK};
+use crate::options::Options;
+
+/// A message's `op` label in metrics, and its request to the service if it is valid.
+pub(crate) type Checked<A> = (&'static str, Result<A, HttpError>);
+
+/// A response, and where its row was served.
+type Routed<A> = Result<(A, Option<Route>), HttpError>;
+
+#[tonic::async_trait]
+impl<S: Service> Kv for Calls<S> {
+    type StreamStream = ResponseStream;
+
+    async fn put(&self, request: Request<kv::PutRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("put", put(message, &self.0.options)))).await
+    }
+
+    async fn delete(&self, request: Request<kv::DeleteRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("delete", delete(message, &self.0.options)))).await
+    }
+
+    async fn append(&self, request: Request<kv::AppendRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("append", append(message, &self.0.options)))).await
+    }
+
+    async fn increment(&self, request: Request<kv::IncrementRequest>) -> Reply<kv::WriteResponse> {
+        self.unary(request.map(|message| ("increment", increment(message, &self.0.options)))).await
+    }
+
+    async fn get(&self, request: Request<kv::GetRequest>) -> Reply<kv::GetResponse> {
+        self.unary(request.map(|message| ("get", get(message)))).await
+    }
+
+    async fn range(&self, request: Request<kv::RangeRequest>) -> Reply<kv::RangeResponse> {
+        self.unary(request.map(|message| ("range", range(message)))).await
+    }
+
+    async fn stream(
+        &self,
+        request: Request<Streaming<kv::StreamRequests>>,
+    ) -> Reply<ResponseStream> {
+        self.open(request).map(Response::new).map_err(|error| status::of(&error))
+    }
+}
+
+/// Validates one request of a stream.
+pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Write>, Checked<Get>> {
+    match action {
+        Action::Put(message) => Either::Left(("put", put(message, options))),
+        Action::Delete(message) => Either::Left(("delete", delete(message, options))),
+        Action::Append(message) => Either::Left(("append", append(message, options))),
+        Action::Increment(message) => Either::Left(("increment", increment(message, options))),
+        Action::Get(message) => Either::Right(("get", get(message))),
+    }
+}
+
+fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
+    let kv::PutRequest { collection, key, value, condition } = message;
+    let condition = match condition {
+        None => Condition::Always,
+        Some(Given::IfVersion(version)) => Condition::version(version),
+        Some(Given::IfValue(expected)) => Condition::Value(expected),
+    };
+    write(collection, Operation::Put { key, value, condition }, options)
+}
+
+fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, HttpError> {
+    let condition = bounds::delete_condition(message.if_version, "if_version")?;
+    write(message.collection, Operation::Delete { key: message.key, condition }, options)
+}
+
+fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, HttpError> {
+    write(message.collection, Operation::append(message.key, message.value), options)
+}
+
+fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, HttpError> {
+    let operation = Operation::Increment { key: message.key, by: message.by.unwrap_or(1) };
+    write(message.collection, operation, options)
+}
+
+fn write(collection: String, operation: Operation, options: &Options) -> Result<Write, HttpError> {
+    bounds::write(collection, operation, options.value_bytes_max, &bounds::PLAIN)
+}
+
+fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
+    bounds::collection(&message.collection, "collection")?;
+    bounds::row_key(&message.key, "key")?;
+    let (key, consistency) = (message.key, consistency(message.stale));
+    Ok(Get { collection: message.collection, key, consistency })
+}
+
+fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
+    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale } = message;
+    bounds::collection(&collection, "collection")?;
+    for (bound, field) in [(&start, "start"), (&end, "end"), (&prefix, "prefix")] {
+        bounds::key(bound.len(), field)?;
+    }
+    let range = Range::Keys(Bounds { start, end: (!end.is_empty()).then_some(end), prefix });
+    let limit = bounds::rows((limit != 0).then_some(limit.into()), "limit")?;
+    let cursor = (!cursor.is_empty()).then_some(cursor);
+    Ok(Scan { collection, range, limit, cursor, consistency: consistency(stale) })
+}
+
+/// A validated request to the service.
+pub(crate) trait KvRequest: Send + 'static {
+    /// The response message.
+    type Response: Send + 'static;
+    /// Whether it may change anything.
+    const WRITES: bool = false;
+
+    /// Calls the service.
+    fn execute(
+        self,
+        guard: &Guard<impl Service>,
+        call: Call,
+    ) -> impl Future<Output = Routed<Self::Response>> + Send;
+
+    /// Returns the response's label `code` in metrics.
+    fn code(_response: &Self::Response) -> &'static str {
+        OK
+    }
+}
+
+impl KvRequest for Write {
+    type Response = kv::WriteResponse;
+    const WRITES: bool = true;
+
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        Ok(write_response(guard.write(call, self).await?.0))
+    }
+
+    fn code(response: &Self::Response) -> &'static str {
+        if response.result() == Done::Mismatch { MISMATCH } else { OK }
+    }
+}
+
+impl KvRequest for Get {
+    type Response = kv::GetResponse;
+
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        let found = guard.get(call, self).await?;
+        Ok((kv::GetResponse { row: found.row.map(row) }, found.route))
+    }
+}
+
+impl KvRequest for Scan {
+    type Response = kv::RangeResponse;
+
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        let page = guard.scan(call, self).await?;
+        let rows = page.rows.into_iter().map(row).collect();
+        Ok((kv::RangeResponse { rows, cursor: page.cursor.unwrap_or_default() }, None))
+    }
+}
+
+fn write_response(
+    Written { result, replay, route }: Written,
+) -> (kv::WriteResponse, Option<Route>) {
+    let (version, value_left_out) = (result.version(), *result.value() == Value::Omitted);
+    let value = match result.value() {
+        Value::Bytes(bytes) => Some(bytes.clone()),
+        Value::None | Value::Omitted => None,
+    };
+    let result = match result {
+        WriteResult::Stored { .. }
+        | WriteResult::Unchanged { .. }
+        | WriteResult::Deleted { .. } => Done::Done,
+        WriteResult::NotFound => Done::NotFound,
+        WriteResult::Mismatch { .. } => Done::Mismatch,
+    };
+    (kv::WriteResponse { result: result.into(), version, value, value_left_out, replay }, route)
+}
+
+fn consistency(stale: bool) -> Consistency {
+    if stale { Consistency::Stale } else { Consistency::Linearizable }
+}
+
+fn row(row: Row) -> kv::Row {
+    let Row { key, value, version } = row;
+    kv::Row { key, value, version }
+}

@@ -1,0 +1,84 @@
+//! Reads a request body, within limits on length, time and memory.
+//!
+//! A declared length over the limit is rejected before anything is read. A body without a declared
+//! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
+
+use api::budget::{MemoryBudget, Reservation};
+use axum::http::StatusCode;
+use bytes::{Bytes, BytesMut};
+use http_body_util::{BodyExt, Either, Full};
+use hyper::body::Body;
+use linger::Arriving;
+use tokio::time::timeout;
+
+use crate::http::error::HttpError;
+use crate::net::activity::Busy;
+use crate::options::Options;
+
+/// A body from a socket (left) or from the gateway's stream (right). One type for both, so
+/// that the routes are compiled once.
+pub(crate) type RequestBody = Either<Arriving<Busy>, Full<Bytes>>;
+
+/// The kind of a body, which determines its size limit.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    /// A request in JSON, where a value may be escaped.
+    Json,
+    /// A row's raw value.
+    Value,
+}
+
+/// Reads all of `body` and charges it to `budget`.
+pub(crate) async fn receive(
+    mut body: RequestBody,
+    budget: &MemoryBudget,
+    kind: Kind,
+    options: &Options,
+) -> Result<(Bytes, Reservation), HttpError> {
+    let (value, time) = (options.value_bytes_max, options.timeouts.body);
+    let bytes_max = match kind {
+        Kind::Json => options.body_bytes_max(),
+        Kind::Value => value,
+    };
+    let too_long = || {
+        let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");
+        HttpError::too_large(&format!("request body too large: {text}"), bytes_max)
+    };
+    if body.size_hint().lower() > bytes_max as u64 {
+        return Err(too_long());
+    }
+    let mut reservation = Reservation::default();
+    let mut first = Bytes::new();
+    let mut all = BytesMut::new();
+    let collect = async {
+        while let Some(frame) = body.frame().await {
+            let frame =
+                frame.map_err(|_| HttpError::bad_request("the request body is incomplete"))?;
+            // Trailers are ignored.
+            let Some(data) = frame.into_data().ok().filter(|data| !data.is_empty()) else {
+                continue;
+            };
+            if first.len() + all.len() + data.len() > bytes_max {
+                return Err(too_long());
+            }
+            if !budget.grow(&mut reservation, data.len()) {
+                return Err(HttpError::busy("busy: too many large requests at once; try again"));
+            }
+            if first.is_empty() && all.is_empty() {
+                first = data;
+                continue;
+            }
+            if all.is_empty() {
+                all.extend_from_slice(&std::mem::take(&mut first));
+            }
+            all.extend_from_slice(&data);
+        }
+        // Most bodies are one piece, which needs no copy.
+        Ok((if all.is_empty() { first } else { all.freeze() }, reservation))
+    };
+    timeout(time, collect).await.unwrap_or_else(|_| {
+        let text = format!("the request body did not arrive within {time:?}");
+        let error = HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
+        Err(HttpError { retryable: true, ..error })
+    })
+}

@@ -1,0 +1,62 @@
+//! Parses the JSON object in a request body, for all routes but `/command`.
+
+use axum::http::HeaderMap;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use crate::http::error::HttpError;
+use crate::http::header;
+
+/// The largest admin body: several times a list of all shards. Parsing takes many times the
+/// body's length in memory.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+/// How the message for a body that is not JSON starts. Clients of rdbv2 look for it.
+pub(crate) const NOT_JSON: &str = "unable to parse JSON object";
+
+/// Parses the object. An error says what is wrong, and shows the `example`.
+pub(crate) fn object<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
+    if body.len() > BODY_BYTES_MAX {
+        return Err(wrong(&format!("the body has over {BODY_BYTES_MAX} bytes"), example));
+    }
+    parse(body, example)
+}
+
+/// Like [`object`], for a row, which may be large. An empty body counts as `{}`.
+pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    parse(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
+    let invalid = |error: serde_json::Error| match error.is_data() {
+        true => wrong(&error.to_string(), example),
+        false => wrong(&format!("{NOT_JSON}: {error}"), example),
+    };
+    // Serde would also read the fields from an array.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        serde_json::from_slice::<IgnoredAny>(body).map_err(invalid)?;
+        return Err(wrong("the body is not a JSON object", example));
+    }
+    serde_json::from_slice(body).map_err(invalid)
+}
+
+/// Blames `Content-Encoding` for a body that is not JSON. Valid JSON is accepted whatever that
+/// header says.
+pub(crate) fn blame_encoding(error: HttpError, request: &HeaderMap) -> HttpError {
+    if error.text.starts_with(NOT_JSON) && header::is_encoded(request) {
+        return HttpError { applied: error.applied, ..HttpError::encoded() };
+    }
+    error
+}
+
+/// Like [`object`], but an empty body counts as `{}`.
+pub(crate) fn object_or_none<T: DeserializeOwned>(
+    body: &[u8],
+    example: &str,
+) -> Result<T, HttpError> {
+    object(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
+}
+
+pub(crate) fn wrong(why: &str, example: &str) -> HttpError {
+    HttpError::bad_request(format!("{why:.200}; send a body such as {example}"))
+}

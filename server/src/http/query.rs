@@ -1,0 +1,101 @@
+//! Parses query strings, and decodes percent-encoding.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use api::service::Consistency;
+use bytes::Bytes;
+
+use crate::bounds;
+use crate::http::error::HttpError;
+
+const BAD_ESCAPE: &str = "has a % without two hex digits; write % itself as %25";
+
+/// The decoded parameters, by name. A parameter without `=` has the value `None`.
+pub(crate) struct Query<'q>(BTreeMap<&'q str, Option<Bytes>>);
+
+impl<'q> Query<'q> {
+    /// Parses a query whose parameters must be `known` and unique. As in forms, `+` is a space.
+    pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, HttpError> {
+        let mut values = BTreeMap::new();
+        for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1)));
+            if !known.contains(&name) {
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(wrong(name, &format!("is unknown; this request takes {known}")));
+            }
+            let value = value.map(|value| decode(&value.replace('+', " ")).map(Bytes::from));
+            let value = value.map(|value| value.ok_or_else(|| wrong(name, BAD_ESCAPE)));
+            if values.insert(name, value.transpose()?).is_some() {
+                return Err(wrong(name, "is given twice"));
+            }
+        }
+        Ok(Self(values))
+    }
+
+    /// The value as bytes.
+    pub(crate) fn bytes(&self, name: &str) -> Option<Bytes> {
+        self.0.get(name).map(|value| value.clone().unwrap_or_default())
+    }
+
+    /// The value as text.
+    pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, HttpError> {
+        let value = self.0.get(name).map(|it| str::from_utf8(it.as_deref().unwrap_or_default()));
+        value.transpose().map_err(|_| wrong(name, "is not UTF-8"))
+    }
+
+    /// The value as a boolean. A parameter without a value is true.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, HttpError> {
+        match self.0.get(name).map(Option::as_deref) {
+            Some(None | Some(b"true" | b"1")) => Ok(true),
+            Some(Some(b"false" | b"0")) | None => Ok(false),
+            Some(_) => Err(wrong(name, "must be true or false")),
+        }
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, HttpError> {
+        self.parsed(name, "must be a non-negative integer")
+    }
+
+    pub(crate) fn signed(&self, name: &str) -> Result<Option<i64>, HttpError> {
+        self.parsed(name, "must be a 64-bit integer, such as 1 or -5")
+    }
+
+    pub(crate) fn consistency(&self) -> Result<Consistency, HttpError> {
+        let named = self.text("consistency")?.map(|name| bounds::consistency(name, None));
+        Ok(named.transpose()?.unwrap_or_default())
+    }
+
+    /// Parses a number. A leading `+` was decoded to a space, which is skipped.
+    fn parsed<T: FromStr>(&self, name: &str, why_not: &str) -> Result<Option<T>, HttpError> {
+        let number = self.text(name)?.map(|text| text.strip_prefix(' ').unwrap_or(text).parse());
+        number.transpose().map_err(|_| wrong(name, why_not))
+    }
+}
+
+fn wrong(name: &str, why: &str) -> HttpError {
+    HttpError::bad_request(format!("query parameter {name:.80} {why}"))
+}
+
+/// Decodes a part of a path. `what` names it in the error.
+pub(crate) fn path(text: &str, what: &str) -> Result<Vec<u8>, HttpError> {
+    decode(text).ok_or_else(|| HttpError::bad_request(format!("{what} in the path {BAD_ESCAPE}")))
+}
+
+/// Like [`path()`], for a name, which must be UTF-8.
+pub(crate) fn segment(text: &str, what: &str) -> Result<String, HttpError> {
+    let not_text = |_| HttpError::bad_request(format!("{what} in the path is not UTF-8"));
+    String::from_utf8(path(text, what)?).map_err(not_text)
+}
+
+/// Decodes once. A stray `%` is rejected, because readers differ on what it means.
+pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
+    let mut pieces = text.as_bytes().split(|byte| *byte == b'%');
+    let mut bytes = pieces.next()?.to_vec();
+    for piece in pieces {
+        let ((digits, rest), mut byte) = (piece.split_at_checked(2)?, [0]);
+        hex::decode_to_slice(digits, &mut byte).ok()?;
+        bytes.extend(byte.iter().chain(rest));
+    }
+    Some(bytes)
+}

@@ -1,0 +1,146 @@
+//! Builds HTTP responses whose whole body is in memory.
+
+mod pieces;
+
+use api::budget::{MemoryBudget, Reservation};
+use api::outcome::Value;
+use api::service::{Route, Written};
+use api::wire::headers;
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::auth::Shown;
+use crate::http::error::HttpError;
+use crate::http::header;
+use crate::metrics::requests::OK;
+use pieces::Pieces;
+
+/// One JSON value per line.
+pub(crate) const JSON_LINES: &str = "application/x-ndjson";
+
+/// A buffered response.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// The label `code` in metrics.
+    pub(crate) code: &'static str,
+    /// The body's share of the memory budget, until it is sent.
+    reservation: Reservation,
+}
+
+impl Reply {
+    /// A response without a body.
+    pub(crate) fn bare(status: StatusCode) -> Self {
+        let headers = HeaderMap::with_capacity(headers::USUAL);
+        Self { status, headers, body: Bytes::new(), code: OK, reservation: Reservation::default() }
+    }
+
+    /// A 200 response with a body of this media type.
+    pub(crate) fn of(media_type: &'static str, body: impl Into<Bytes>) -> Self {
+        Self { body: body.into(), ..Self::bare(StatusCode::OK) }.with(CONTENT_TYPE, media_type)
+    }
+
+    pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Self {
+        Self::of("text/plain; charset=utf-8", text).status(status)
+    }
+
+    pub(crate) fn status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    pub(crate) fn json(body: &impl Serialize) -> Self {
+        Self::of("application/json", serde_json::to_vec(body).expect("a reply is plain data"))
+    }
+
+    pub(crate) fn lines(lines: impl IntoIterator<Item: Serialize>) -> Self {
+        let mut body = Vec::new();
+        for line in lines {
+            serde_json::to_writer(&mut body, &line).expect("a reply is plain data");
+            body.push(b'\n');
+        }
+        Self::of(JSON_LINES, body)
+    }
+
+    pub(crate) fn with(mut self, name: HeaderName, value: &'static str) -> Self {
+        self.headers.insert(name, HeaderValue::from_static(value));
+        self
+    }
+
+    /// Forbids caching.
+    pub(crate) fn private(self) -> Self {
+        self.with(CACHE_CONTROL, "no-store")
+    }
+
+    /// Adds the headers for a row's location and version.
+    pub(crate) fn of_row(mut self, route: Option<&Route>, version: u64) -> Self {
+        route.into_iter().for_each(|route| header::insert_route(&mut self.headers, route));
+        self.headers.insert(header::VERSION, header::unindexed(version));
+        self
+    }
+
+    /// Like [`Self::of_row`] for a write. Also marks a replay, and says why a value is missing.
+    pub(crate) fn of_write(self, written: &Written, shown: Shown) -> Self {
+        let reply = self.of_row(written.route.as_ref(), written.result.version());
+        match (shown, written.result.value()) {
+            (Shown::Withheld, _) => reply.with(header::VALUE, "withheld"),
+            (Shown::Yes, Value::Omitted) => reply.with(header::REPLAY_VALUE, "omitted"),
+            (Shown::Yes, _) => reply,
+        }
+        .replay(written.replay)
+    }
+
+    pub(crate) fn replay(self, replay: bool) -> Self {
+        if replay { self.with(header::REPLAY, "true") } else { self }
+    }
+
+    /// Reserves memory for the body until it is sent. Over budget the response is dropped, and a
+    /// request that `writes` gets an unknown outcome.
+    pub(crate) fn reserve(
+        mut self,
+        budget: &MemoryBudget,
+        writes: bool,
+    ) -> Result<Self, HttpError> {
+        if budget.grow(&mut self.reservation, self.body.len()) {
+            return Ok(self);
+        }
+        if !writes {
+            return Err(HttpError::busy("busy: too many unsent responses; try again"));
+        }
+        let text = "outcome unknown: too many unsent responses";
+        let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
+        Err(HttpError { retryable: true, ..error.unknown() })
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        let mut response = Response::new(Body::new(Pieces::new(self.body, self.reservation)));
+        *response.status_mut() = self.status;
+        *response.headers_mut() = self.headers;
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::Applied;
+
+    use super::*;
+
+    #[test]
+    fn a_response_over_budget_is_dropped_and_a_write_reports_unknown() {
+        let reply = || Reply::json(&"some text");
+        let budget = MemoryBudget::new(2 * reply().body.len());
+        let held: Vec<_> = (0..2).map(|_| reply().reserve(&budget, false).unwrap()).collect();
+        let applied = |writes| reply().reserve(&budget, writes).unwrap_err().applied;
+        assert_eq!((applied(false), applied(true)), (Applied::No, Applied::Unknown));
+        drop(held);
+        assert!(reply().reserve(&budget, true).is_ok());
+    }
+}

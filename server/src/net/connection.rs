@@ -1,0 +1,268 @@
+//! Serves one connection, from its TLS handshake until it closes.
+//!
+//! hyper implements the protocols. This module polls it together with one timer, and ends the
+//! connection when its [`Activity`] times out or the listener shuts down.
+//!
+//! # Limits
+//!
+//! HTTP/2 allows [`STREAMS_MAX`] concurrent requests. Resets are bounded, so that rapid reset
+//! attacks and frame floods end the connection instead of using up memory.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use api::service::Service;
+use api::throttle::Throttle;
+use axum::body::Body as ResponseBody;
+use bytes::Bytes;
+use certificates::Expiry;
+use certificates::handshake::{self, PLAIN_HTTP};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::service::service_fn;
+use hyper::{Request, Version};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use linger::Arrival;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
+use tokio_util::io::{InspectReader, InspectWriter};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info};
+
+use crate::http::body::RequestBody;
+use crate::http::dispatch::Routes;
+use crate::http::proxy::Caller;
+use crate::metrics::expiry::Role;
+use crate::net::activity::{Activity, Busy, Overdue};
+use crate::net::plain;
+use crate::net::slots::Slot;
+use crate::net::tls::{TRUSTED, Tls};
+use crate::options::{
+    CLOSE_GRACE, ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT,
+    RESET_STREAMS_MAX, STREAMS_MAX,
+};
+
+/// What all connections of one listener share.
+#[derive(Debug)]
+pub(crate) struct ListenerContext<S> {
+    pub(crate) routes: Arc<Routes<S>>,
+    pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) handshakes_log: Throttle,
+    /// When cancelled, connections finish their open requests and close.
+    pub(crate) drain: CancellationToken,
+    /// When cancelled, connections close immediately.
+    pub(crate) cut: CancellationToken,
+}
+
+/// Whether a connection still takes requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Open,
+    /// The connection was idle or open for too long, and is aborted at this time.
+    Closing(Instant),
+    /// The listener is stopping, and decides when to abort the connection.
+    Draining,
+}
+
+impl<S: Service> ListenerContext<S> {
+    /// Serves one connection to its end.
+    pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _slot: Slot) {
+        // Each response is one write, whose last segment would otherwise wait for an ACK. This
+        // fails only if the socket is already closed.
+        let _gone = socket.set_nodelay(true);
+        let activity = Activity::open(Instant::now());
+        let time = self.routes.state.options.timeouts.handshake;
+        let opened = tokio::select! {
+            () = self.drain.cancelled(), if self.tls.is_some() => return,
+            opened = timeout(time, self.handshake(socket, remote, Arc::clone(&activity))) => opened,
+        };
+        match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok((stream, caller)) => Box::pin(self.serve_http(stream, activity, caller)).await,
+            Err(error) => self.handshake_failed(remote, &error),
+        }
+    }
+
+    /// Sets up TLS if the listener has it. The stream has one type either way, so that hyper's
+    /// server is compiled once.
+    async fn handshake(
+        &self,
+        socket: TcpStream,
+        remote: SocketAddr,
+        activity: Arc<Activity>,
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<S>, Caller)> {
+        let Some(tls) = &self.tls else {
+            return Ok((Either::Left(watched(socket, activity)), Caller::of(remote.ip(), None)));
+        };
+        if plain::is_plain(&socket).await? {
+            let _gone = plain::reject(socket).await;
+            return Err(io::Error::other(PLAIN_HTTP));
+        }
+        let stream = TlsAcceptor::from(tls.get()).accept(watched(socket, activity)).await?;
+        let session = stream.get_ref().1;
+        let caller = Caller::of(remote.ip(), Some(session));
+        if caller.is_proxy
+            && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
+            && let Ok(expiry) = Expiry::of(shown)
+        {
+            self.routes.state.expiries.note(Role::Proxy, expiry);
+        }
+        Ok((Either::Right(stream), caller))
+    }
+
+    fn handshake_failed(&self, remote: SocketAddr, error: &io::Error) {
+        self.routes.state.counters.handshakes_failed.add();
+        if let Some(left_out) = self.handshakes_log.pass(Instant::now().into_std()) {
+            let reason = handshake::reason(error, TRUSTED);
+            info!(%remote, reason, left_out, "TLS handshake failed");
+        }
+    }
+
+    async fn serve_http<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller)
+    where
+        I: AsyncRead + AsyncWrite + Unpin + 'static,
+    {
+        let service = service_fn(|request: Request<Incoming>| {
+            let http2 = request.version() == Version::HTTP_2;
+            let busy = activity.begin(Instant::now(), http2);
+            let (request, arrival) = linger::watch(request, busy);
+            let future = self.routes.handle(caller.clone(), request.map(RequestBody::Left));
+            async move {
+                let mut response = future.await;
+                arrival.sign(&mut response);
+                arrival.kept.progressed(Instant::now());
+                Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
+            }
+        });
+        activity.ready(Instant::now());
+        let http = http();
+        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+        let timeouts = &self.routes.state.options.timeouts;
+        let mut stage = Stage::Open;
+        loop {
+            let deadline = || match stage {
+                Stage::Open => activity.deadline(timeouts),
+                Stage::Closing(until) => (until, Overdue::Slow),
+                Stage::Draining => (Instant::now() + timeouts.stall, Overdue::Slow),
+            };
+            let mut timer = pin!(sleep_until(deadline().0));
+            stage = tokio::select! {
+                biased;
+                () = self.cut.cancelled() => return,
+                () = self.drain.cancelled(), if stage == Stage::Open => Stage::Draining,
+                // Polled before the timer, because its progress moves the deadline.
+                ended = connection.as_mut() => {
+                    if let Err(error) = ended {
+                        debug!(?error, "connection ended with an error");
+                    }
+                    return;
+                }
+                overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => {
+                    if overdue == Overdue::Slow {
+                        self.routes.state.counters.cut_slow.add();
+                        return;
+                    }
+                    Stage::Closing(Instant::now() + CLOSE_GRACE)
+                }
+            };
+            connection.as_mut().graceful_shutdown();
+        }
+    }
+}
+
+/// Reports the socket's traffic to `activity`. This sits below TLS, so that a record that
+/// trickles in counts as well.
+fn watched(socket: TcpStream, activity: Arc<Activity>) -> impl AsyncRead + AsyncWrite + Unpin {
+    let of_writes = Arc::clone(&activity);
+    let socket = InspectWriter::new(socket, move |_| of_writes.sent(Instant::now()));
+    InspectReader::new(socket, move |bytes| {
+        if !bytes.is_empty() {
+            activity.received(Instant::now());
+        }
+    })
+}
+
+/// Ready when the deadline has passed. The deadline moves with every request, so the timer is
+/// reset only if it must fire earlier, or has fired too early.
+fn poll_overdue(
+    mut timer: Pin<&mut Sleep>,
+    deadline: impl Fn() -> (Instant, Overdue),
+    cx: &mut Context<'_>,
+) -> Poll<Overdue> {
+    loop {
+        let (deadline, overdue) = deadline();
+        if deadline < timer.deadline() {
+            timer.as_mut().reset(deadline);
+        }
+        ready!(timer.as_mut().poll(cx));
+        if deadline <= Instant::now() {
+            return Poll::Ready(overdue);
+        }
+        timer.as_mut().reset(deadline);
+    }
+}
+
+fn http() -> auto::Builder<TokioExecutor> {
+    let mut http = auto::Builder::new(TokioExecutor::new());
+    http.http1()
+        .timer(TokioTimer::new())
+        // `Activity` enforces this timeout, and can tell an idle connection from a slow one.
+        .header_read_timeout(None)
+        .max_buf_size(HEADER_BYTES_MAX)
+        .half_close(false);
+    http.http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX))
+        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
+        .max_local_error_reset_streams(ERROR_RESET_STREAMS_MAX)
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
+    http
+}
+
+/// A response body, which keeps its connection busy until hyper has taken all of it.
+struct TrackedBody {
+    body: ResponseBody,
+    arrival: Arc<Arrival<Busy>>,
+}
+
+impl Body for TrackedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        match frame {
+            Poll::Ready(_) => self.arrival.kept.progressed(Instant::now()),
+            // hyper polls only when the peer can receive, so the peer is not the slow side.
+            Poll::Pending => self.arrival.kept.caught_up(),
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for TrackedBody {
+    /// The rest of the request may still be on its way.
+    fn drop(&mut self) {
+        self.arrival.kept.caught_up();
+    }
+}

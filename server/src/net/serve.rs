@@ -1,0 +1,205 @@
+//! Accepts connections within their limits, and drains them at shutdown.
+//!
+//! [`Server::run`] owns a listener until shutdown. One server may run several listeners, such as
+//! one with TLS and one without, which then share its limits.
+//!
+//! # Limits
+//!
+//! Up to [`Options::connections_max`] connections are open, and up to
+//! [`Options::connections_per_peer_max`] from one peer. A further connection is closed at once and
+//! counted, and this is logged at most once a second.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use api::service::Service;
+use api::throttle::Throttle;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{error, info, warn};
+
+use crate::http::dispatch::Routes;
+use crate::metrics::counters::Counters;
+use crate::metrics::expiry::Expiries;
+use crate::net::connection::ListenerContext;
+use crate::net::slots::{ConnectionSlots, NoSlot, Slot};
+use crate::net::tls::Tls;
+use crate::options::{BadOption, Options};
+use crate::state::ServerState;
+
+/// The first pause after an accept error. Each further error doubles it.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+
+/// The longest pause. File descriptors become free again as connections end.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// How long to wait for aborted connections to end.
+const CUT_TIME: Duration = Duration::from_secs(1);
+
+/// The client API server of one node.
+#[derive(Debug)]
+pub struct Server<S> {
+    state: Arc<ServerState<S>>,
+    routes: Arc<Routes<S>>,
+    slots: Arc<ConnectionSlots>,
+    slots_log: Throttle,
+    accept_log: Throttle,
+}
+
+/// How a listener ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Drained {
+    /// Connections that were aborted because draining took too long.
+    pub cut: usize,
+    /// Writes that were still running when the drain time expired.
+    pub abandoned: usize,
+}
+
+impl<S: Service> Server<S> {
+    /// Creates a server for `service`, or fails if an option is invalid.
+    pub fn new(service: Arc<S>, options: Options) -> Result<Self, BadOption> {
+        options.validate()?;
+        let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
+        let state = Arc::new(ServerState::new(service, options));
+        let routes = Arc::new(Routes::of(&state));
+        let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
+        Ok(Self { state, routes, slots, slots_log, accept_log })
+    }
+
+    /// Returns the counters of connections and calls.
+    #[must_use]
+    pub fn counters(&self) -> Arc<Counters> {
+        Arc::clone(&self.state.counters)
+    }
+
+    /// Returns the registry in which the code that loads certificates records their expiry.
+    #[must_use]
+    pub fn expiries(&self) -> Arc<Expiries> {
+        Arc::clone(&self.state.expiries)
+    }
+
+    /// Serves `listener` until `shutdown`, and then drains it: reports "not ready" for
+    /// [`Options::drain_notice`], stops accepting, lets requests finish for at most
+    /// [`Options::drain_time`], and aborts the rest. Dropping the future aborts all connections.
+    pub async fn run(
+        &self,
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        shutdown: CancellationToken,
+    ) -> Drained {
+        let context = Arc::new(ListenerContext {
+            routes: Arc::clone(&self.routes),
+            tls,
+            handshakes_log: Throttle::default(),
+            drain: CancellationToken::new(),
+            cut: CancellationToken::new(),
+        });
+        let is_exposed =
+            listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
+        self.state.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
+        let _cut_when_dropped = context.cut.clone().drop_guard();
+        let connections = TaskTracker::new();
+        let stop = async {
+            shutdown.cancelled().await;
+            self.state.draining.cancel();
+            sleep(self.state.options.drain_notice).await;
+        };
+        tokio::select! {
+            () = stop => {}
+            () = self.state.log_auth_warnings() => {}
+            () = self.accept(&listener, &context, &connections) => {}
+        }
+        drop(listener);
+        self.drain(&context, &connections).await
+    }
+
+    /// Accepts until dropped.
+    async fn accept(
+        &self,
+        listener: &TcpListener,
+        context: &Arc<ListenerContext<S>>,
+        connections: &TaskTracker,
+    ) {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            match listener.accept().await {
+                Ok((socket, peer)) => {
+                    backoff = BACKOFF_MIN;
+                    if let Some(slot) = self.slot(peer) {
+                        connections.spawn(Arc::clone(context).serve(socket, peer, slot));
+                    }
+                }
+                Err(error) if concerns_one_peer(&error) => {
+                    self.state.counters.accept_errors.add();
+                }
+                Err(error) => {
+                    self.state.counters.accept_errors.add();
+                    if let Some(left_out) = self.accept_log.pass(Instant::now()) {
+                        error!(%error, left_out, "failed to accept a connection; pausing");
+                    }
+                    sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                }
+            }
+        }
+    }
+
+    /// Takes a slot for a connection. Without one, the caller drops and thereby closes the socket.
+    fn slot(&self, peer: SocketAddr) -> Option<Slot> {
+        let counters = &self.state.counters;
+        let no_slot = match self.slots.take(peer.ip()) {
+            Ok(slot) => {
+                counters.accepted.add();
+                return Some(slot);
+            }
+            Err(no_slot) => no_slot,
+        };
+        let (counter, limit) = match no_slot {
+            NoSlot::Full => (&counters.refused_full, "connections_max"),
+            NoSlot::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
+        };
+        let refused = counter.add();
+        if let Some(left_out) = self.slots_log.pass(Instant::now()) {
+            warn!(%peer, limit, refused, left_out, "connection limit reached; closing connection");
+        }
+        None
+    }
+
+    async fn drain(&self, context: &ListenerContext<S>, connections: &TaskTracker) -> Drained {
+        context.drain.cancel();
+        connections.close();
+        let calls = &self.state.calls;
+        let finished = async {
+            connections.wait().await;
+            // Another listener may still add calls, in which case the timeout ends the wait.
+            calls.close();
+            calls.wait().await;
+        };
+        if timeout(self.state.options.drain_time, finished).await.is_ok() {
+            return Drained { cut: 0, abandoned: 0 };
+        }
+        let drained = Drained { cut: connections.len(), abandoned: calls.len() };
+        self.state.counters.cut_drain.add_many(drained.cut as u64);
+        info!(cut = drained.cut, abandoned = drained.abandoned, "drain timed out; aborting");
+        context.cut.cancel();
+        // Connections end at their next poll. One that is stuck ends with the process.
+        let _late = timeout(CUT_TIME, connections.wait()).await;
+        drained
+    }
+}
+
+/// Whether an accept error concerns one connection only, rather than a lack of resources.
+fn concerns_one_peer(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::Interrupted
+    )
+}

@@ -1,0 +1,97 @@
+//! The state that all routes of a server share.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use api::budget::MemoryBudget;
+use api::meter::Counter;
+use api::service::Service;
+use api::throttle::Throttle;
+use axum::http::HeaderValue;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::auth::AUTH_ERRORS;
+use crate::auth::code::AdminCode;
+use crate::auth::quota::Quotas;
+use crate::auth::throttle::AuthThrottle;
+use crate::command;
+use crate::metrics::SCRAPES_MAX;
+use crate::metrics::counters::Counters;
+use crate::metrics::expiry::Expiries;
+use crate::metrics::requests::{ROW_OPS, Requests};
+use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
+
+/// The service, options, limits and counters of one server.
+#[derive(Debug)]
+pub(crate) struct ServerState<S> {
+    pub(crate) service: Arc<S>,
+    pub(crate) options: Options,
+    pub(crate) counters: Arc<Counters>,
+    /// The request metrics of `/command`.
+    pub(crate) requests: Arc<Requests>,
+    /// The request metrics of gRPC, streamed or not.
+    pub(crate) grpc_requests: Arc<Requests>,
+    /// The request metrics of `/v1/kv`, and of the routes of Ravel and dkv.
+    pub(crate) rest_requests: Arc<Requests>,
+    /// One counter for each code in [`AUTH_ERRORS`].
+    pub(crate) auth_errors: [Counter; AUTH_ERRORS.len()],
+    pub(crate) quotas: Quotas,
+    pub(crate) auth_throttle: AuthThrottle,
+    pub(crate) admin_code: Option<AdminCode>,
+    /// Whether the server listens on an address other than loopback.
+    pub(crate) is_exposed: AtomicBool,
+    pub(crate) expiries: Arc<Expiries>,
+    /// Permits for scrapes of `/metrics`.
+    pub(crate) scrapes: Arc<Semaphore>,
+    /// When the server was created, in Unix time.
+    pub(crate) start_seconds: f64,
+    pub(crate) failures_log: Throttle,
+    /// Permits for calls to the service.
+    pub(crate) permits: Arc<Semaphore>,
+    /// Permits for gRPC streams.
+    pub(crate) grpc_streams: Arc<Semaphore>,
+    pub(crate) body_bytes: MemoryBudget,
+    pub(crate) response_bytes: MemoryBudget,
+    /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
+    pub(crate) calls: TaskTracker,
+    /// Cancelled as soon as shutdown begins.
+    pub(crate) draining: CancellationToken,
+    pub(crate) served_by: HeaderValue,
+}
+
+impl<S: Service> ServerState<S> {
+    /// Creates the state. The options must have been validated.
+    pub(crate) fn new(service: Arc<S>, options: Options) -> Self {
+        let served_by =
+            HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
+        // A clock before 1970 is wrong anyway.
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self {
+            service,
+            counters: Arc::default(),
+            requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
+            grpc_requests: Arc::new(Requests::new(ROW_OPS)),
+            rest_requests: Arc::new(Requests::new(ROW_OPS)),
+            auth_errors: Default::default(),
+            quotas: Quotas::default(),
+            auth_throttle: AuthThrottle::default(),
+            admin_code: options.admin_code_file.clone().map(AdminCode::new),
+            is_exposed: AtomicBool::new(false),
+            expiries: Arc::default(),
+            scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
+            start_seconds: since_epoch.as_secs_f64(),
+            failures_log: Throttle::default(),
+            permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
+            grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
+            body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
+            response_bytes: MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT),
+            calls: TaskTracker::new(),
+            draining: CancellationToken::new(),
+            served_by,
+            options,
+        }
+    }
+}

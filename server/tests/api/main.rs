@@ -1,0 +1,28 @@
+//! Tests the server on real sockets, with an in-memory node behind it.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "a test that panics has failed, which is what it is for"
+)]
+
+mod auth;
+mod cluster;
+mod command;
+mod cors;
+mod draining;
+mod early;
+mod errors;
+mod frames;
+mod grpc;
+mod harness;
+mod health;
+mod http2;
+mod malformed;
+mod metrics;
+mod proxy;
+mod rest;
+mod snapshots;
+mod sockets;
+mod standard;
+mod tls;
