@@ -4,8 +4,8 @@
 //! which authorizes the call and then makes it.
 //!
 //! * [`credentials`] extracts the token and certificate from a request.
-//! * [`principal`] maps them to a principal, and checks its permissions.
-//! * [`guard`] wraps the service for one request, and [`range`] restricts its scans.
+//! * [`identity`] resolves them to a [`principal`], which checks its permissions.
+//! * [`guard`] admits a request, [`kv`] authorizes its calls, and [`range`] restricts its scans.
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
 //! * [`code`] identifies the operator where there are no client certificates.
 //! * [`routes`] serves `/v1/auth`, which manages roles, tokens and certificates.
@@ -19,6 +19,8 @@
 pub(crate) mod code;
 pub(crate) mod credentials;
 mod guard;
+mod identity;
+mod kv;
 mod principal;
 pub(crate) mod quota;
 mod range;
@@ -34,7 +36,8 @@ use api::service::Service;
 use api::status::AuthStatus;
 use tokio::time::sleep;
 
-pub(crate) use guard::{Guard, Shown};
+pub(crate) use guard::Guard;
+pub(crate) use kv::Shown;
 pub(crate) use principal::{AUTH_ERRORS, Need, challenge};
 
 use crate::state::ServerState;

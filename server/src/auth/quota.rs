@@ -41,7 +41,7 @@ pub(super) struct Quota {
     limits: BTreeMap<Limit, u64>,
     /// Held for an addition only.
     limiters: Mutex<BTreeMap<Limit, RateLimiter>>,
-    pub(super) requests: Share,
+    requests: Share,
     pub(super) scans: Share,
     pub(super) streams: Share,
     /// The share of the bytes that are queued for a group's log.
@@ -56,6 +56,40 @@ pub(super) struct Share {
     of: &'static str,
     size: usize,
     free: Arc<Semaphore>,
+}
+
+/// One request's use of its principal's quota, including a permit from the share of requests. The
+/// default is unlimited, for public routes and while auth is disabled.
+#[derive(Debug, Default)]
+pub(super) struct Allowance(Option<(Arc<Quota>, OwnedSemaphorePermit)>);
+
+impl Allowance {
+    /// Counts a request against the quota, or rejects it.
+    pub(super) fn begin(quota: Arc<Quota>) -> Result<Self, HttpError> {
+        let permit = quota.requests.take(1)?;
+        quota.count_request()?;
+        Ok(Self(Some((quota, permit))))
+    }
+
+    pub(super) fn quota(&self) -> Option<&Quota> {
+        self.0.as_ref().map(|(quota, _)| &**quota)
+    }
+
+    /// Takes `units` of one of the quota's shares, until the permit is dropped.
+    pub(super) fn take(
+        &self,
+        share: fn(&Quota) -> &Share,
+        units: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
+        self.quota().map(|quota| share(quota).take(units)).transpose()
+    }
+
+    /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
+    pub(super) fn spend(&self, bytes: usize) {
+        if let Some(quota) = self.quota() {
+            charge(&mut quota.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
+        }
+    }
 }
 
 impl Quotas {
@@ -107,7 +141,7 @@ impl Quota {
     }
 
     /// Counts a request, or rejects it if the principal is over a rate limit.
-    pub(super) fn begin(&self) -> Result<(), HttpError> {
+    fn count_request(&self) -> Result<(), HttpError> {
         let mut limiters = self.limiters.lock();
         let worst =
             limiters.iter().map(|(limit, limiter)| (limiter.debt(Instant::now()), limit)).max();
@@ -121,11 +155,6 @@ impl Quota {
         charge(&mut limiters, Limit::RequestsPerSecond, 1);
         Ok(())
     }
-
-    /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
-    pub(super) fn spend(&self, bytes: usize) {
-        charge(&mut self.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
-    }
 }
 
 fn charge(limiters: &mut BTreeMap<Limit, RateLimiter>, limit: Limit, units: u64) {
@@ -136,7 +165,7 @@ fn charge(limiters: &mut BTreeMap<Limit, RateLimiter>, limit: Limit, units: u64)
 
 impl Share {
     /// Takes `units` of the share, or the whole share if that is smaller.
-    pub(super) fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, HttpError> {
+    fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, HttpError> {
         let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);
         Arc::clone(&self.free).try_acquire_many_owned(units).map_err(|_| {
             slow_down(OVER_SHARE, format!("this client has used up its share of the {}", self.of))

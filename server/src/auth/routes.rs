@@ -175,7 +175,7 @@ async fn operator<S: Service>(
     head: &Parts,
     token: TokenHash,
 ) -> Result<String, HttpError> {
-    if let Some(name) = guard.credentials.operator() {
+    if let Some(name) = guard.identity.credentials.operator() {
         return Ok(name);
     }
     let why = "only the operator can enable auth: present a certificate with the role admin or, \
@@ -184,7 +184,7 @@ async fn operator<S: Service>(
         return Err(match guard.principal(Consistency::Linearizable) {
             Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),
             Err(wrong) if wrong.code == principal::UNKNOWN_TOKEN => {
-                guard.state.auth_throttle.slow_down(guard.credentials.address, wrong).await
+                guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await
             }
             _ => HttpError::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
         });
@@ -197,7 +197,7 @@ async fn operator<S: Service>(
     }
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
     let wrong = HttpError::new(StatusCode::UNAUTHORIZED, principal::WRONG_CODE, text);
-    Err(guard.state.auth_throttle.slow_down(guard.credentials.address, wrong).await)
+    Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
 }
 
 async fn show(

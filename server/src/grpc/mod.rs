@@ -129,7 +129,7 @@ impl<S: Service> Calls<S> {
         let client = client(&headers)?;
         let timeout = self.timeout(&headers)?;
         let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
-        let (credentials, opened_ms) = (guard.credentials.clone(), now_ms());
+        let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
         let state = Arc::clone(state);
         let stream =
             RequestStream { state, credentials, client, timeout, opened_ms, intake, outbox };
