@@ -7,3 +7,8 @@ pub(crate) fn now_ms() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// Returns the Unix time in seconds, as metrics report it.
+pub(crate) fn now_seconds() -> f64 {
+    now_ms() as f64 / 1e3
+}

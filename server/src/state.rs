@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::budget::MemoryBudget;
 use api::meter::Counter;
@@ -17,6 +16,7 @@ use crate::auth::AUTH_ERRORS;
 use crate::auth::code::AdminCode;
 use crate::auth::quota::Quotas;
 use crate::auth::throttle::AuthThrottle;
+use crate::clock;
 use crate::command;
 use crate::metrics::SCRAPES_MAX;
 use crate::metrics::counters::Counters;
@@ -67,8 +67,6 @@ impl<S: Service> ServerState<S> {
     pub(crate) fn new(service: Arc<S>, options: Options) -> Self {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
-        // A clock before 1970 is wrong anyway.
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             service,
             counters: Arc::default(),
@@ -82,7 +80,7 @@ impl<S: Service> ServerState<S> {
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
-            start_seconds: since_epoch.as_secs_f64(),
+            start_seconds: clock::now_seconds(),
             failures_log: Throttle::default(),
             permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),

@@ -7,15 +7,13 @@
 use api::service::{Check, Service};
 use axum::http::StatusCode;
 
+use crate::http::query::Query;
 use crate::http::reply::Reply;
 use crate::state::ServerState;
 
 /// `GET /readyz`, `GET /readyz?verbose`.
 pub(crate) fn ready<S: Service>(state: &ServerState<S>, query: Option<&str>) -> Reply {
-    let verbose = query.is_some_and(|query| {
-        query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="))
-    });
-    let (status, text) = report(&checks(state), verbose);
+    let (status, text) = report(&checks(state), Query::has(query, "verbose"));
     Reply::text(status, text)
 }
 

@@ -29,6 +29,7 @@ use crate::bounds;
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
+use crate::http::query::Query;
 use crate::http::reply::Reply;
 use crate::metrics::requests::RequestTimer;
 use request::Verb;
@@ -66,10 +67,8 @@ pub(crate) async fn handle<S: Service>(
 /// The query's `consistency`, if it has one. Other parameters are ignored.
 fn requested_consistency(query: Option<&str>) -> Result<Option<Consistency>, HttpError> {
     let mut requested = None;
-    for pair in query.unwrap_or_default().split('&') {
-        if let ("consistency", name) = pair.split_once('=').unwrap_or((pair, "")) {
-            requested = Some(bounds::consistency(name, requested)?);
-        }
+    for (_, value) in Query::raw(query).filter(|(name, _)| *name == "consistency") {
+        requested = Some(bounds::consistency(value.unwrap_or_default(), requested)?);
     }
     Ok(requested)
 }

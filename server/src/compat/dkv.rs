@@ -10,7 +10,6 @@ use api::service::{Consistency, Get, Service, Write};
 use api::wire::dkv;
 use api::wire::error::Format;
 use api::{Condition, Operation, Unavailable};
-use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -26,7 +25,7 @@ use crate::http::json;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::metrics::requests::{OK, RequestTimer};
+use crate::metrics::requests::RequestTimer;
 use crate::options::Options;
 use crate::state::ServerState;
 
@@ -34,7 +33,10 @@ use crate::state::ServerState;
 pub(crate) const PATH: &str = "/v0/";
 
 /// The message in the response to a put.
-pub(crate) const SUCCESS: &str = "success";
+const SUCCESS: &str = "success";
+
+/// The error message for a missing row.
+const NO_ROW: &str = "key is not found in the DB";
 
 /// The collection that holds dkv's rows.
 const COLLECTION: &str = "dkv";
@@ -45,10 +47,6 @@ const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
 struct Put {
     key: Option<String>,
     value: Option<String>,
-}
-
-pub(crate) fn no_row() -> HttpError {
-    HttpError::new(StatusCode::NOT_FOUND, "not_found", "key is not found in the DB")
 }
 
 /// Handles a put or a get.
@@ -66,10 +64,7 @@ pub(crate) async fn handle<S: Service>(
         let found = async move { call_guard.get(call, get).await };
         let found = state.execute(timeout, false, Default::default(), found).await?;
         let Some(row) = found.row else {
-            let mut reply = no_row().reply(Format::Dkv);
-            // Metrics count it as an answer like any other.
-            reply.code = OK;
-            return Ok(reply.private());
+            return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
         };
         let shown = json!({"key": STANDARD.encode(row.key), "value": STANDARD.encode(row.value)});
         let reply = Reply::json(&shown).of_row(found.route.as_ref(), row.version);
@@ -107,18 +102,18 @@ fn decode(text: &str, field: &str) -> Result<Bytes, HttpError> {
     })
 }
 
-pub(crate) fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, HttpError> {
+fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, HttpError> {
     let operation = Operation::Put { key, value, condition: Condition::Always };
     bounds::write(COLLECTION.to_owned(), operation, options.value_bytes_max, &bounds::PLAIN)
 }
 
-pub(crate) fn get(key: Bytes) -> Result<Get, HttpError> {
+fn get(key: Bytes) -> Result<Get, HttpError> {
     bounds::row_key(&key, "key")?;
     Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
 }
 
 /// Returns the leader of the first data group, and all other nodes as followers.
-pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpError> {
+fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpError> {
     let status = state.service.status();
     let reason = status.reason.unwrap_or_default();
     let not_ready = || HttpError::from_service(&Unavailable::NotReady { reason }.into(), false);

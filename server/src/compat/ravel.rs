@@ -20,7 +20,7 @@ use crate::http::json;
 use crate::http::proxy::Caller;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
-use crate::metrics::requests::{OK, RequestTimer};
+use crate::metrics::requests::RequestTimer;
 
 /// The collection that holds Ravel's rows.
 const COLLECTION: &str = "ravel";
@@ -144,11 +144,7 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
         return Err(HttpError::from_service(&RequestError::NoGroups, false));
     }
     let Some(row) = found.row else {
-        let mut reply = HttpError::new(StatusCode::NOT_FOUND, "not_found", "Key not found")
-            .reply(Format::Ravel);
-        // Metrics count it as an answer like any other.
-        reply.code = OK;
-        return Ok(reply);
+        return Ok(Reply::missing_row("Key not found", Format::Ravel));
     };
     let val = serde_json::from_slice(&row.value).map_err(|_| {
         let text = format!("the value is not JSON; read it at /v1/kv/{COLLECTION}, or replace it");

@@ -213,8 +213,7 @@ async fn node<S: Service>(
 
 async fn unknown_path(uri: Uri) -> Response {
     if uri.path().starts_with(dkv::PATH) {
-        let error = HttpError::new(StatusCode::NOT_FOUND, "not_found", "Not Found");
-        return error.reply(Format::Dkv).into_response();
+        return HttpError::not_found("Not Found").reply(Format::Dkv).into_response();
     }
     (StatusCode::NOT_FOUND, "no such path; see /v1/openapi.json for the routes").into_response()
 }

@@ -68,6 +68,11 @@ impl HttpError {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
     }
 
+    /// The row or path does not exist.
+    pub(crate) fn not_found(text: &'static str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "not_found", text)
+    }
+
     /// The body has a `Content-Encoding`.
     pub(crate) fn encoded() -> Self {
         let text = "the body is compressed: send it without Content-Encoding";

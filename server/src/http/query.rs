@@ -18,8 +18,7 @@ impl<'q> Query<'q> {
     /// Parses a query whose parameters must be `known` and unique. As in forms, `+` is a space.
     pub(crate) fn parse(query: Option<&'q str>, known: &[&str]) -> Result<Self, HttpError> {
         let mut values = BTreeMap::new();
-        for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1)));
+        for (name, value) in Self::raw(query) {
             if !known.contains(&name) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
                 return Err(wrong(name, &format!("is unknown; this request takes {known}")));
@@ -31,6 +30,17 @@ impl<'q> Query<'q> {
             }
         }
         Ok(Self(values))
+    }
+
+    /// Returns every parameter as it was sent, for routes that ignore those they do not know.
+    pub(crate) fn raw(query: Option<&'q str>) -> impl Iterator<Item = (&'q str, Option<&'q str>)> {
+        let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+        pairs.map(|pair| pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1))))
+    }
+
+    /// Returns whether the query has this parameter, whatever its value and the other parameters.
+    pub(crate) fn has(query: Option<&'q str>, name: &str) -> bool {
+        Self::raw(query).any(|(given, _)| given == name)
     }
 
     /// The value as bytes.

@@ -5,6 +5,7 @@ mod pieces;
 use api::budget::{MemoryBudget, Reservation};
 use api::outcome::Value;
 use api::service::{Route, Written};
+use api::wire::error::Format;
 use api::wire::headers;
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -65,6 +66,11 @@ impl Reply {
             body.push(b'\n');
         }
         Self::of(JSON_LINES, body)
+    }
+
+    /// A 404 for a row that does not exist. That is a normal result, so metrics count it as `ok`.
+    pub(crate) fn missing_row(text: &'static str, format: Format) -> Self {
+        Self { code: OK, ..HttpError::not_found(text).reply(format) }
     }
 
     pub(crate) fn with(mut self, name: HeaderName, value: &'static str) -> Self {

@@ -3,7 +3,8 @@
 //! Without `/proc`, the process metrics have no samples.
 
 use std::fs;
-use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::clock;
 
 /// Clock ticks per second in `/proc`. Linux fixes this value, whatever the kernel's own tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -27,7 +28,7 @@ impl Process {
         let status = fs::read_to_string("/proc/self/status").ok()?;
         let limits = fs::read_to_string("/proc/self/limits").ok()?;
         let uptime = fs::read_to_string("/proc/uptime").ok()?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs_f64();
+        let now = clock::now_seconds();
         let up_seconds: f64 = first_word(&uptime)?;
         Some(Self {
             cpu_seconds: stat.cpu_ticks as f64 / TICKS_PER_SECOND,
@@ -81,7 +82,7 @@ mod tests {
     #[test]
     fn this_process_is_known() {
         let process = Process::read().unwrap();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+        let now = clock::now_seconds();
         assert!(process.resident_bytes > 1 << 16, "{process:?}");
         assert!(process.descriptors > 2 && process.threads > 0, "{process:?}");
         assert!((0.0..3600.0).contains(&(now - process.start_seconds)), "{process:?}");

@@ -26,7 +26,7 @@ use crate::http::header;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::metrics::requests::{MISMATCH, OK, RequestTimer};
+use crate::metrics::requests::{MISMATCH, RequestTimer};
 
 const PATH: &str = "/v1/kv/";
 
@@ -43,14 +43,13 @@ pub(crate) async fn handle<S: Service>(
     bounds::collection(&collection, "the collection in the path")?;
     let call = state.call(caller, &head.headers)?;
     let (timeout, call_guard) = (call.timeout, Arc::clone(&guard));
-    let names_key = |query: &str| query.split('&').any(|it| it.split('=').next() == Some("key"));
     let writes = !head.method.is_safe();
     let reply = if writes {
         let (operation, reservation) = operation(&guard, (head, body), key, timer).await?;
         let request = bounds::write(collection, operation, state.options.value_bytes_max, &PLAIN)?;
         let written = async move { write(&call_guard, call, request).await };
         state.execute(timeout, true, reservation, written).await
-    } else if key.is_none() && !head.uri.query().is_some_and(names_key) {
+    } else if key.is_none() && !Query::has(head.uri.query(), "key") {
         timer.set_op("range");
         let (scan, format) = list::request(collection, head)?;
         let preconditions = Preconditions::of(&head.headers)?;
@@ -195,12 +194,8 @@ fn tagged(mut reply: Reply, version: u64) -> Reply {
     reply
 }
 
-/// Metrics count it as an answer like any other.
 fn no_row() -> Reply {
-    let mut reply = HttpError::new(StatusCode::NOT_FOUND, "not_found", "there is no such row")
-        .reply(Format::Problem);
-    reply.code = OK;
-    reply
+    Reply::missing_row("there is no such row", Format::Problem)
 }
 
 fn failed() -> Reply {

@@ -329,6 +329,7 @@ async fn consistency_is_linearizable_unless_stale_is_requested() {
         ("", "?consistency=stale", Stale),
         (r#","consistency":"stale""#, "", Stale),
         (r#","consistency":"linearizable""#, "?other=1", Linearizable),
+        ("", "?other=%&&consistency=stale&consistency=stale", Stale),
     ];
     for (field, query, expected) in cases {
         let url = node.url(&format!("/command{query}"));

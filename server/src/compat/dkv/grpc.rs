@@ -9,6 +9,7 @@ use tonic::{Request, Response};
 
 use crate::compat::dkv;
 use crate::grpc::{Calls, Reply, status};
+use crate::http::error::HttpError;
 
 #[tonic::async_trait]
 impl<S: Service> KvStore for Calls<S> {
@@ -23,7 +24,8 @@ impl<S: Service> KvStore for Calls<S> {
 
     async fn get(&self, request: Request<GetRequest>) -> Reply<GetReply> {
         let found = self.unary(request.map(|it| ("get", dkv::get(it.key)))).await?;
-        let row = found.into_inner().row.ok_or_else(|| status::of(&dkv::no_row()))?;
+        let row =
+            found.into_inner().row.ok_or_else(|| status::of(&HttpError::not_found(dkv::NO_ROW)))?;
         Ok(Response::new(GetReply { key: row.key, value: row.value }))
     }
 }
