@@ -1,5 +1,6 @@
 //! Admits a request, and holds its identity and quota while it runs.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use api::auth::audit::Actor;
@@ -52,7 +53,7 @@ impl<S: Service> Guard<S> {
         has_own_id: bool,
         need: Need,
     ) -> Result<Self, HttpError> {
-        let (identity, mut allowance) = (Identity::new(credentials), Allowance::default());
+        let (mut identity, mut allowance) = (Identity::new(credentials), Allowance::default());
         let principal =
             if need == Need::Nothing { None } else { identity.admit(&*state.service)? };
         if let Some(principal) = principal {
@@ -64,7 +65,10 @@ impl<S: Service> Guard<S> {
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
-    pub(super) fn principal(&self, read: Consistency) -> Result<Option<Principal>, HttpError> {
+    pub(super) fn principal(
+        &self,
+        read: Consistency,
+    ) -> Result<Option<Cow<'_, Principal>>, HttpError> {
         self.identity.principal(&*self.state.service, read)
     }
 
@@ -72,7 +76,7 @@ impl<S: Service> Guard<S> {
     pub(super) fn sign(&self, call: Call, principal: &Principal) -> Call {
         let own = |id| if self.has_own_id { principal.own(id) } else { id };
         let request_id = call.request_id.map(own);
-        Call { request_id, actor: Some(self.actor(&principal.name)), ..call }
+        Call { request_id, actor: Some(self.actor(&principal.names.principal)), ..call }
     }
 
     pub(super) fn actor(&self, principal: &str) -> Arc<Actor> {

@@ -1,5 +1,10 @@
 //! Resolves a request's credentials to its principal, under the auth store that the node enforces.
+//!
+//! A request is authorized when its headers arrive, and again before each call, because its body or
+//! its stream may outlive a token (Z2). The second time reuses the first principal if neither the
+//! store nor the time can have changed the result.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use api::Unavailable;
@@ -16,21 +21,29 @@ use crate::http::error::HttpError;
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) credentials: Credentials,
+    /// The principal at admission, and the store that it came from. While this `Arc` is held, the
+    /// store can neither change nor share its address with another one.
+    admitted: Option<(Arc<AuthStore>, Principal)>,
 }
 
 impl Identity {
     pub(super) fn new(credentials: Credentials) -> Self {
-        Self { credentials }
+        Self { credentials, admitted: None }
     }
 
     /// Identifies the principal when the request's headers arrive. Returns `None` if auth is
     /// disabled, or if the node has not found its cluster and still has to show its status.
-    pub(super) fn admit(&self, service: &impl Service) -> Result<Option<Principal>, HttpError> {
+    pub(super) fn admit(
+        &mut self,
+        service: &impl Service,
+    ) -> Result<Option<&Principal>, HttpError> {
         let auth = match service.enforcement() {
             Enforcement::Unknown => None,
             enforcement => self.auth_store(service, enforcement, Consistency::Linearizable)?,
         };
-        auth.map(|auth| Principal::of(&self.credentials, &auth, now_ms())).transpose()
+        let Some(auth) = auth else { return Ok(None) };
+        let principal = Principal::of(&self.credentials, &auth, now_ms())?;
+        Ok(Some(&self.admitted.insert((auth, principal)).1))
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
@@ -38,9 +51,23 @@ impl Identity {
         &self,
         service: &impl Service,
         read: Consistency,
-    ) -> Result<Option<Principal>, HttpError> {
+    ) -> Result<Option<Cow<'_, Principal>>, HttpError> {
         let auth = self.auth_store(service, service.enforcement(), read)?;
-        auth.map(|auth| Principal::of(&self.credentials, &auth, now_ms())).transpose()
+        auth.map(|auth| self.principal_at(&auth, now_ms())).transpose()
+    }
+
+    fn principal_at(
+        &self,
+        auth: &Arc<AuthStore>,
+        now_ms: u64,
+    ) -> Result<Cow<'_, Principal>, HttpError> {
+        if let Some((earlier, principal)) = &self.admitted
+            && Arc::ptr_eq(earlier, auth)
+            && now_ms < principal.valid_until_ms
+        {
+            return Ok(Cow::Borrowed(principal));
+        }
+        Principal::of(&self.credentials, auth, now_ms).map(Cow::Owned)
     }
 
     /// Returns the store to authorize by, or `None` if auth is disabled.
@@ -69,5 +96,51 @@ impl Identity {
             Enforcement::Pending => not_ready("it is catching up on roles and tokens".to_owned()),
             Enforcement::Unknown => not_ready(service.status().reason.unwrap_or_default()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::auth::{ADMIN, Change, TokenHash};
+    use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL};
+    use certificates::Subject;
+    use certificates::subject::ROLE_ADMIN;
+
+    use super::*;
+
+    /// A store in which auth was enabled at time 0, and the token `app` expires at time 100.
+    fn store() -> Arc<AuthStore> {
+        let (mut auth, hash) = (AuthStore::default(), TokenHash::of("app"));
+        auth.apply(&Change::Enable { hash: TokenHash::of("admin"), closed: true }, 0).unwrap();
+        let token = Change::CreateToken { hash, role: ADMIN.into(), name: None, ttl_ms: Some(100) };
+        auth.apply(&token, 0).unwrap();
+        Arc::new(auth)
+    }
+
+    fn admitted(auth: &Arc<AuthStore>, token: Option<&str>, subject: Option<Subject>) -> Identity {
+        let (token, certificate) = (token.map(TokenHash::of), subject.map(Arc::new));
+        let credentials = Credentials { token, certificate, address: [127, 0, 0, 1].into() };
+        let principal = Principal::of(&credentials, auth, 0).unwrap();
+        Identity { credentials, admitted: Some((Arc::clone(auth), principal)) }
+    }
+
+    #[test]
+    fn a_principal_is_reused_until_its_token_expires_or_the_store_changes() {
+        let mut auth = store();
+        let identity = admitted(&auth, Some("app"), None);
+        assert!(matches!(identity.principal_at(&auth, 99), Ok(Cow::Borrowed(_))));
+        assert_eq!(identity.principal_at(&auth, 100).unwrap_err().code, "token_expired");
+        let revoke = Change::RevokeToken(TokenHash::of("app").id());
+        Arc::make_mut(&mut auth).apply(&revoke, 1).unwrap();
+        assert_eq!(identity.principal_at(&auth, 1).unwrap_err().code, "unknown_token");
+    }
+
+    #[test]
+    fn a_certificate_is_identified_again_once_it_is_no_longer_new() {
+        let (auth, operator) = (store(), Subject { name: "op".into(), role: ROLE_ADMIN.into() });
+        let identity = admitted(&auth, None, Some(operator));
+        let last_ms = (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis().try_into().unwrap();
+        assert!(matches!(identity.principal_at(&auth, last_ms), Ok(Cow::Borrowed(_))));
+        assert!(matches!(identity.principal_at(&auth, last_ms + 1), Ok(Cow::Owned(_))));
     }
 }

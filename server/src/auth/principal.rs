@@ -49,15 +49,24 @@ pub(crate) enum Need {
 }
 
 /// The sender of a request, with its role.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Principal {
     kind: Kind,
-    /// Its kind and its name, as in `token:app`.
-    pub(super) name: String,
-    pub(super) role_name: String,
+    pub(super) names: Names,
     pub(super) role: Arc<Role>,
     /// The principal's token, if its time of last use is due for an update.
     pub(super) use_to_record: Option<TokenId>,
+    /// From this time on, the same credentials and auth store yield another result: the token has
+    /// expired, or the certificate is no longer new.
+    pub(super) valid_until_ms: u64,
+}
+
+/// The names of a principal and its role, which together identify a quota.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Names {
+    /// The principal's kind and name, as in `token:app`.
+    pub(super) principal: String,
+    role: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,20 +95,22 @@ impl Principal {
         auth: &AuthStore,
         now_ms: u64,
     ) -> Result<Self, HttpError> {
-        let certificate = |since_ms: u64| {
-            let age_ms = u128::from(now_ms.saturating_sub(since_ms));
-            Kind::Certificate { is_new: age_ms <= (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis() }
+        let with = |kind, principal, role: &str| {
+            let names = Names { principal, role: role.to_owned() };
+            let role = auth.roles.get(role).cloned().unwrap_or_default();
+            Self { kind, names, role, use_to_record: None, valid_until_ms: u64::MAX }
         };
-        let with = |kind, name, role_name: &str| {
-            let role = auth.roles.get(role_name).cloned().unwrap_or_default();
-            Self { kind, name, role_name: role_name.to_owned(), role, use_to_record: None }
+        let certificate = |since_ms: u64, principal, role: &str| {
+            let window_ms = u64::try_from((CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis());
+            let last_new_ms = since_ms.saturating_add(window_ms.unwrap_or(u64::MAX));
+            let is_new = now_ms <= last_new_ms;
+            let valid_until_ms = if is_new { last_new_ms.saturating_add(1) } else { u64::MAX };
+            Self { valid_until_ms, ..with(Kind::Certificate { is_new }, principal, role) }
         };
         if let Some(name) = credentials.operator() {
-            let kind = certificate(auth.switch.map_or(now_ms, |switch| switch.since_ms));
-            return Ok(Self {
-                role: Arc::new(Role::admin()),
-                ..with(kind, name, api::auth::ADMIN)
-            });
+            let since_ms = auth.switch.map_or(now_ms, |switch| switch.since_ms);
+            let it = certificate(since_ms, name, api::auth::ADMIN);
+            return Ok(Self { role: Arc::new(Role::admin()), ..it });
         }
         if let Some(hash) = &credentials.token {
             let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
@@ -110,11 +121,12 @@ impl Principal {
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
             let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_EVERY.as_millis());
             let it = with(Kind::Token, ["token:", &token.name].concat(), &token.role);
-            return Ok(Self { use_to_record: is_due.then(|| hash.id()), ..it });
+            let valid_until_ms = token.expires_ms.unwrap_or(u64::MAX);
+            return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..it });
         }
         let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
         Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
-            Some((name, it)) => with(certificate(it.since_ms), format!("cert:{name}"), &it.role),
+            Some((name, it)) => certificate(it.since_ms, format!("cert:{name}"), &it.role),
             None => with(Kind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
         })
     }
@@ -174,10 +186,10 @@ impl Principal {
 
     /// Returns the error for a missing permission: 403, or 401 for `anonymous`.
     pub(super) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
-        let (permission, Self { name, role_name, .. }) = (permission.name(), self);
+        let (permission, Names { principal, role }) = (permission.name(), &self.names);
         let error = match self.kind {
             Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{permission}` on {on}")),
-            _ => forbidden(format!("{name} with role {role_name} lacks `{permission}` on {on}")),
+            _ => forbidden(format!("{principal} with role {role} lacks `{permission}` on {on}")),
         };
         HttpError { missing: Some(permission), ..error }
     }
@@ -189,7 +201,7 @@ impl Principal {
             OutsideId::Dated { id, sent_at_ms } => (id, Some(sent_at_ms)),
             OutsideId::Renamed { .. } => return given,
         };
-        let id = || former.of_principal(&self.name);
+        let id = || former.of_principal(&self.names.principal);
         match (self.kind, sent_at_ms) {
             (Kind::Anonymous, _) => given,
             (Kind::Certificate { is_new: true }, _) => {

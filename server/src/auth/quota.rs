@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::principal::{OVER_SHARE, Principal, RATE_LIMITED};
+use super::principal::{Names, OVER_SHARE, Principal, RATE_LIMITED};
 use super::rate::RateLimiter;
 use crate::http::error::HttpError;
 use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, RESPONSE_BYTES_IN_FLIGHT};
@@ -32,7 +32,7 @@ const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
 
 /// The quotas, by principal and role. The lock is held for a lookup only.
 #[derive(Debug, Default)]
-pub(crate) struct Quotas(Mutex<HashMap<(String, String), Arc<Quota>>>);
+pub(crate) struct Quotas(Mutex<HashMap<Names, Arc<Quota>>>);
 
 /// The rate limiters and queue shares of one principal.
 #[derive(Debug)]
@@ -97,18 +97,17 @@ impl Quotas {
     pub(super) fn of<S: Service>(
         &self,
         state: &ServerState<S>,
-        principal: Principal,
+        principal: &Principal,
     ) -> Arc<Quota> {
-        let (Principal { name, role_name, role, .. }, mut quotas) = (principal, self.0.lock());
-        let key = (name, role_name);
-        if let Some(quota) = quotas.get(&key).filter(|quota| quota.limits == role.limits) {
+        let (Principal { names, role, .. }, mut quotas) = (principal, self.0.lock());
+        if let Some(quota) = quotas.get(names).filter(|quota| quota.limits == role.limits) {
             return Arc::clone(quota);
         }
         if quotas.len() >= QUOTAS_MAX {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
         }
         let quota = Arc::new(Quota::new(state, role.limits.clone()));
-        quotas.insert(key, Arc::clone(&quota));
+        quotas.insert(names.clone(), Arc::clone(&quota));
         quota
     }
 }
