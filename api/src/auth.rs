@@ -53,6 +53,7 @@ pub struct AuthStore {
 
 /// The state of auth in a cluster that has enabled it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AuthSwitch"))]
 pub struct Switch {
     /// When auth was enabled, in milliseconds since 1970.
     pub since_ms: u64,
@@ -64,6 +65,7 @@ pub struct Switch {
 
 /// The role of a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Binding {
     /// The role's name.
     pub role: String,
@@ -73,28 +75,38 @@ pub struct Binding {
 
 /// The permissions and limits of a set of principals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RoleDefinition"))]
 pub struct Role {
     /// The rules, ordered by collection and prefix, which are unique together.
     pub rules: Vec<Rule>,
     /// The limits, which apply to each principal at each node.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::wire::schema::Limits"))]
     pub limits: BTreeMap<Limit, u64>,
 }
 
 /// Grants permissions on the rows of a collection that have a key prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     /// A collection's name, or `*` for all collections.
+    #[cfg_attr(
+        feature = "schema",
+        schemars(length(min = 1, max = crate::limits::COLLECTION_NAME_BYTES_MAX))
+    )]
     pub collection: String,
     /// The prefix of the keys. If it is empty, the rule covers the whole collection.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = crate::limits::KEY_BYTES_MAX)))]
     pub prefix: String,
     /// The permissions. `monitor` is valid only on `*`, without a prefix.
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<Permission>"))]
     pub allow: BTreeSet<Permission>,
 }
 
 /// An action that a rule can allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Right"))]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
     /// Allows reading rows.
@@ -110,6 +122,7 @@ pub enum Permission {
 
 /// A limit on one principal at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
     /// The request rate. It is unlimited by default.
@@ -142,6 +155,7 @@ pub enum Enforcement {
 
 /// The result of a change of roles, tokens or certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Changed {
     /// The version of the auth store that includes the change.
     pub version: u64,
@@ -151,6 +165,7 @@ pub struct Changed {
 
 /// A role or a certificate with its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Named<T> {
     /// The role's name, or the certificate's common name.
     pub name: String,
@@ -231,6 +246,13 @@ impl Permission {
             Self::Admin => "admin",
             Self::Monitor => "monitor",
         }
+    }
+}
+
+impl Limit {
+    /// Returns the largest value that a role may set. The smallest is 1.
+    pub(crate) fn value_max(self) -> u64 {
+        if self == Self::QueuePercent { 100 } else { 1 << 40 }
     }
 }
 

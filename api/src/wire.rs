@@ -5,6 +5,8 @@
 
 pub mod error;
 pub mod headers;
+#[cfg(feature = "schema")]
+pub(crate) mod schema;
 
 use std::time::Duration;
 

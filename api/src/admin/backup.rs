@@ -36,6 +36,7 @@ byte_id!(
 
 /// Everything in a backup except the shards' data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Manifest {
     /// The backup's id.
     pub id: BackupId,
@@ -61,6 +62,7 @@ pub struct Manifest {
 
 /// A live collection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Collection {
     /// The collection's name.
     pub name: String,
@@ -72,6 +74,7 @@ pub struct Collection {
 
 /// The state of the whole cluster at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Cut {
     /// The state of the meta group.
     pub manifest: Manifest,
@@ -81,6 +84,7 @@ pub struct Cut {
 
 /// The frames of one group, on the disk of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Spool {
     /// The group's id.
     pub group: u32,

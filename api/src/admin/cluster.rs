@@ -15,6 +15,7 @@ use crate::ShardSet;
 
 /// The cluster-wide settings, which the meta group stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Settings {
     /// The number of replicas per group, if there are enough nodes. `None` in a cluster from
     /// release 0.1.0, which keeps its voters until this is set or its nodes change.
@@ -82,6 +83,7 @@ pub enum AdminOp {
 
 /// The response to an admin operation: the work that the cluster has left to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Plan {
     /// A cluster overview with this version or a later one reflects the operation.
     pub version: u64,
@@ -107,6 +109,7 @@ pub struct Plan {
 
 /// A planned leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Handover {
     /// The group's id.
     pub gid: u32,
@@ -118,6 +121,7 @@ pub struct Handover {
 
 /// A planned change to one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Step {
     /// The id of the replica's group.
     pub gid: u32,
@@ -131,6 +135,7 @@ pub struct Step {
 
 /// The cluster's nodes, groups and pending work, as the responding node knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Cluster"))]
 pub struct Overview {
     /// The topology version, which grows with every change of nodes, replicas or settings.
     pub version: u64,
@@ -162,6 +167,7 @@ pub struct Overview {
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Node {
     /// The node's name.
     pub name: String,
@@ -181,6 +187,7 @@ pub struct Node {
 
 /// A node that was removed. A later node may have the same name, but not the same id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RemovedNode"))]
 pub struct Removed {
     /// The node's name.
     pub name: String,
@@ -190,6 +197,7 @@ pub struct Removed {
 
 /// A node's replica of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Replica {
     /// The group's id.
     pub gid: u32,
@@ -199,6 +207,7 @@ pub struct Replica {
 
 /// A group of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Group {
     /// The group's id. 0 is the meta group.
     pub gid: u32,
@@ -213,6 +222,7 @@ pub struct Group {
 
 /// A problem that the cluster cannot fix by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Warning {
     /// The kind of problem.
     pub code: WarningCode,
@@ -222,8 +232,9 @@ pub struct Warning {
 
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($variant:ident $word:literal $meaning:literal;)* }) => {
-        $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+        $(#[$doc])*
         pub enum $name {
             $(#[doc = $meaning] #[serde(rename = $word)] $variant,)*
             /// A value from a later release.
@@ -282,6 +293,7 @@ words! {
 
 words! {
     /// The role of a replica in its group.
+    #[cfg_attr(feature = "schema", schemars(rename = "ReplicaRole"))]
     Role {
         Voter "voter" "The replica counts towards majorities.";
         Learner "learner" "The replica has the group's data, but no vote.";

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Confirms that the node will take the snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SnapshotRequested {
     /// The name of the responding node.
     pub node: String,
@@ -16,6 +17,7 @@ pub struct SnapshotRequested {
 
 /// What a group's next snapshot will hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SnapshotGoal"))]
 pub struct Goal {
     /// The group's id.
     pub gid: u32,

@@ -13,6 +13,7 @@ use crate::cluster::Overview;
 
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Status {
     /// The cluster's id. It is empty until the node belongs to a cluster.
     pub cluster_id: String,
@@ -38,12 +39,14 @@ pub struct Status {
     pub cluster: Option<Overview>,
     /// The state of access control on the node. It is absent only in release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "AuthStatus", !skip_serializing_if))]
     pub auth: Option<AuthStatus>,
 }
 
 /// The fields of `/v1/status` that are newer than [`Status`]. A node of an older release sends
 /// none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Diagnostics {
@@ -51,6 +54,7 @@ pub struct Diagnostics {
     pub peers: BTreeMap<String, PeerLatency>,
     /// The number of leader changes that the node saw in the last two minutes, by group id, for
     /// each group with a replica on this node.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u32>"))]
     pub recent_elections: BTreeMap<u32, u32>,
     /// The names of the nodes that hold no data group, because they have `node.controller` set.
     pub controllers: BTreeSet<String>,
@@ -61,6 +65,7 @@ pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(120);
 
 /// A peer's distance and clock, as measured by the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PeerLatency {
     /// The shortest round trip of the last few seconds, in microseconds.
@@ -86,6 +91,7 @@ impl PeerLatency {
 
 /// The state of access control on the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AuthStatus {
     /// Whether auth is enabled.
     pub enabled: bool,
@@ -117,6 +123,7 @@ impl AuthStatus {
 
 /// The disk usage of the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StorageStatus {
     /// The size of the log, which all groups share. It is absent until it has been measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,6 +136,7 @@ pub struct StorageStatus {
 
 /// One node, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NodeStatus {
     /// The node's name.
     pub name: String,
@@ -140,6 +148,7 @@ pub struct NodeStatus {
 
 /// One group, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GroupStatus {
     /// The group's id. 0 is the meta group.
     pub gid: u32,
@@ -165,6 +174,7 @@ pub struct GroupStatus {
 
 /// A snapshot of a group, on the disk of the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SnapshotStatus {
     /// The last log index that the snapshot includes.
     pub index: u64,
@@ -176,6 +186,7 @@ pub struct SnapshotStatus {
 
 /// One replica of a group, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReplicaStatus {
     /// The node's name.
     pub node: String,
@@ -188,6 +199,7 @@ pub struct ReplicaStatus {
 
 /// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ReplicaState {
     /// The replica leads the group.

@@ -18,6 +18,7 @@ const TIME_MAX_MS: u64 = 253_402_300_799_999;
 
 /// The sender of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Actor {
     /// `token:NAME`, `cert:NAME`, `operator:NAME`, `node:NAME` or `anonymous`.
     pub principal: String,
@@ -29,6 +30,7 @@ pub struct Actor {
 
 /// One line of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AuditRecord"))]
 pub struct Record {
     /// The record's sequence number, starting at 1.
     pub number: u64,

@@ -69,12 +69,14 @@ pub enum Change {
 
 /// Rules and limits to set on a role. Those that are not named stay, unless the role is replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct RoleChange {
     /// Each rule replaces the one with the same collection and prefix. A rule without permissions
     /// removes it.
     pub rules: Vec<Rule>,
     /// The limits to set. `None` restores a limit's default.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::wire::schema::Limits"))]
     pub limits: BTreeMap<Limit, Option<u64>>,
 }
 
@@ -321,7 +323,7 @@ impl RoleChange {
             })?;
         }
         self.limits.iter().try_for_each(|(limit, max)| {
-            let top = if *limit == Limit::QueuePercent { 100 } else { 1 << 40 };
+            let top = limit.value_max();
             let fits = max.is_none_or(|max| (1..=top).contains(&max));
             ensure(fits, || format!("{limit} must be from 1 to {top}"))
         })

@@ -23,6 +23,7 @@ byte_id!(
 
 /// A token as the cluster stores it. Times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoredToken"))]
 pub struct Token {
     /// The hash of the secret.
     pub hash: TokenHash,
@@ -40,6 +41,7 @@ pub struct Token {
 
 /// A token as lists show it, with its id instead of its hash. Times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Token"))]
 pub struct Listed {
     /// The id with which the token can be revoked.
     pub id: TokenId,

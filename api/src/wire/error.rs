@@ -1,7 +1,7 @@
 //! The body of an HTTP error, in the format of its route. Nodes and the gateway share it.
 
 use serde::Serialize;
-use serde_json::json;
+use serde_json::to_string;
 use tonic::Code;
 use tonic::codegen::http::HeaderMap;
 
@@ -17,14 +17,15 @@ pub enum Format {
     Text,
     /// A [`Problem`].
     Problem,
-    /// `{"error": MESSAGE}`.
+    /// A [`RavelError`].
     Ravel,
-    /// `{"code": GRPC_CODE, "message": MESSAGE, "details": []}`.
+    /// A [`DkvError`].
     Dkv,
 }
 
 /// A problem document (RFC 9457).
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Problem<'p> {
     /// The reason phrase of `status`.
     pub title: &'static str,
@@ -34,7 +35,8 @@ pub struct Problem<'p> {
     pub detail: &'p str,
     /// The error code, which is stable across releases.
     pub code: &'static str,
-    /// Whether the request took effect.
+    /// Whether the request took effect: `no` or `unknown`.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::Applied"))]
     pub applied: &'static str,
     /// Whether the same request may succeed later.
     pub retryable: bool,
@@ -46,14 +48,39 @@ pub struct Problem<'p> {
     pub setting: Option<&'static str>,
     /// The permission that the principal lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::auth::Permission>"))]
     pub missing: Option<&'static str>,
 }
 
-#[derive(Serialize)]
-struct Typed<'p> {
+/// An error as a problem document (RFC 9457).
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Problem"))]
+pub struct ProblemBody<'p> {
+    /// Always `about:blank`. Use `code` to tell errors apart.
     r#type: &'static str,
     #[serde(flatten)]
     problem: &'p Problem<'p>,
+}
+
+/// An error in Ravel's format.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct RavelError<'p> {
+    /// The error message.
+    error: &'p str,
+}
+
+/// An error in dkv's format.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct DkvError<'p> {
+    /// The gRPC status code.
+    code: i32,
+    /// Always empty.
+    #[cfg_attr(feature = "schema", schemars(with = "[serde_json::Value]", extend("items" = {})))]
+    details: [(); 0],
+    /// The error message.
+    message: &'p str,
 }
 
 impl Format {
@@ -74,22 +101,19 @@ impl Format {
     ///
     /// # Panics
     ///
-    /// Never: a problem has only strings and numbers.
+    /// Never: the bodies have only strings and numbers.
     #[must_use]
     pub fn render(self, problem: &Problem<'_>, code: Code) -> (&'static str, String) {
         let (json, message) = ("application/json", problem.detail);
-        match self {
-            Self::Text => ("text/plain; charset=utf-8", message.to_owned()),
+        let (media_type, body) = match self {
+            Self::Text => return ("text/plain; charset=utf-8", message.to_owned()),
             Self::Problem => {
-                let body = serde_json::to_string(&Typed { r#type: "about:blank", problem });
-                (PROBLEM_JSON, body.expect("a problem has only strings and numbers"))
+                (PROBLEM_JSON, to_string(&ProblemBody { r#type: "about:blank", problem }))
             }
-            Self::Ravel => (json, json!({"error": message}).to_string()),
-            Self::Dkv => {
-                let body = json!({"code": i32::from(code), "message": message, "details": []});
-                (json, body.to_string())
-            }
-        }
+            Self::Ravel => (json, to_string(&RavelError { error: message })),
+            Self::Dkv => (json, to_string(&DkvError { code: code.into(), details: [], message })),
+        };
+        (media_type, body.expect("an error body has only strings and numbers"))
     }
 }
 

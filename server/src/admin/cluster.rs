@@ -3,7 +3,7 @@
 //! Unlike `/command`, they reject unknown parameters and fields, so that a mistyped `dry_run`
 //! changes nothing.
 
-mod bodies;
+pub(crate) mod bodies;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,6 @@ use api::cluster::{AdminOp, Overview, Plan};
 use api::service::{Call, Service};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::auth::{Guard, Need};
@@ -137,8 +136,8 @@ fn show(service: &impl Service, resource: &Resource) -> Result<Reply, HttpError>
         return Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
     };
     Ok(match resource {
-        Resource::Nodes => Reply::json(&json!({"nodes": overview.nodes})),
-        Resource::Groups => Reply::json(&json!({"groups": overview.groups})),
+        Resource::Nodes => Reply::json(&bodies::NodeList { nodes: overview.nodes }),
+        Resource::Groups => Reply::json(&bodies::GroupList { groups: overview.groups }),
         Resource::Settings => Reply::json(&overview.settings),
         _ => Reply::json(&overview),
     })

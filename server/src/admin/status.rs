@@ -15,8 +15,10 @@ pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
     Reply::json(&FullStatus { status, diagnostics: state.service.diagnostics() })
 }
 
+/// One node's view of the cluster.
 #[derive(Serialize)]
-struct FullStatus {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
+pub(crate) struct FullStatus {
     #[serde(flatten)]
     status: Status,
     #[serde(flatten)]
@@ -28,26 +30,46 @@ pub(crate) fn limits(options: &Options) -> Reply {
     Reply::json(&Limits::of(options))
 }
 
-/// The limits in force at this node.
+/// The limits that this node enforces. Every field is an unsigned integer.
 #[derive(Serialize)]
-struct Limits {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeLimits"))]
+#[cfg_attr(test, schemars(extend("additionalProperties" = {"type": "integer", "minimum": 0})))]
+pub(crate) struct Limits {
+    /// The longest key.
     key_bytes_max: usize,
+    /// The largest value.
     value_bytes_max: usize,
+    /// The longest collection name.
     collection_name_bytes_max: usize,
+    /// The most collections in the cluster.
     collections_max: usize,
+    /// The longest `Idempotency-Key`.
     idempotency_key_bytes_max: usize,
+    /// How long the cluster remembers an `Idempotency-Key`.
     idempotency_key_ttl_ms: u128,
+    /// The deepest nesting in a `/command` body.
     json_depth_max: usize,
+    /// The largest JSON request body.
     body_bytes_max: usize,
+    /// The memory for all request bodies at once.
     body_bytes_in_flight_max: usize,
+    /// The total size of a request's headers.
     header_bytes_max: usize,
+    /// The rows in a page, if the request sets no limit.
     range_rows_default: usize,
+    /// The most rows in a page.
     range_rows_max: usize,
+    /// The size at which a page is full.
     range_bytes_max: usize,
+    /// The longest time that a request may take.
     request_timeout_ms: u128,
+    /// The most concurrent requests.
     requests_max: usize,
+    /// The most open connections.
     connections_max: usize,
+    /// The most open connections from one address.
     connections_per_peer_max: usize,
+    /// The most concurrent requests on one HTTP/2 connection.
     http2_streams_max: u32,
 }
 

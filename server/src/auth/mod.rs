@@ -8,7 +8,8 @@
 //! * [`guard`] admits a request, [`kv`] authorizes its calls, and [`range`] restricts its scans.
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
 //! * [`code`] identifies the operator where there are no client certificates.
-//! * [`routes`] serves `/v1/auth`, which manages roles, tokens and certificates.
+//! * [`routes`] serves `/v1/auth`, which manages roles, tokens and certificates. Its JSON is in
+//!   [`bodies`].
 //!
 //! # Invariants
 //!
@@ -16,6 +17,7 @@
 //!   long ago its connection, stream or headers were accepted.
 //! * Z3: no response contains a value or a key that its principal may not read.
 
+pub(crate) mod bodies;
 pub(crate) mod code;
 pub(crate) mod credentials;
 mod guard;

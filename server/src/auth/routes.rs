@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use api::auth::{AuthStore, Change, Changed, Named, Token, TokenHash, TokenId};
+use api::auth::{AuthStore, Change, Named, Token, TokenHash};
 use api::budget::Reservation;
 use api::service::{Call, Consistency, RequestError, Service};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::Guard;
+use super::bodies::{
+    CertificateList, ChangeResponse, EnableAuth, NamedRole, NewBinding, NewToken, RoleList,
+    TokenList,
+};
 use super::principal::{self, Need};
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
@@ -34,41 +36,6 @@ pub(crate) enum Resource {
     Audit,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Enable {
-    hash: Option<TokenHash>,
-    #[serde(default)]
-    closed: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewToken {
-    hash: Option<TokenHash>,
-    role: String,
-    name: Option<String>,
-    ttl_ms: Option<u64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewBinding {
-    role: String,
-}
-
-/// The response to a change of roles, tokens or certificates.
-#[derive(Serialize)]
-struct ChangeResponse {
-    #[serde(flatten)]
-    changed: Changed,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<TokenId>,
-    /// The new token's secret, if the request had no `hash`. It is shown only once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    token: Option<String>,
-}
-
 /// Handles a request for `resource`.
 pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
@@ -83,10 +50,8 @@ pub(crate) async fn handle<S: Service>(
         let call = as_administrator(&guard, call)?;
         let (timeout, reservation) = (call.timeout, Reservation::default());
         let shown = async move { show(&*service, call, resource, after).await };
-        return state
-            .execute(timeout, false, reservation, shown)
-            .await?
-            .reserve(guard.response_budget(), false);
+        let reply = state.execute(timeout, false, reservation, shown).await?;
+        return reply.reserve(guard.response_budget(), false);
     }
     let (bytes, reservation) =
         body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
@@ -140,7 +105,7 @@ fn change(
     let deletes = method == Method::DELETE;
     Ok(match resource {
         Resource::Enable => {
-            let Enable { hash, closed } = json::object_or_none(body, r#"{"closed":true}"#)?;
+            let EnableAuth { hash, closed } = json::object_or_none(body, r#"{"closed":true}"#)?;
             Change::Enable { hash: or_new(hash), closed }
         }
         Resource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
@@ -212,26 +177,28 @@ async fn show(
     }
     let AuthStore { roles, tokens, certificates, .. } =
         &*service.auth_store(call).await.map_err(failed)?;
-    let shown = match resource {
+    let reply = match resource {
         Resource::Role(name) => {
             let name = decoded(&name)?;
             let absent =
                 || failed(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
-            named(&name, &**roles.get(&name).ok_or_else(absent)?)
+            Reply::json(&NamedRole(named(&name, &**roles.get(&name).ok_or_else(absent)?)))
         }
         Resource::Roles => {
-            json!({"roles": Vec::from_iter(roles.iter().map(|(name, it)| named(name, &**it)))})
+            let roles = roles.iter().map(|(name, it)| NamedRole(named(name, &**it))).collect();
+            Reply::json(&RoleList { roles })
         }
         Resource::Certificates => {
-            json!({"certs": Vec::from_iter(certificates.iter().map(|(name, it)| named(name, it)))})
+            let certs = certificates.iter().map(|(name, it)| named(name, it)).collect();
+            Reply::json(&CertificateList { certs })
         }
-        _ => json!({"tokens": Vec::from_iter(tokens.values().map(|token| token.listed()))}),
+        _ => Reply::json(&TokenList { tokens: tokens.values().map(|it| it.listed()).collect() }),
     };
-    Ok(Reply::json(&shown).private())
+    Ok(reply.private())
 }
 
-fn named(name: &str, it: &impl Serialize) -> Value {
-    json!(Named { name: name.to_owned(), it })
+fn named<T>(name: &str, it: T) -> Named<T> {
+    Named { name: name.to_owned(), it }
 }
 
 fn decoded(name: &str) -> Result<String, HttpError> {

@@ -16,7 +16,7 @@ mod execute;
 #[cfg(test)]
 mod fuzz;
 mod parse;
-mod reply;
+pub(crate) mod reply;
 mod request;
 
 use std::sync::Arc;
@@ -71,4 +71,18 @@ fn requested_consistency(query: Option<&str>) -> Result<Option<Consistency>, Htt
         requested = Some(bounds::consistency(value.unwrap_or_default(), requested)?);
     }
     Ok(requested)
+}
+
+/// A command. [`parse`] reads it without a derived type, so its outer object is described here.
+#[cfg(test)]
+#[derive(schemars::JsonSchema)]
+#[schemars(description = "A command: an action with its arguments.")]
+#[expect(dead_code, reason = "only its schema is used")]
+pub(crate) struct Command {
+    /// The action to execute.
+    #[schemars(extend("enum" = Vec::from_iter(VERBS.iter().map(|verb| verb.name))))]
+    action: String,
+    /// The action's arguments.
+    #[schemars(default)]
+    payload: parse::Fields<'static>,
 }

@@ -23,27 +23,49 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The most fields in one object, known or not. Real requests have about ten.
 const FIELDS_MAX: usize = 64;
 
-/// The fields of a request, before validation.
+/// The arguments of a command. Which of them apply depends on the action.
 #[derive(Debug, Default, PartialEq, Eq)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Payload"))]
+#[cfg_attr(test, schemars(extend("type" = ["object", "null"])))]
 pub(crate) struct Fields<'b> {
+    /// The one field that is outside the payload.
+    #[cfg_attr(test, schemars(skip))]
     pub(crate) action: Option<Text<'b>>,
+    /// The collection's name.
     pub(crate) collection: Option<Text<'b>>,
+    /// The value to write or look up, or the start of a `range` by value.
     pub(crate) value: Option<Text<'b>>,
+    /// The row's key, or the start of a `range` by key.
     pub(crate) key: Option<Text<'b>>,
+    /// The value that `cas` expects. `null` expects that there is no row.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub(crate) expected: Expected<'b>,
+    /// The version that the row must have. 0 means that it must not exist.
     pub(crate) if_version: Option<u64>,
+    /// The end of a `range`, exclusive.
     pub(crate) end: Option<Text<'b>>,
+    /// The prefix of all keys or values in a `range`.
     pub(crate) prefix: Option<Text<'b>>,
+    /// The most rows that `range` or `find` returns.
+    #[cfg_attr(test, schemars(range(min = 1, max = api::limits::RANGE_ROWS_MAX)))]
     pub(crate) limit: Option<u64>,
+    /// The cursor from the previous page.
     pub(crate) cursor: Option<Text<'b>>,
+    /// The consistency of a read. The default is `linearizable`.
+    #[cfg_attr(test, schemars(with = "Option<api::service::Consistency>"))]
     pub(crate) consistency: Option<Text<'b>>,
+    /// Whether the payload has this field, which is not supported yet.
+    #[cfg_attr(test, schemars(skip))]
     pub(crate) ttl_ms: bool,
-    /// May have any type, because actions other than `increment` ignore it.
+    /// The amount that `increment` adds. The default is 1.
+    // The parser accepts any type, because other actions ignore the field.
+    #[cfg_attr(test, schemars(with = "Option<i64>"))]
     pub(crate) by: Skipped,
 }
 
 /// A string, which is borrowed from the body if it has no escapes.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, description = ""))]
 #[serde(transparent)]
 pub(crate) struct Text<'b>(#[serde(borrow)] Cow<'b, str>);
 

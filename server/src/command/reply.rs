@@ -16,32 +16,40 @@ use crate::http::header;
 use crate::http::reply::Reply;
 use crate::metrics::requests::MISMATCH;
 
-/// The three fields that every response has.
-#[derive(Clone, Copy, Serialize)]
+/// A row in rdbv2's format.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Entry"))]
 struct Triple<'a> {
+    /// The collection's name.
     collection: &'a str,
+    /// The row's key. It is empty if there is no row.
     key: &'a str,
+    /// The row's value. It is empty if there is no row. Actions on collections put their result
+    /// here.
     value: &'a str,
 }
 
-/// The response to `list collections`.
-#[derive(Serialize)]
-struct Collections<'a> {
-    collection: &'static str,
-    key: &'static str,
-    value: &'a str,
-    collections: &'a [String],
-}
-
-/// The response to `range` and `find`.
-#[derive(Serialize)]
-struct Entries<'a> {
-    collection: &'a str,
-    key: &'static str,
-    value: &'static str,
-    entries: Vec<Triple<'a>>,
+/// The response to a command.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Answer"))]
+pub(crate) struct CommandResponse<'a> {
+    #[serde(flatten)]
+    row: Triple<'a>,
+    /// The rows that `range` or `find` returns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entries: Option<Vec<Triple<'a>>>,
+    /// The cursor for the next page of `entries`. It is absent after the last row.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<&'a str>,
+    /// The names that `list collections` returns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    collections: Option<&'a [String]>,
+}
+
+impl<'a> CommandResponse<'a> {
+    fn of(row: Triple<'a>) -> Self {
+        Self { row, ..Self::default() }
+    }
 }
 
 /// Renders the result of a write.
@@ -62,7 +70,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
         None => absent(collection),
         Some(value) => triple(collection, operation.key(), value.unwrap_or_default().as_bytes())?,
     };
-    let mut reply = Reply::json(&row).of_write(written, shown);
+    let mut reply = Reply::json(&CommandResponse::of(row)).of_write(written, shown);
     if let Some(Err(_)) = text {
         reply = reply.with(header::VALUE, "not-text");
     }
@@ -79,7 +87,7 @@ pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, HttpError>
         None => (absent(collection), 0),
         Some(Row { key, value, version }) => (triple(collection, key, value)?, *version),
     };
-    Ok(Reply::json(&row).of_row(found.route.as_ref(), version))
+    Ok(Reply::json(&CommandResponse::of(row)).of_row(found.route.as_ref(), version))
 }
 
 /// Renders a page of rows.
@@ -89,19 +97,21 @@ pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, HttpError> {
         .iter()
         .map(|row| triple(collection, &row.key, &row.value))
         .collect::<Result<_, _>>()?;
-    let cursor = page.cursor.as_deref();
-    Ok(Reply::json(&Entries { collection, key: "", value: "", entries, cursor }))
+    let (entries, cursor) = (Some(entries), page.cursor.as_deref());
+    Ok(Reply::json(&CommandResponse { entries, cursor, ..CommandResponse::of(absent(collection)) }))
 }
 
 /// Renders the result of creating or dropping a collection.
-pub(crate) fn catalogue(collection: &str, done: &str, ran: Ack) -> Reply {
-    Reply::json(&Triple { collection, key: "", value: done }).replay(ran.replay)
+pub(crate) fn catalogue(collection: &str, done: &str, ack: Ack) -> Reply {
+    Reply::json(&CommandResponse::of(Triple { collection, key: "", value: done }))
+        .replay(ack.replay)
 }
 
 /// Renders the collections' names: joined as in rdbv2, and as a list, since they may have commas.
 pub(crate) fn collections(names: &[String]) -> Reply {
     let joined = names.join(", ");
-    Reply::json(&Collections { collection: "", key: "", value: &joined, collections: names })
+    let row = Triple { value: &joined, ..Triple::default() };
+    Reply::json(&CommandResponse { collections: Some(names), ..CommandResponse::of(row) })
 }
 
 fn absent(collection: &str) -> Triple<'_> {

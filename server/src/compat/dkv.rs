@@ -2,6 +2,7 @@
 //!
 //! Both use the messages of `api/proto/dkv.proto`. In JSON, bytes are base64.
 
+pub(crate) mod bodies;
 mod grpc;
 
 use std::sync::Arc;
@@ -14,9 +15,8 @@ use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
-use serde::Deserialize;
-use serde_json::{Map, json};
 
+use self::bodies::{Base64, DkvDone, DkvRow, DkvStatus};
 use crate::auth::Guard;
 use crate::bounds;
 use crate::http::body::{self, RequestBody};
@@ -43,12 +43,6 @@ const COLLECTION: &str = "dkv";
 
 const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
 
-#[derive(Deserialize)]
-struct Put {
-    key: Option<String>,
-    value: Option<String>,
-}
-
 /// Handles a put or a get.
 pub(crate) async fn handle<S: Service>(
     guard: Guard<S>,
@@ -66,19 +60,19 @@ pub(crate) async fn handle<S: Service>(
         let Some(row) = found.row else {
             return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
         };
-        let shown = json!({"key": STANDARD.encode(row.key), "value": STANDARD.encode(row.value)});
-        let reply = Reply::json(&shown).of_row(found.route.as_ref(), row.version);
+        let [key, value] = [row.key, row.value].map(|it| Some(Base64(STANDARD.encode(it))));
+        let reply = Reply::json(&DkvRow { key, value }).of_row(found.route.as_ref(), row.version);
         return reply.private().reserve(guard.response_budget(), false);
     }
     timer.set_op("put");
     let (bytes, reservation) =
         body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
-    let Put { key, value } = json::row(&bytes, EXAMPLE)?;
-    let field = |text: Option<String>, name| decode(&text.unwrap_or_default(), name);
+    let DkvRow { key, value } = json::row(&bytes, EXAMPLE)?;
+    let field = |text: Option<Base64>, name| decode(text.as_ref().map_or("", |it| &it.0), name);
     let write = put(field(key, "key")?, field(value, "value")?, &state.options)?;
     let written = async move { call_guard.write(call, write).await };
     let (written, _) = state.execute(timeout, true, reservation, written).await?;
-    let reply = Reply::json(&json!({"message": SUCCESS})).replay(written.replay);
+    let reply = Reply::json(&DkvDone { message: SUCCESS }).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
@@ -133,10 +127,5 @@ fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpEr
 
 /// Renders [`status`] as JSON.
 pub(crate) fn show_status<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
-    let dkv::StatusReply { node_id, cluster } = status(state)?;
-    let dkv::Cluster { leader, followers } = cluster.unwrap_or_default();
-    let shown = |node: dkv::Node| json!({"id": node.id, "addr": node.addr});
-    let followers = Map::from_iter(followers.into_iter().map(|(id, node)| (id, shown(node))));
-    let cluster = json!({"leader": leader.map(shown), "followers": followers});
-    Ok(Reply::json(&json!({"nodeId": node_id, "cluster": cluster})))
+    Ok(Reply::json(&DkvStatus::from(status(state)?)))
 }

@@ -9,7 +9,6 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::auth::Guard;
@@ -35,22 +34,32 @@ pub(crate) enum Verb {
     Delete,
 }
 
-/// Ravel reads field names in either letter case.
-#[derive(Default, Deserialize)]
+/// A row in Ravel's format. In requests, field names may also be capitalized.
+#[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-struct RavelRow {
+#[cfg_attr(test, schemars(!default))]
+pub(crate) struct RavelRow {
+    /// The row's key.
     #[serde(alias = "Key")]
+    #[cfg_attr(test, schemars(length(min = 1)))]
     key: String,
+    /// The row's value, which may be any JSON. A read or delete ignores it.
     #[serde(alias = "Val", deserialize_with = "even_null")]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]
     val: Option<Box<RawValue>>,
-    #[serde(alias = "Value", deserialize_with = "even_null")]
+    /// Another name for `val`, in requests only.
+    #[serde(alias = "Value", deserialize_with = "even_null", skip_serializing)]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]
     value: Option<Box<RawValue>>,
 }
 
+/// Ravel's response to a write.
 #[derive(Serialize)]
-struct Found<'r> {
-    key: &'r str,
-    val: &'r RawValue,
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct RavelDone {
+    /// Always `ok`.
+    msg: &'static str,
 }
 
 fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
@@ -94,11 +103,8 @@ pub(crate) async fn handle<S: Service>(
             None => get(&call_guard, call, &row.key).await,
         }
     };
-    state
-        .execute(timeout, writes, reservation, executed)
-        .await?
-        .private()
-        .reserve(guard.response_budget(), writes)
+    let reply = state.execute(timeout, writes, reservation, executed).await?;
+    reply.private().reserve(guard.response_budget(), writes)
 }
 
 /// Parses the body, whatever its `Content-Type`. The key is in the body or in the query.
@@ -131,7 +137,7 @@ impl RavelRow {
 
 async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, HttpError> {
     let (written, _) = guard.write(call, write).await?;
-    let reply = Reply::json(&json!({"msg": "ok"})).replay(written.replay);
+    let reply = Reply::json(&RavelDone { msg: "ok" }).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
@@ -150,5 +156,6 @@ async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Repl
         let text = format!("the value is not JSON; read it at /v1/kv/{COLLECTION}, or replace it");
         HttpError::new(StatusCode::CONFLICT, "not_json", text)
     })?;
-    Ok(Reply::json(&Found { key, val }).of_row(found.route.as_ref(), row.version))
+    let body = RavelRow { key: key.to_owned(), val: Some(val), value: None };
+    Ok(Reply::json(&body).of_row(found.route.as_ref(), row.version))
 }

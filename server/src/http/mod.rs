@@ -10,6 +10,8 @@ pub(crate) mod dispatch;
 pub(crate) mod error;
 pub(crate) mod header;
 pub(crate) mod json;
+#[cfg(test)]
+mod openapi;
 mod origin;
 pub(crate) mod proxy;
 pub(crate) mod query;

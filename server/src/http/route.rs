@@ -181,9 +181,7 @@ impl Route {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::io::Read;
 
-    use serde::Deserialize;
     use serde_json::Value;
 
     use super::*;
@@ -202,25 +200,5 @@ mod tests {
         let actions = &document["components"]["schemas"]["Command"]["properties"]["action"]["enum"];
         let verbs = crate::command::VERBS.iter().map(|verb| verb.name);
         assert_eq!(*actions, Value::from_iter(verbs));
-    }
-
-    /// Generated clients always send a parameter's default, and decode each status as the first
-    /// media type that is listed for it.
-    #[test]
-    fn the_openapi_document_suits_generated_clients() {
-        let document: Value = serde_json::from_str(OPENAPI).unwrap();
-        for (path, item) in document["paths"].as_object().unwrap() {
-            assert_eq!(item["head"]["parameters"], item["get"]["parameters"], "{path}");
-            let mut parameters = item["get"]["parameters"].as_array().into_iter().flatten();
-            assert!(parameters.all(|it| it["schema"]["default"].is_null()), "{path}");
-        }
-        // `Value` sorts keys, so the order is read from the text.
-        for content in OPENAPI.split(r#""content": {"#).skip(1) {
-            let mut values =
-                serde_json::Deserializer::from_reader(Read::chain(&b"{"[..], content.as_bytes()));
-            let types = Value::deserialize(&mut values).unwrap();
-            let is_text_first = content.trim_start().starts_with(r#""text/plain""#);
-            assert_eq!(types.get("text/plain").is_some(), is_text_first, "{types}");
-        }
     }
 }

@@ -23,19 +23,29 @@ pub(super) enum Format {
     Lines,
 }
 
+/// A page of rows, in key order.
 #[derive(Serialize)]
-struct Rows<'r> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Page"))]
+pub(crate) struct Rows<'r> {
+    /// The rows.
     rows: Vec<ListedRow<'r>>,
+    /// The cursor for the next page. It is absent after the last row.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<&'r str>,
 }
 
+/// A row in a page.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Row"))]
 struct ListedRow<'r> {
+    /// The row's key.
     key: Cow<'r, str>,
+    /// The row's value.
     value: Cow<'r, str>,
     /// The encoding of both key and value: `text`, or `base64` if either is not UTF-8.
+    #[cfg_attr(test, schemars(extend("enum" = ["text", "base64"])))]
     encoding: &'static str,
+    /// The row's version.
     version: u64,
 }
 

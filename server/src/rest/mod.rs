@@ -2,7 +2,7 @@
 //!
 //! [`precondition`] parses `If-Match` and `If-None-Match`, and [`list`] serves pages of rows.
 
-mod list;
+pub(crate) mod list;
 mod precondition;
 
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use crate::reshard::Size;
 
 /// A numbered shard map. Every node returns the same map for a number, at any time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ShardMap"))]
 pub struct Map {
     /// The map's number. Consecutive numbers may have the same contents.
     pub number: u64,
@@ -19,6 +20,7 @@ pub struct Map {
 
 /// A data group in a shard map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MapGroup {
     /// The group's id.
     pub gid: u32,
@@ -32,6 +34,7 @@ pub struct MapGroup {
 
 /// A move of shards from one group to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Transfer {
     /// The source group's id.
     pub from: u32,
@@ -47,6 +50,7 @@ pub struct Transfer {
 
 /// The shard moves and their progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Moves {
     /// The running moves, followed by the waiting ones. Without moves, the other fields are empty.
     pub moves: Vec<Progress>,
@@ -62,6 +66,7 @@ pub struct Moves {
 
 /// A shard move with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MoveProgress"))]
 pub struct Progress {
     /// The move.
     #[serde(flatten)]

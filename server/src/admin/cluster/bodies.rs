@@ -1,20 +1,46 @@
-//! Parses the JSON bodies of admin operations.
+//! The JSON bodies of the cluster routes, and their conversion to admin operations.
 
 use api::ShardSet;
-use api::cluster::{AdminOp, Setting};
+use api::cluster::{AdminOp, Group, Node, Setting};
 use serde::de::Error;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::http::error::HttpError;
 use crate::http::json::{object, object_or_none, wrong};
 
+/// All nodes of the cluster.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct NodeList {
+    /// The nodes, ordered by id.
+    pub(super) nodes: Vec<Node>,
+}
+
+/// All groups of the cluster.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct GroupList {
+    /// The meta group and the data groups.
+    pub(super) groups: Vec<Group>,
+}
+
+/// The number of replicas of a group.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Replicas(#[cfg_attr(test, schemars(range(min = 1, max = api::limits::NODES_MAX)))] usize);
+
 /// A change of the cluster settings. A setting that is absent keeps its value.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("minProperties" = 1)))]
 #[serde(deny_unknown_fields)]
-struct Patch {
+pub(crate) struct SettingsChange {
+    /// The number of replicas per group.
     #[serde(default, deserialize_with = "present")]
-    replicas: Option<usize>,
+    #[cfg_attr(test, schemars(with = "Replicas"))]
+    replicas: Option<Replicas>,
+    /// How long a node may be unreachable before it is replaced. `null` means never.
     #[serde(default, deserialize_with = "present")]
+    #[cfg_attr(test, schemars(range(min = api::limits::REPLACE_AFTER_MIN_MS)))]
     replace_after_ms: Option<Option<u64>>,
 }
 
@@ -23,33 +49,49 @@ fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Op
     T::deserialize(json).map(Some)
 }
 
+/// A request to add a data group.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct NewGroup {
-    replicas: Option<usize>,
+pub(crate) struct NewGroup {
+    /// The number of replicas. The default is `cluster.replicas`.
+    replicas: Option<Replicas>,
 }
 
+/// A request to move shards to a group, and to keep them there.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct Pin {
+pub(crate) struct Pin {
+    /// The shards to pin.
     #[serde(deserialize_with = "shards")]
+    #[cfg_attr(test, schemars(with = "Shards"))]
     shards: ShardSet,
+    /// The target group's id.
+    #[cfg_attr(test, schemars(range(max = u32::MAX)))]
     to: u32,
 }
 
+/// A request to let shards move again.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct Unpin {
+pub(crate) struct Unpin {
+    /// The shards to unpin.
     #[serde(deserialize_with = "shards")]
+    #[cfg_attr(test, schemars(with = "Shards"))]
     shards: ShardSet,
 }
 
+/// One or more shards.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "shards must be a string, a shard's number or an array of numbers")]
 enum Shards {
-    List(String),
-    One(u64),
-    Several(Vec<u64>),
+    /// A list such as `17,40-63`.
+    List(#[cfg_attr(test, schemars(regex(pattern = "^[0-9, -]*[0-9][0-9, -]*$")))] String),
+    One(#[cfg_attr(test, schemars(with = "api::ShardId"))] u64),
+    Several(#[cfg_attr(test, schemars(with = "Vec<api::ShardId>", length(min = 1)))] Vec<u64>),
 }
 
 /// Parses a set of at least one shard.
@@ -65,8 +107,8 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
 
 pub(super) fn settings(body: &[u8]) -> Result<AdminOp, HttpError> {
     let example = r#"{"replicas":3,"replace_after_ms":null}"#;
-    let patch: Patch = object(body, example)?;
-    let mut settings = Vec::from_iter(patch.replicas.map(Setting::Replicas));
+    let patch: SettingsChange = object(body, example)?;
+    let mut settings = Vec::from_iter(patch.replicas.map(|it| Setting::Replicas(it.0)));
     settings.extend(patch.replace_after_ms.map(Setting::ReplaceAfterMs));
     if settings.is_empty() {
         return Err(wrong("the body names no setting", example));
@@ -76,7 +118,7 @@ pub(super) fn settings(body: &[u8]) -> Result<AdminOp, HttpError> {
 
 pub(super) fn new_group(body: &[u8]) -> Result<AdminOp, HttpError> {
     object_or_none(body, r#"{"replicas":3}"#)
-        .map(|NewGroup { replicas }| AdminOp::AddGroup { replicas })
+        .map(|NewGroup { replicas }| AdminOp::AddGroup { replicas: replicas.map(|it| it.0) })
 }
 
 pub(super) fn pin(body: &[u8]) -> Result<AdminOp, HttpError> {

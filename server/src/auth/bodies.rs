@@ -1,0 +1,85 @@
+//! The JSON bodies of the requests and responses under `/v1/auth`.
+
+use api::auth::{Binding, Changed, Listed, Named, Role, TokenHash, TokenId};
+use serde::{Deserialize, Serialize};
+
+/// A request to enable auth, and to create an admin token.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EnableAuth {
+    /// The hash of a secret of your own. Without it, the node generates the secret.
+    pub(super) hash: Option<TokenHash>,
+    /// Whether to also remove every permission from `anonymous`.
+    #[serde(default)]
+    pub(super) closed: bool,
+}
+
+/// A request to create a token.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewToken {
+    /// The hash of a secret of your own. Without it, the node generates the secret.
+    pub(super) hash: Option<TokenHash>,
+    /// The name of the token's role.
+    pub(super) role: String,
+    /// The name of the token's principal. The default is the token's id.
+    #[cfg_attr(test, schemars(regex(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$")))]
+    pub(super) name: Option<String>,
+    /// The token's lifetime. By default it never expires.
+    #[cfg_attr(test, schemars(range(min = 1, max = api::limits::TOKEN_TTL_MAX_MS)))]
+    pub(super) ttl_ms: Option<u64>,
+}
+
+/// A request to assign a role to client certificates.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewBinding {
+    /// The role's name.
+    pub(super) role: String,
+}
+
+/// The response to a change of roles, tokens or certificates.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AuthChanged"))]
+pub(crate) struct ChangeResponse {
+    #[serde(flatten)]
+    pub(super) changed: Changed,
+    /// The new token's id, if the change created one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<TokenId>,
+    /// The new token's secret, if the request had no `hash`. It is shown only once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) token: Option<String>,
+}
+
+/// A role with its name.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Role"))]
+pub(crate) struct NamedRole<'a>(pub(super) Named<&'a Role>);
+
+/// All roles.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct RoleList<'a> {
+    /// The roles, ordered by name.
+    pub(super) roles: Vec<NamedRole<'a>>,
+}
+
+/// All tokens, without their secrets.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct TokenList {
+    /// The tokens, ordered by id.
+    pub(super) tokens: Vec<Listed>,
+}
+
+/// All client certificates that have a role.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct CertificateList<'a> {
+    /// The certificates, ordered by common name.
+    pub(super) certs: Vec<Named<&'a Binding>>,
+}

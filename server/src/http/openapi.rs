@@ -1,0 +1,204 @@
+//! Generates the schemas in `api/openapi.json`, and tests that the file is up to date.
+//!
+//! The paths in that file are written by hand. Its last section, `components.schemas`, is derived
+//! from the types that parse and render the bodies, and their doc comments become the descriptions.
+//!
+//! To add a body, derive `JsonSchema` for its type, list it in [`requests`] or [`responses`], refer
+//! to it from a path, and run the tests with `UPDATE_OPENAPI=1`.
+
+use std::io::Read;
+use std::{env, fs};
+
+use api::wire::error::{DkvError, ProblemBody, RavelError};
+use schemars::generate::SchemaSettings;
+use schemars::transform::{RecursiveTransform, Transform};
+use schemars::{Schema, SchemaGenerator};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::route::OPENAPI;
+use crate::admin::cluster::bodies as cluster;
+use crate::auth::bodies as auth;
+use crate::compat::dkv::bodies as dkv;
+use crate::compat::ravel;
+use crate::{admin, command, rest};
+
+/// Everything after this in the document is generated.
+const SCHEMAS_KEY: &str = "\n    \"schemas\": ";
+
+/// An object or array that does not fit in this many columns is split into lines.
+const WIDTH_MAX: usize = 160;
+
+/// Adds the request bodies. The types of their fields are added with them.
+fn requests(schemas: &mut SchemaGenerator) {
+    schemas.subschema_for::<command::Command>();
+    schemas.subschema_for::<cluster::SettingsChange>();
+    schemas.subschema_for::<cluster::NewGroup>();
+    schemas.subschema_for::<cluster::Pin>();
+    schemas.subschema_for::<cluster::Unpin>();
+    schemas.subschema_for::<auth::EnableAuth>();
+    schemas.subschema_for::<auth::NewToken>();
+    schemas.subschema_for::<auth::NewBinding>();
+    schemas.subschema_for::<api::auth::RoleChange>();
+    schemas.subschema_for::<ravel::RavelRow>();
+    schemas.subschema_for::<dkv::DkvRow>();
+}
+
+/// Adds the response bodies that are not also requests.
+fn responses(schemas: &mut SchemaGenerator) {
+    schemas.subschema_for::<ProblemBody<'_>>();
+    schemas.subschema_for::<command::reply::CommandResponse<'_>>();
+    schemas.subschema_for::<rest::list::Rows<'_>>();
+    schemas.subschema_for::<admin::status::FullStatus>();
+    schemas.subschema_for::<admin::status::Limits>();
+    schemas.subschema_for::<api::snapshot::SnapshotRequested>();
+    schemas.subschema_for::<api::backup::Cut>();
+    schemas.subschema_for::<api::cluster::Plan>();
+    schemas.subschema_for::<api::cluster::Map>();
+    schemas.subschema_for::<api::cluster::Moves>();
+    schemas.subschema_for::<cluster::NodeList>();
+    schemas.subschema_for::<cluster::GroupList>();
+    schemas.subschema_for::<auth::ChangeResponse>();
+    schemas.subschema_for::<auth::RoleList<'_>>();
+    schemas.subschema_for::<auth::TokenList>();
+    schemas.subschema_for::<auth::CertificateList<'_>>();
+    schemas.subschema_for::<api::auth::audit::Record>();
+    schemas.subschema_for::<ravel::RavelDone>();
+    schemas.subschema_for::<RavelError<'_>>();
+    schemas.subschema_for::<dkv::DkvDone>();
+    schemas.subschema_for::<dkv::DkvStatus>();
+    schemas.subschema_for::<DkvError<'_>>();
+}
+
+/// Returns all schemas by name. A type that occurs in both directions gets its request schema,
+/// which only differs in requiring fewer fields.
+fn schemas() -> Map<String, Value> {
+    let settings = SchemaSettings::draft2020_12()
+        .with(|settings| settings.definitions_path = "/components/schemas".into())
+        .with_transform(RecursiveTransform(simplify));
+    let generate = |settings: SchemaSettings, add: fn(&mut SchemaGenerator)| {
+        let mut generator = settings.into_generator();
+        add(&mut generator);
+        generator.take_definitions(true)
+    };
+    let mut all = generate(settings.clone().for_deserialize(), requests);
+    for (name, schema) in generate(settings.for_serialize(), responses) {
+        let mut schema = Schema::try_from(schema).unwrap();
+        if let Some(request) = all.get(&name) {
+            let is_same = request.get("properties") == schema.get("properties");
+            assert!(is_same, "two types have the schema name {name}");
+        } else {
+            RecursiveTransform(omitted).transform(&mut schema);
+            all.insert(name, schema.to_value());
+        }
+    }
+    // This is how schemars resolves a conflict within one direction.
+    let numbered =
+        all.keys().find(|it| it.strip_suffix('2').is_some_and(|it| all.contains_key(it)));
+    assert_eq!(numbered, None, "two types have the same schema name");
+    all
+}
+
+/// Adapts a derived schema to client generators, and its description to readers outside of Rust.
+fn simplify(schema: &mut Schema) {
+    // Generated clients send defaults, and an absent field often means "leave unchanged".
+    schema.remove("default");
+    let text = |value: &Value| value.as_str().unwrap_or_default().replace('\n', " ");
+    let mut description = schema.remove("description").as_ref().map(text).unwrap_or_default();
+    let variants = schema.get("oneOf").and_then(Value::as_array).cloned().unwrap_or_default();
+    if !variants.is_empty() && variants.iter().all(|it| it["const"].is_string()) {
+        description.push('\n');
+        for it in &variants {
+            description += &format!("\n* `{}`: {}", text(&it["const"]), text(&it["description"]));
+        }
+        // An enum with `unknown` may gain values, which clients must not reject.
+        let values = Vec::from_iter(variants.iter().map(|it| it["const"].clone()));
+        let keyword = if values.contains(&json!("unknown")) { "examples" } else { "enum" };
+        schema.remove("oneOf");
+        schema.insert("type".to_owned(), "string".into());
+        schema.insert(keyword.to_owned(), values.into());
+    }
+    assert!(!description.contains("[`"), "a description has a rustdoc link: {description}");
+    if !description.is_empty() {
+        schema.insert("description".to_owned(), description.replace("`None`", "`null`").into());
+    }
+}
+
+/// Removes `null` from the optional fields of a response, which are omitted if they are `None`.
+fn omitted(schema: &mut Schema) {
+    let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
+    let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
+    for (name, property) in properties.into_iter().flatten() {
+        let Some(property) = property.as_object_mut() else { continue };
+        if required.contains(&json!(name)) {
+            continue;
+        }
+        if let Some(Value::Array(types)) = property.get("type") {
+            property["type"] = types[0].clone();
+        } else if let Some(mut options) = property.remove("anyOf") {
+            assert_eq!(options[1], json!({"type": "null"}), "{name} is not an `Option`");
+            property.append(options[0].as_object_mut().unwrap());
+        }
+    }
+}
+
+/// Formats `value` with this indentation, for a line on which `used` columns are taken.
+fn render(value: &Value, indent: usize, used: usize) -> String {
+    let (open, items, close) = match value {
+        Value::Array(items) => ('[', Vec::from_iter(items.iter().map(|it| (None, it))), ']'),
+        Value::Object(fields) => ('{', fields.iter().map(|(k, it)| (Some(k), it)).collect(), '}'),
+        scalar => return scalar.to_string(),
+    };
+    let items = Vec::from_iter(items.into_iter().map(|(key, item)| {
+        let key = key.map_or(String::new(), |key| format!("{}: ", json!(key)));
+        format!("{key}{}", render(item, indent + 2, indent + 2 + key.len()))
+    }));
+    let line = format!("{open}{}{close}", items.join(", "));
+    if used + line.len() < WIDTH_MAX && !line.contains('\n') {
+        return line;
+    }
+    let margin = " ".repeat(indent);
+    format!("{open}\n{margin}  {}\n{margin}{close}", items.join(&format!(",\n{margin}  ")))
+}
+
+#[test]
+fn the_openapi_schemas_are_those_of_the_types() {
+    let (by_hand, _) = OPENAPI.split_once(SCHEMAS_KEY).unwrap();
+    let document = format!("{by_hand}{SCHEMAS_KEY}{}\n  }}\n}}\n", render(&schemas().into(), 4, 0));
+    if env::var_os("UPDATE_OPENAPI").is_some() {
+        fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/openapi.json"), document).unwrap();
+        return;
+    }
+    let command = "UPDATE_OPENAPI=1 cargo xtask test openapi_schemas";
+    assert!(document == OPENAPI, "api/openapi.json is out of date; run `{command}`");
+}
+
+#[test]
+fn the_openapi_paths_refer_to_schemas_that_exist_and_define_no_objects() {
+    let (by_hand, schemas) = (OPENAPI.split_once(SCHEMAS_KEY).unwrap().0, schemas());
+    for rest in by_hand.split("#/components/schemas/").skip(1) {
+        let name = rest.split('"').next().unwrap();
+        assert!(schemas.contains_key(name), "no type has the schema name {name}");
+    }
+    assert!(!by_hand.contains(r#""properties""#), "derive the schema of a body from its type");
+}
+
+/// Generated clients always send a parameter's default, and decode each status as the first
+/// media type that is listed for it.
+#[test]
+fn the_openapi_document_suits_generated_clients() {
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        assert_eq!(item["head"]["parameters"], item["get"]["parameters"], "{path}");
+        let mut parameters = item["get"]["parameters"].as_array().into_iter().flatten();
+        assert!(parameters.all(|it| it["schema"]["default"].is_null()), "{path}");
+    }
+    // `Value` sorts keys, so the order is read from the text.
+    for content in OPENAPI.split(r#""content": {"#).skip(1) {
+        let mut values =
+            serde_json::Deserializer::from_reader(Read::chain(&b"{"[..], content.as_bytes()));
+        let types = Value::deserialize(&mut values).unwrap();
+        let is_text_first = content.trim_start().starts_with(r#""text/plain""#);
+        assert_eq!(types.get("text/plain").is_some(), is_text_first, "{types}");
+    }
+}
