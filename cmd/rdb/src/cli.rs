@@ -1,4 +1,4 @@
-//! Cli: parses the command line and runs the verb.
+//! Parses the command line and runs the subcommand.
 
 use std::path::PathBuf;
 use std::{fs, io};
@@ -17,12 +17,12 @@ use crate::{node, output, rebuild, restore, signals, telemetry};
 
 const EXAMPLES: &str = "\
 Examples:
-  rdb dev                                     five nodes on this machine, with certificates
-  rdb dev add-node                            one more, from a second terminal
-  rdb node --config /etc/rdb/node.toml        one node of a cluster
-  rdb config example > node.toml              a file with every setting
-  rdb inspect /var/lib/rdb                    what a data directory holds
-  rdb restore night.backup --config node.toml a new cluster from a backup";
+  rdb dev                                       Start a five-node cluster on this machine
+  rdb dev add-node                              Add a node to it, from a second terminal
+  rdb node --config /etc/rdb/node.toml          Run one node of a cluster
+  rdb config example > node.toml                Write a configuration file with every setting
+  rdb inspect /var/lib/rdb                      Show the contents of a data directory
+  rdb restore night.backup --config node.toml   Create a new cluster from a backup";
 
 /// A fault-tolerant, strongly consistent, sharded key-value store.
 #[derive(Debug, Parser)]
@@ -39,7 +39,7 @@ enum Verb {
   rdb node --config /etc/rdb/node.toml
   RDB_NODE_NAME=rdb_replica_0 rdb node --config /etc/rdb/node.toml --log-format json")]
     Node(Flags),
-    /// Run a cluster of real nodes on this machine until SIGTERM or Ctrl-C.
+    /// Run a local development cluster until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
   rdb dev
   rdb dev --nodes 1
@@ -48,25 +48,25 @@ enum Verb {
   rdb dev --data-dir /tmp/copy --restore night.backup
   rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB
 
-Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by itself.")]
+When run in the directory that contains rdb-dev, rdbctl finds the nodes and the CA automatically.")]
     Dev {
         #[command(flatten)]
         args: DevArgs,
         #[command(subcommand)]
         verb: Option<DevVerb>,
     },
-    /// Pass the requests of a proxy on to the nodes, and to another one when a node dies.
+    /// Forward a proxy's requests to the nodes, and retry on another node if one fails.
     #[command(after_help = "Example, with `server gateway abns@gateway` in haproxy.cfg:
   rdb gateway --listen gateway --cert haproxy.pem --key haproxy.pem --ca ca.crt \\
       --nodes rdb_replica_0=rdb_replica_0:8080,rdb_replica_1=rdb_replica_1:8080")]
     Gateway(GatewayArgs),
-    /// Show what a data directory holds, while its node runs or not.
+    /// Show the contents of a data directory. Its node may be running or stopped.
     #[command(after_help = "Examples:
   rdb inspect rdb-dev/rdb_replica_0
   rdb inspect rdb-dev/rdb_replica_0 log --group 1
   rdb inspect rdb-dev/rdb_replica_0 verify -o json")]
     Inspect(InspectArgs),
-    /// Check, show or write the configuration of a node.
+    /// Validate, show or generate a node's configuration.
     #[command(
         subcommand,
         after_help = "Examples:
@@ -75,22 +75,24 @@ Run beside the rdb-dev folder, rdbctl finds the nodes and their authority by its
   rdb config show --config node.toml --origin"
     )]
     Config(ConfigVerb),
-    /// Found a new cluster from a backup, and end when all is in.
+    /// Create a new cluster from a backup, and exit when the restore is complete.
     #[command(
-        after_help = "Example, while `rdb node` runs on the other founders' empty directories:
+        after_help = "Example, while the other initial members run `rdb node` on empty directories:
   rdb restore night.backup --config /etc/rdb/node.toml && systemctl start rdb
 
-The cluster answers not_ready until all is in. If it is broken off, the same command goes on.
-If the backup has rights on, stdout has a new administrator's token."
+The cluster responds with not_ready until the restore is complete.
+If the restore is interrupted, run the same command again to resume it.
+If the backup has auth enabled, a new administrator token is printed to stdout."
     )]
     Restore(RestoreArgs),
-    /// Found a new cluster from the nodes that survive, when a majority is gone for good.
+    /// Create a new cluster from the surviving nodes, after a majority is permanently lost.
     #[command(after_help = "Examples:
   rdb recover old/db1 old/db2 --dry-run
   rdb recover old/db1 old/db2 --config /etc/rdb/node.toml
   rdb recover old/db1 --only-file --file saved.backup
 
-Writes that only the lost nodes had are missing. The new cluster is founded as by `rdb restore`.")]
+Writes that reached only the lost nodes are not recovered.
+The new cluster is bootstrapped in the same way as with `rdb restore`.")]
     Recover {
         #[command(flatten)]
         args: RecoverArgs,
@@ -101,30 +103,30 @@ Writes that only the lost nodes had are missing. The new cluster is founded as b
     #[command(after_help = "Example:
   rdb rebuild-state --config /etc/rdb/node.toml --group 1")]
     RebuildState(RebuildArgs),
-    /// Print a script that lets a shell complete verbs and flags.
+    /// Print a shell completion script.
     #[command(after_help = "Example:\n  source <(rdb completion bash)")]
     Completion {
-        /// Which shell.
+        /// The shell to generate the script for.
         shell: clap_complete::Shell,
     },
-    /// Print the manual page, or write a page per verb into a directory.
+    /// Print the man page, or write one page per command to a directory.
     #[command(after_help = "Example:\n  rdb man /usr/local/share/man/man1")]
     Man {
-        /// Where to write them; made if it is not there.
+        /// The directory to write the pages to. It is created if it does not exist.
         dir: Option<PathBuf>,
     },
     /// Print the version.
     Version,
-    /// Wait to be told to stop, in the place of a node that is down.
+    /// Wait for a stop signal. A failed node replaces itself with this command.
     #[command(name = node::down::VERB, hide = true)]
     Down {
-        /// The exit code of that node.
+        /// The exit code of the failed node.
         code: u8,
     },
-    /// Remove the copies of this process, in the place of an `rdb recover` that was interrupted.
+    /// Remove temporary copies. An interrupted `rdb recover` replaces itself with this command.
     #[command(name = recover::scratch::VERB, hide = true)]
     CleanUp {
-        /// Its --file.
+        /// The --file argument of `rdb recover`.
         file: PathBuf,
     },
 }
@@ -137,14 +139,14 @@ enum DevVerb {
   rdb dev add-node --dry-run
   rdb dev add-node --data-dir /tmp/cluster --no-wait -o json
 
-If it is broken off, the node joins all the same, and the next add-node waits for that node instead
-of adding another. `rdbctl node drain` and `rdbctl node remove` take a node away.")]
+If this command is interrupted, the node still joins, and the next add-node waits for that node
+instead of adding another. To remove a node, use `rdbctl node drain` and `rdbctl node remove`.")]
     AddNode(AddArgs),
-    /// Make an authority and certificates for nodes on this machine; start nothing.
+    /// Generate a CA and certificates for local nodes, without starting them.
     #[command(after_help = "Example, which writes /tmp/mine/certs/{ca,db1,db2}.{crt,key}:
   rdb dev certs db1 db2 --data-dir /tmp/mine")]
     Certs {
-        /// The nodes' names.
+        /// The names of the nodes.
         #[arg(required = true)]
         names: Vec<String>,
     },
@@ -152,17 +154,17 @@ of adding another. `rdbctl node drain` and `rdbctl node remove` take a node away
 
 #[derive(Debug, Subcommand)]
 enum ConfigVerb {
-    /// Say everything that is wrong with the settings, or that nothing is.
+    /// Validate the configuration and report every error.
     Check(Flags),
-    /// Print the settings in force, as a file.
+    /// Print the effective settings as a configuration file.
     Show(ShowArgs),
-    /// Print a file with every setting, its meaning and its default.
+    /// Print a configuration file with every setting, its description and its default.
     Example,
 }
 
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// Say who set each value.
+    /// Show where each value comes from: flag, environment, file or default.
     #[arg(long)]
     origin: bool,
     #[command(flatten)]
@@ -171,9 +173,9 @@ struct ShowArgs {
 
 #[derive(Debug, Args)]
 struct RestoreArgs {
-    /// What `rdbctl backup` wrote.
+    /// A backup file written by `rdbctl backup`.
     backup: PathBuf,
-    /// Keep the backup's tokens valid, also those that were revoked after it.
+    /// Keep the backup's tokens valid, including those revoked after the backup was taken.
     #[arg(long)]
     keep_tokens: bool,
     #[command(flatten)]
@@ -182,14 +184,14 @@ struct RestoreArgs {
 
 #[derive(Debug, Args)]
 struct RebuildArgs {
-    /// The group whose state is lost; one that this node has a replica of.
+    /// The group whose state is lost. This node must have a replica of it.
     #[arg(long, value_name = "GROUP")]
     group: u32,
     #[command(flatten)]
     flags: Flags,
 }
 
-/// Reads the command line of this process and does what it says.
+/// Parses the command line of this process and runs the subcommand.
 #[must_use]
 pub fn run() -> Exit {
     let cli = match Cli::try_parse() {
@@ -217,7 +219,7 @@ fn execute(verb: Verb) -> Result<Exit, Failure> {
         Verb::Node(flags) => Ok(node::run(configure(flags)?, None)),
         Verb::Dev { args, verb: None } => dev::run(&args),
         Verb::Dev { args, verb: Some(_) } if args.shapes_the_cluster() => {
-            Err(Failure::usage("of the options of `rdb dev`, this verb takes only --data-dir"))
+            Err(Failure::usage("--data-dir is the only `rdb dev` option that this command accepts"))
         }
         Verb::Dev { args, verb: Some(DevVerb::AddNode(add)) } => {
             dev::add::run(&args.data_dir, &add)
@@ -244,7 +246,7 @@ fn execute(verb: Verb) -> Result<Exit, Failure> {
             clap_complete::generate(shell, &mut Cli::command(), "rdb", &mut script);
             Ok(print(&String::from_utf8_lossy(&script)))
         }
-        Verb::Man { dir } => man(dir).map_err(Failure::cannot("write manual pages")),
+        Verb::Man { dir } => man(dir).map_err(Failure::cannot("write the man pages")),
         Verb::Down { code } => node::down::wait(code),
         Verb::CleanUp { file } => Ok(recover::scratch::clean_up(&file)),
         Verb::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
@@ -266,7 +268,7 @@ fn print(text: &str) -> Exit {
     Exit::Success
 }
 
-/// Loads the config and sets up logging as it says.
+/// Loads the configuration and initializes logging from it.
 fn configure(flags: Flags) -> Result<Config, Failure> {
     let (config, warnings) = load(flags).map_err(refuse)?;
     telemetry::start(&config.log);
@@ -296,7 +298,7 @@ fn check(flags: Flags) -> Result<Exit, Failure> {
     Ok(print(&format!("the configuration of {} is valid\n", config.node.name)))
 }
 
-/// Each problem gets an `error:` line of its own.
+/// Converts configuration problems to a usage error with one `error:` line per problem.
 fn refuse(Problems(problems): Problems) -> Failure {
     let problems = problems.join("\nerror: ");
     Failure::usage(format!("{problems}\nhint: `rdb config example` shows every setting"))

@@ -1,14 +1,14 @@
-//! Config: what did the operator decide?
+//! Loads and validates the configuration of a node.
 //!
-//! Flags, environment, file and defaults are merged once, checked once, and
-//! become the one [`Config`] that the program uses; nothing asks the
-//! environment again.
+//! Flags, environment variables, the configuration file and defaults are merged and validated
+//! once, at startup. The rest of the program uses the resulting [`Config`], and never reads the
+//! environment.
 //!
-//! * [`setting`] is the table of everything that may be set.
-//! * [`merge`] picks the value of each setting and remembers its source.
+//! * [`setting`] is the table of all settings.
+//! * [`merge`] picks the value of each setting and records where it came from.
 //! * [`check`] turns those values into a [`Config`], or into [`Problems`].
-//! * [`seeds`] reads the one setting that may change while the node runs.
-//! * [`example`] writes the commented file from the same table.
+//! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
+//! * [`example`] generates a commented configuration file from the table.
 
 pub mod check;
 pub mod example;
@@ -31,12 +31,12 @@ use certificates::Files;
 pub use crate::config::flags::Flags;
 pub use crate::config::merge::{Merged, Sources};
 
-/// The validated settings of a node, in the types that its parts take. Paths are absolute.
+/// The validated settings of a node, in the types that its components take. Paths are absolute.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name, data directory, seeds, timers and storage.
     pub node: raft::Options,
-    /// The limits for clients.
+    /// The options of the client API, such as request limits.
     pub server: server::Options,
     /// Whether the process stays alive, without serving, after a fault that needs an operator.
     pub stay_down: bool,
@@ -44,53 +44,53 @@ pub struct Config {
     pub https: Https,
     /// The listener for the other nodes.
     pub peer: Peer,
-    /// Threads that serve requests.
+    /// The number of threads that serve requests.
     pub workers: usize,
-    /// What is logged, and how.
+    /// The log format and level.
     pub log: Log,
 }
 
 /// The listener for clients.
 #[derive(Clone, Debug)]
 pub struct Https {
-    /// Where it listens.
+    /// The address to listen on.
     pub listen: SocketAddr,
-    /// Where else.
+    /// An optional second address that serves the same routes.
     pub also_listen: Option<SocketAddr>,
-    /// Certificate, key, and the authority of the proxy's certificate; `None` serves without TLS.
+    /// The certificate, its key, and the CA of client certificates. `None` disables TLS.
     pub tls: Option<Files>,
 }
 
 /// The listener for the other nodes.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Where it listens.
+    /// The address to listen on.
     pub listen: SocketAddr,
     /// Where the seeds come from.
     pub seeds: seeds::SeedSources,
-    /// Certificate, key and authority, for both ends of a connection.
+    /// The certificate, key and CA, used for both incoming and outgoing connections.
     pub tls: Files,
 }
 
-/// What is logged, and how.
+/// The logging settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// How a line looks.
+    /// The format of log lines.
     pub format: LogFormat,
-    /// Directives of `tracing-subscriber`'s filter.
+    /// Filter directives, in the syntax of `tracing-subscriber`.
     pub level: String,
 }
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For machines: one JSON object per line.
+    /// One JSON object per line.
     Json,
 }
 
-/// A message for each thing that is wrong, so that the operator can correct all in one go.
+/// One message per configuration error, so that the operator can fix them all at once.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub struct Problems(pub Vec<String>);
@@ -108,7 +108,7 @@ pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
         .filter(|name| !setting::ALL.iter().any(|setting| setting.variable() == **name))
         .filter_map(|name| {
             let near = suggestion::near_variable(name)?;
-            Some(format!("environment variable {name} means nothing; did you mean {near}?"))
+            Some(format!("unknown environment variable {name}; did you mean {near}?"))
         })
         .collect();
     let merged = Merged::from_sources(&Sources { flags: flags.given, environment, file })?;

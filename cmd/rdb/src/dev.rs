@@ -1,19 +1,15 @@
-//! Dev: how does one get a whole cluster on this machine, with one command?
+//! `rdb dev`: runs a whole cluster on the local machine with one command.
 //!
-//! Real processes, real certificates, real sockets: the first contact with
-//! rdb, and what the end-to-end tests run on.
+//! The nodes are separate processes with real certificates and sockets. New users start here, and
+//! the end-to-end tests run on it. `rdb dev` never restarts a node that dies.
 //!
-//! * [`plan`] says which node has which name, port, file and directory.
-//! * [`marker`] remembers what an earlier run made, and wipes only that.
-//! * [`add`] records one more node there; [`roster`] knows which ones were removed.
-//! * [`authority`] makes the certificates; [`settings`] the nodes' files.
-//! * [`supervisor`] starts the nodes, watches them and stops them; [`process`]
-//!   finds the process that holds a data directory, whoever started it.
-//! * [`status`] asks the nodes whether the cluster is there; [`report`] says so.
-//!
-//! # Not here
-//!
-//! Restarting nodes. A node that dies stays dead until someone starts it.
+//! * [`plan`] assigns each node its name, ports, files and data directory.
+//! * [`marker`] records what an earlier run created, and wipes only that.
+//! * [`add`] adds a node to the marker, and [`roster`] tracks which nodes were removed.
+//! * [`authority`] generates the certificates, and [`settings`] the nodes' configuration files.
+//! * [`supervisor`] starts, watches and stops the nodes.
+//! * [`process`] finds the process that holds a data directory, even if it was started by hand.
+//! * [`status`] polls the nodes until the cluster is up, and [`report`] prints how to reach it.
 
 pub mod add;
 pub mod authority;
@@ -44,32 +40,32 @@ use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
 use crate::{output, restore, runtime};
 
-/// The arguments of `rdb dev`. What is not given is as an earlier run on the
-/// same directory had it.
+/// The arguments of `rdb dev`. Omitted cluster options keep their values from the previous run in
+/// the same directory.
 #[derive(Clone, Debug, Args)]
 pub struct DevArgs {
-    /// Where everything is kept: certificates, configurations, logs, data.
+    /// Directory for the certificates, configuration files, logs and data.
     #[arg(long, value_name = "DIR", default_value = "rdb-dev", global = true)]
     pub data_dir: PathBuf,
-    /// How many nodes found the cluster, 1 to 9 [default: 5].
+    /// Number of nodes in a new cluster, from 1 to 9 [default: 5].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=9))]
     pub nodes: Option<u16>,
-    /// Node N serves clients on this port + N [default: 8443].
+    /// First client port. Node N listens on this port + N [default: 8443].
     #[arg(long, value_name = "PORT")]
     pub https_port: Option<u16>,
-    /// Node N serves the other nodes on this port + N [default: 7420].
+    /// First port for traffic between nodes. Node N listens on this port + N [default: 7420].
     #[arg(long, value_name = "PORT")]
     pub peer_port: Option<u16>,
-    /// Data groups that a new cluster begins with; `rdbctl group` changes them [default: 2].
+    /// Number of data groups in a new cluster. Use `rdbctl group` to change it later [default: 2].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub groups: Option<u32>,
-    /// Set something else on every node; may be repeated.
+    /// Override a setting on every node. May be repeated.
     #[arg(long, value_name = "GROUP.KEY=VALUE")]
     pub set: Vec<String>,
-    /// Wipe what an earlier run left in the directory, except its certificates.
+    /// Delete the previous cluster in the directory and start a new one. Certificates are kept.
     #[arg(long)]
     pub fresh: bool,
-    /// Found the cluster from this backup. The directory must have no other cluster.
+    /// Create the cluster from this backup. The directory must not contain another cluster.
     #[arg(long, value_name = "FILE")]
     pub restore: Option<PathBuf>,
     /// Keep the backup's tokens valid.
@@ -78,13 +74,13 @@ pub struct DevArgs {
     /// How long to wait for the cluster to come up.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     pub timeout: Duration,
-    /// Run the nodes with another rdb binary than this one.
+    /// Run the nodes with a different rdb binary.
     #[arg(long, value_name = "PATH")]
     pub program: Option<PathBuf>,
 }
 
 impl DevArgs {
-    /// Whether an option is given that only the start of a cluster can follow.
+    /// Whether an option was given that only applies when a cluster is started.
     pub(crate) fn shapes_the_cluster(&self) -> bool {
         self.nodes.or(self.https_port).or(self.peer_port).is_some()
             || self.groups.is_some()
@@ -95,7 +91,7 @@ impl DevArgs {
     }
 }
 
-/// A file of `rdb dev` itself cannot be read or written. This is not a node's storage fault.
+/// An I/O error on one of the files of `rdb dev` is a general failure, not a node's storage fault.
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
         Self::new(Exit::Failure, fault)
@@ -104,13 +100,13 @@ impl From<Fault> for Failure {
 
 impl From<rcgen::Error> for Failure {
     fn from(error: rcgen::Error) -> Self {
-        Self::cannot("make a certificate")(error)
+        Self::cannot("generate a certificate")(error)
     }
 }
 
-/// Runs the cluster until it is told to stop.
+/// Runs the cluster until a stop signal arrives.
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
-    // Before --fresh wipes anything.
+    // Verify the backup before --fresh wipes anything.
     args.restore.as_deref().map(restore::verify).transpose()?;
     let root = directory(&args.data_dir)?;
     let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
@@ -132,10 +128,10 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     }
     plan.refuse_other_count(args.nodes, count)?;
     let nodes = if count == 1 { "node" } else { "nodes" };
-    output::progress(format_args!("{count} {nodes} in {}", plan.root.display()));
+    output::progress(format_args!("cluster of {count} {nodes} in {}", plan.root.display()));
     let changed = earlier.as_ref() != Some(&plan.marker);
     if changed {
-        marker::refuse_running(&plan, "options cannot change while nodes run")?;
+        marker::refuse_running(&plan, "options cannot change while nodes are running")?;
     }
     disk::file::remove_if_present(&plan::report_file(&plan.root))?;
     settings::check(&plan, &roster)?;
@@ -152,11 +148,11 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     runtime::current_thread()?.block_on(supervisor.run(earlier.is_none(), args))
 }
 
-/// Makes the certificates of these nodes, as for a dev cluster in `data_dir`.
+/// `rdb dev certs`: generates certificates for these nodes, as for a dev cluster in `data_dir`.
 pub fn certs(data_dir: &Path, names: &[String]) -> Result<Exit, Failure> {
     let is_taken = |name: &str| matches!(name, "ca" | "client" | "admin");
     if let Some(name) = names.iter().find(|name| !is_name(name) || is_taken(name)) {
-        return Err(Failure::usage(format!("`{name}` cannot be a node's name")));
+        return Err(Failure::usage(format!("`{name}` is not a valid node name, or is reserved")));
     }
     let root = directory(data_dir)?;
     let _one_at_a_time = marker::lock(&root)?;
@@ -167,7 +163,7 @@ pub fn certs(data_dir: &Path, names: &[String]) -> Result<Exit, Failure> {
 
 fn directory(named: &Path) -> Result<PathBuf, Failure> {
     let made = fs::create_dir_all(named).and_then(|()| fs::canonicalize(named));
-    made.map_err(|error| Fault::io("make directory", named, error).into())
+    made.map_err(|error| Fault::io("create directory", named, error).into())
 }
 
 fn supervised(root: &Path, error: LockError) -> Failure {
@@ -175,7 +171,7 @@ fn supervised(root: &Path, error: LockError) -> Failure {
         LockError::Held { holder, .. } => {
             let pid = holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
             Failure::refused(format!(
-                "another `rdb dev`{pid} supervises {}; stop it, or name another --data-dir",
+                "another `rdb dev`{pid} is running in {}; stop it, or use a different --data-dir",
                 root.display()
             ))
         }

@@ -1,34 +1,34 @@
-//! Exit: which exit codes does `rdb` use, and which error leads to which?
+//! The exit codes of `rdb`, and the error type that carries one.
 
 use std::fmt::Display;
 
 pub use api::exit::Exit;
 use certificates::CertificateError;
 
-/// The codes that this program ends with, and their meanings for `--help`.
+/// The exit codes of this program, with their descriptions for `--help`.
 pub const CODES: [(Exit, &str); 10] = [
     (Exit::Success, "success"),
     (Exit::Failure, "unexpected failure"),
-    (Exit::Usage, "wrong command line or configuration"),
+    (Exit::Usage, "invalid command line or configuration"),
     (Exit::NotFound, "not found"),
-    (Exit::Unavailable, "cluster not available"),
-    (Exit::StorageFault, "storage fault: look at the disk first"),
-    (Exit::DiskFull, "disk full: make room, then start again"),
-    (Exit::Refused, "refused: data directory in use, of another node or damaged"),
-    (Exit::Removed, "removed from its cluster: do not start it again"),
+    (Exit::Unavailable, "cluster unavailable"),
+    (Exit::StorageFault, "storage fault: check the disk before restarting"),
+    (Exit::DiskFull, "disk full: free up space, then restart"),
+    (Exit::Refused, "refused: data directory is in use, is damaged or belongs to another node"),
+    (Exit::Removed, "node was removed from its cluster: do not restart it"),
     (Exit::Interrupted, "interrupted"),
 ];
 
-/// The entry of [`CODES`] with this number.
+/// Returns the entry of [`CODES`] for this exit code.
 pub(crate) fn find(code: i32) -> Option<(Exit, &'static str)> {
     CODES.into_iter().find(|(exit, _)| i32::from(exit.code()) == code)
 }
 
-/// Why a verb failed.
+/// The error of a subcommand: a message and an exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// The code that the process ends with.
+    /// The exit code of the process.
     pub exit: Exit,
     message: String,
 }
@@ -38,17 +38,17 @@ impl Failure {
         Self { exit, message: message.to_string() }
     }
 
-    /// The command line or the configuration is wrong.
+    /// An invalid command line or configuration.
     pub(crate) fn usage(message: impl Display) -> Self {
         Self::new(Exit::Usage, message)
     }
 
-    /// The directory or port belongs to someone else, or is in use.
+    /// A directory, file or port that cannot be used: it is in use, damaged or not ours.
     pub(crate) fn refused(message: impl Display) -> Self {
         Self::new(Exit::Refused, message)
     }
 
-    /// For `map_err`: an unexpected error, reported as "cannot OPERATION: ERROR".
+    /// Returns a closure for `map_err` that reports an error as "cannot OPERATION: ERROR".
     pub(crate) fn cannot<E: Display>(operation: impl Display) -> impl FnOnce(E) -> Self {
         move |error| Self::new(Exit::Failure, format!("cannot {operation}: {error}"))
     }

@@ -1,4 +1,4 @@
-//! Gateway: runs beside the proxy, until it is told to stop.
+//! `rdb gateway`: runs the gateway next to the proxy, and reloads its list of nodes.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -22,40 +22,40 @@ use crate::telemetry;
 /// The protocols offered to nodes (ALPN).
 const PROTOCOLS: [&[u8]; 1] = [b"h2"];
 
-/// The longest name of an abstract socket. HAProxy fills up shorter ones with zeros, and the
-/// system takes those for a part of the name.
+/// The maximum length of an abstract socket name. HAProxy pads shorter names with zero bytes, and
+/// the kernel treats the padding as part of the name.
 const ABSTRACT_BYTES: usize = 107;
 
 /// The arguments of `rdb gateway`.
 #[derive(Clone, Debug, Args)]
 pub struct GatewayArgs {
-    /// The socket on which the proxy speaks plain HTTP/1.1: what HAProxy calls abns@NAME.
-    /// Whoever can connect to it, from the same network namespace, speaks for the proxy.
+    /// Abstract socket (abns@NAME in HAProxy) on which to accept plain HTTP/1.1 from the proxy.
+    /// Any process in the same network namespace can connect to it and act as the proxy.
     #[arg(long, value_name = "NAME")]
     pub listen: String,
-    /// The nodes and where they serve clients.
+    /// Names and client addresses of the nodes.
     #[arg(long, value_name = "NAME=HOST:PORT,...", required_unless_present = "nodes_file")]
     #[arg(value_delimiter = ',', value_parser = node)]
     pub nodes: Vec<Node>,
-    /// The same in a file, by commas or lines, with # for comments. Changes are taken up without
-    /// dropping a request; write a new file and rename it.
+    /// File that lists the nodes, separated by commas or newlines; # starts a comment. Changes are
+    /// applied without dropping requests. To change it, write a new file and rename it.
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
     pub nodes_file: Option<PathBuf>,
-    /// The proxy's certificate, which nodes know by its role (OU=proxy).
+    /// The proxy's certificate. Nodes recognize it by its role (OU=proxy).
     #[arg(long, value_name = "FILE")]
     pub cert: PathBuf,
-    /// Its private key. May be the same file.
+    /// The private key of --cert. Both may be in the same file.
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
-    /// The authority of the nodes' certificates.
+    /// The CA that signs the nodes' certificates.
     #[arg(long, value_name = "FILE")]
     pub ca: PathBuf,
-    /// Threads that serve [default: half as many as there are processors].
+    /// Number of worker threads [default: half the number of CPUs].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub threads: Option<u16>,
 }
 
-/// Runs until SIGTERM or SIGINT. Then it ends at once: the proxy is to be stopped first.
+/// Runs until SIGTERM or SIGINT, then exits without draining. Stop the proxy first.
 pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     telemetry::start(&Log { format: LogFormat::Text, level: "info".to_owned() });
     let GatewayArgs { listen, nodes, nodes_file, cert, key, ca, threads } = args;
@@ -78,7 +78,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     })
 }
 
-/// Publishes each change of the file. One that cannot be used changes nothing.
+/// Publishes the node list whenever the file changes. An invalid file is logged and ignored.
 async fn follow(file: Option<PathBuf>, listed: watch::Sender<Vec<Node>>) -> Infallible {
     let Some(file) = file else { return future::pending().await };
     let initial = listed.borrow().clone();
@@ -88,7 +88,7 @@ async fn follow(file: Option<PathBuf>, listed: watch::Sender<Vec<Node>>) -> Infa
             listed.send_replace(nodes);
             tracing::info!(nodes = count, "a new list of nodes is in use");
         }
-        Err(reason) => tracing::warn!(reason, "the old list of nodes stays: mend the file"),
+        Err(reason) => tracing::warn!(reason, "keeping the old list of nodes; fix the nodes file"),
     };
     reload::poll(initial, Debounce::Off, move || read(&file), on_change).await
 }
@@ -103,10 +103,10 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
     let nodes: Vec<_> = seeds::entries(text)
         .map(|entry| node(entry).map_err(|why| format!("`{entry}`: {why}")))
         .collect::<Result<_, _>>()?;
-    if nodes.is_empty() { Err("it names no node".to_owned()) } else { Ok(nodes) }
+    if nodes.is_empty() { Err("no nodes are listed".to_owned()) } else { Ok(nodes) }
 }
 
-/// The nodes, and whoever else is on this machine, need the other half.
+/// The default number of threads. It leaves the other half to nodes and other local processes.
 fn half_of_the_processors() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }
@@ -116,7 +116,7 @@ fn path(name: &str) -> PathBuf {
 }
 
 fn node(text: &str) -> Result<Node, &'static str> {
-    let (name, address) = named_address(text).ok_or("it is not name=host:port")?;
+    let (name, address) = named_address(text).ok_or("expected name=host:port")?;
     Ok(Node { name: name.to_owned(), address: address.to_owned() })
 }
 
@@ -128,8 +128,8 @@ mod tests {
     fn a_list_has_commas_lines_and_comments_and_is_taken_whole_or_not_at_all() {
         let listed = nodes("# all\na=a:1, b=b:2\r\n\nc=c:3 # d=d:4\n").unwrap();
         assert_eq!(listed, ["a=a:1", "b=b:2", "c=c:3"].map(|entry| node(entry).unwrap()));
-        assert_eq!(nodes("a=a:1\nb=b").unwrap_err(), "`b=b`: it is not name=host:port");
-        assert_eq!(nodes("# a=a:1\n").unwrap_err(), "it names no node");
+        assert_eq!(nodes("a=a:1\nb=b").unwrap_err(), "`b=b`: expected name=host:port");
+        assert_eq!(nodes("# a=a:1\n").unwrap_err(), "no nodes are listed");
     }
 
     #[test]

@@ -1,14 +1,14 @@
-//! Inspect: what does a data directory hold, and is it intact?
+//! `rdb inspect`: shows the contents of a data directory, and checks their integrity.
 //!
-//! Works whether the node runs or not, and changes nothing.
+//! It changes nothing, and works whether or not the node is running.
 //!
-//! * [`directory`] finds identity, log and the groups' folders.
-//! * [`log`] and [`state`] read them through `wal` and `state`.
-//! * [`topology`] shows nodes and replicas, from the identity or the meta group.
+//! * [`directory`] finds the identity file, the log and the groups' folders.
+//! * [`log`] and [`state`] read them through the crates `wal` and `state`.
+//! * [`topology`] shows nodes and replicas, from the identity file or the meta group.
 //! * [`sharding`] shows shards and their moves.
-//! * [`table`] is what all of them fill, printed as tables or as JSON.
+//! * [`table`] collects the results, and prints them as tables or as JSON.
 //!
-//! Damaged data is listed as a problem, and any problem gives the exit code of a storage fault.
+//! Damaged data is listed as a problem. Any problem results in the exit code of a storage fault.
 
 pub mod directory;
 pub mod entry;
@@ -37,16 +37,16 @@ pub struct InspectArgs {
     /// What to show.
     #[arg(value_enum, default_value_t = What::Summary)]
     pub what: What,
-    /// Only this group.
+    /// Show only this group.
     #[arg(long, value_name = "GROUP", value_parser = group)]
     pub group: Option<GroupId>,
-    /// Show the log from this index on.
+    /// Show log entries starting at this index.
     #[arg(long, value_name = "INDEX", default_value_t = 0)]
     pub from: u64,
-    /// Show this many entries of each group's log at most.
+    /// Maximum number of log entries to show per group.
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000)]
     pub limit: usize,
-    /// How to show it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
 }
@@ -54,39 +54,41 @@ pub struct InspectArgs {
 /// What to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum What {
-    /// Identity, topology, and a line per group that this node holds.
+    /// The node's identity, the topology, and one line per group on this node.
     Summary,
-    /// The entries of the log.
+    /// The log entries.
     Log,
-    /// The votes, also in groups that this node has left.
+    /// The Raft votes, including those in groups that this node has left.
     Votes,
     /// Applied index, members, tables, collections, and the meta group's topology and moves.
     State,
     /// The snapshot files.
     Snapshots,
-    /// Reads everything and checks every checksum.
+    /// Read all data and verify every checksum.
     Verify,
 }
 
-/// How to show it.
+/// The output format of a subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// For people.
+    /// Human-readable text.
     Table,
-    /// For programs: one JSON object.
+    /// One JSON object.
     Json,
 }
 
-/// Shows what was asked for.
+/// Prints the requested information, and returns the exit code.
 #[must_use]
 pub fn run(args: &InspectArgs) -> Exit {
     let Some(directory) = Directory::find(&args.dir, args.group) else {
         let path = args.dir.display();
-        output::error(format_args!("{path} is not a data directory: nothing in it is a node's"));
+        output::error(format_args!(
+            "{path} is not a data directory: it has no identity, log or state"
+        ));
         return Exit::NotFound;
     };
     if let Some(group) = args.group.filter(|_| directory.groups().is_empty()) {
-        output::warning(format_args!("this directory holds no state of group {group}"));
+        output::warning(format_args!("this directory has no state for group {group}"));
     }
     let mut findings = Findings::default();
     match args.what {
@@ -108,7 +110,7 @@ pub fn run(args: &InspectArgs) -> Exit {
     if findings.is_sound() {
         Exit::Success
     } else {
-        output::error("something is not what was written; see the problems");
+        output::error("some data is damaged or unreadable; see the list of problems");
         Exit::StorageFault
     }
 }

@@ -1,22 +1,18 @@
-//! rdb: what an operator runs.
+//! The `rdb` program and its subcommands.
 //!
-//! One binary with a few verbs. The work of a node is in the crates `raft` and
-//! `server`; here is what surrounds it:
+//! This crate handles flags, files, signals and processes. The logic of a node is in the crates
+//! `raft`, `control` and `server`.
 //!
-//! * [`cli`] reads the command line and picks the verb.
-//! * [`config`] merges flags, environment, file and defaults into the one
-//!   [`Config`] that the program uses.
-//! * [`node`] runs one node; [`dev`] runs several on this machine.
-//! * [`gateway`] keeps requests of the proxy until some node has answered them.
-//! * [`inspect`] shows what is in a data directory.
-//! * `restore` founds a cluster from a backup, and `recover` from the nodes that survive.
+//! * [`cli`] parses the command line and runs the subcommand.
+//! * [`config`] merges flags, environment variables, the configuration file and defaults into a
+//!   [`Config`].
+//! * [`node`] runs one node, and [`dev`] runs a whole cluster on the local machine.
+//! * [`gateway`] forwards the proxy's requests, and retries them until a node responds.
+//! * [`inspect`] shows the contents of a data directory.
+//! * `restore` bootstraps a cluster from a backup, and `recover` from the surviving nodes.
 //! * `reload` polls the files that may change while a node or gateway runs.
-//! * `signals` stops any verb on SIGTERM or SIGINT.
-//! * [`exit`] is the promise to scripts: which code means what.
-//!
-//! # Not here
-//!
-//! What a node does. This crate knows flags, files, signals and processes.
+//! * `signals` stops any subcommand on SIGTERM or SIGINT.
+//! * [`exit`] lists the exit codes, which scripts rely on.
 
 pub mod cli;
 pub mod config;

@@ -1,4 +1,4 @@
-//! The `rdb` process: its allocator, and nothing else. See the library beside it.
+//! The entry point of `rdb`. It sets the allocator and calls the library.
 
 use std::process::ExitCode;
 

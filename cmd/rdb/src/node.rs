@@ -1,4 +1,4 @@
-//! Node: runs one node until it is told to stop.
+//! `rdb node`: starts one node, and runs it until a signal or a fatal error stops it.
 
 pub(crate) mod descriptors;
 pub(crate) mod down;
@@ -28,10 +28,11 @@ use crate::restore::{self, Restore};
 use crate::runtime;
 use crate::signals::{self, StopSignals};
 
-/// In the data directory of a node that verifies no client's certificate.
+/// The file in the data directory that holds the one-time administrator code. It is only used if
+/// the node does not verify client certificates.
 const ADMIN_CODE_FILE: &str = "admin-code";
 
-/// Runs the node until SIGTERM or SIGINT, until it must stop by itself, or until `restore` is done.
+/// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
 #[must_use]
 pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let runtime = match runtime::start(config.workers) {
@@ -60,7 +61,7 @@ impl From<StartError> for Failure {
     }
 }
 
-/// The code of a node that does not start on its directory.
+/// Returns the exit code for a node that cannot start on its data directory.
 pub(crate) fn exit_of_start(error: &StartError) -> Exit {
     match error {
         StartError::Fault(_)
@@ -96,7 +97,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
         options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
     }
     let server = Server::new(Arc::clone(&control), options)
-        .map_err(|error| Failure::usage(format!("setting not possible: {error}")))?;
+        .map_err(|error| Failure::usage(format!("invalid setting: {error}")))?;
     control.start();
     tracing::info!(
         node = config.node.name,
@@ -119,7 +120,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
         stop_after(restore, &control, &stop)
     );
     for drained in drained.iter().filter(|it| it.cut > 0 || it.abandoned > 0) {
-        tracing::warn!(?drained, "some clients were cut off");
+        tracing::warn!(?drained, "draining timed out; some connections or writes were cut off");
     }
     if let Some(why) = removed {
         return Err(Failure::new(Exit::Removed, why));
@@ -129,7 +130,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     restored
 }
 
-/// Carries a restore out, if there is one, and stops the node then.
+/// Executes the restore, if there is one, and then stops the node.
 async fn stop_after(
     restore: Option<Restore>,
     control: &Control,
@@ -141,8 +142,8 @@ async fn stop_after(
     done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }
 
-/// Stops a node that learns of its removal before `stop`, and returns the reason. If it `stays`,
-/// its server goes on and tells that reason to whoever asks.
+/// Stops the node if it is removed from its cluster before `stop` fires, and returns the reason.
+/// With `node.stay_down`, the server keeps running and returns that reason to clients.
 async fn stop_if_removed(
     node: &Arc<raft::Node>,
     stop: &CancellationToken,
@@ -163,7 +164,7 @@ async fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> 
     bound.map_err(Failure::cannot(format!("listen for {who} on {address}")))
 }
 
-/// What is wrong with the certificates and keys that the node would start with.
+/// Loads the certificates and keys that the node would start with, and returns any errors.
 pub(crate) fn certificate_errors(config: &Config) -> Vec<CertificateError> {
     [client_tls(&config.https).err(), peer_tls(config).err()].into_iter().flatten().collect()
 }
@@ -172,37 +173,40 @@ fn client_tls(https: &Https) -> Result<Option<Arc<Tls>>, CertificateError> {
     https.tls.clone().map(server::tls::load).transpose()
 }
 
-/// Both ends of the connections between nodes.
+/// Loads the TLS configuration for incoming and outgoing connections between nodes.
 pub(crate) fn peer_tls(config: &Config) -> Result<Arc<Reloading<PeerTls>>, CertificateError> {
     raft::transport::tls::load(config.peer.tls.clone(), &config.node.name)
 }
 
-/// The first signal stops the node cleanly, a second one at once.
+/// Starts a graceful shutdown on the first signal, and exits immediately on the second.
 async fn stop_on_signal(mut signals: StopSignals, stop: CancellationToken) {
     signals.recv().await;
-    tracing::info!("told to stop: draining");
+    tracing::info!("received a stop signal; draining connections");
     stop.cancel();
     signals.recv().await;
-    tracing::warn!("told twice to stop: ending at once");
+    tracing::warn!("received a second stop signal; exiting immediately");
     signals::exit();
 }
 
-/// Transfers leadership as soon as the node is told to stop, while it still serves.
+/// Transfers leadership as soon as shutdown begins, while the node is still serving.
 async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
     stop.cancelled().await;
     node.retire().await;
 }
 
-/// Ends the process with the code that tells the operator what to look at.
-/// Nothing is closed: after a fault nobody knows what a close would write.
+/// Exits with the code that describes the fatal error.
+/// Nothing is closed first, because after a fault it is unknown what closing would write to disk.
 fn end_the_process(fatal: Fatal, stays: bool) {
     let exit = match &fatal {
         Fatal::Fault(what) => {
-            tracing::error!("storage is broken, this node stops: {what}");
+            tracing::error!("stopping because of a storage fault: {what}");
             Exit::StorageFault
         }
         Fatal::DiskFull { free_bytes } => {
-            tracing::error!(free_bytes, "the disk is full, this node stops; make room, restart");
+            tracing::error!(
+                free_bytes,
+                "stopping because the disk is full; free up space and restart"
+            );
             Exit::DiskFull
         }
         Fatal::Refused(what) => {

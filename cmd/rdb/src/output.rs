@@ -1,7 +1,7 @@
-//! Output: the one place that prints. Data goes to stdout, everything else to stderr.
+//! Prints all of the program's output. Data goes to stdout, and everything else to stderr.
 //!
-//! Control characters are escaped here, in log lines too. After a signal to stop, output that its
-//! reader does not take is dropped, so that a stalled pipe cannot keep the process alive.
+//! Control characters are escaped here, including in log lines. After a stop signal, output that
+//! the reader does not consume is dropped, so that a stalled pipe cannot keep the process alive.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -16,13 +16,13 @@ use nix::poll::{PollFd, PollFlags, poll};
 
 use crate::signals;
 
-/// After a signal to stop, how long writes still wait for their reader.
+/// How long after a stop signal writes keep waiting for a stalled reader.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
-/// How often a waiting write looks for such a signal.
+/// How often a blocked write checks for a stop signal.
 const POLL_INTERVAL_MS: u8 = 100;
 
-/// Stderr for log lines. Each write must have whole characters.
+/// Writes log lines to stderr. Each write must consist of complete UTF-8 characters.
 #[derive(Debug)]
 pub(crate) struct LogWriter;
 
@@ -48,21 +48,21 @@ pub(crate) fn text(text: impl Display) {
     let _closed = print(io::stdout().lock(), &text.to_string());
 }
 
-/// The same to stderr.
+/// Prints text to stderr, without adding a newline.
 pub(crate) fn diagnostic(text: impl Display) {
     let _closed = print(io::stderr().lock(), &text.to_string());
 }
 
-/// `to` is locked, so that the lines of threads do not mix.
+/// Escapes and writes `text`. The caller locks `to`, so that threads do not interleave their lines.
 fn print(to: impl AsFd, text: &str) -> io::Result<()> {
-    // A pipe that has any room takes this much without blocking.
+    // A pipe that polls as writable accepts `PIPE_BUF` bytes without blocking.
     for chunk in escape(text, Text::Lines).as_bytes().chunks(PIPE_BUF) {
         write(to.as_fd(), chunk)?;
     }
     Ok(())
 }
 
-/// Writes past the buffer of the standard library, whose flush could block.
+/// Writes directly to the descriptor, because flushing the standard library's buffer could block.
 fn write(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         let is_late = signals::stopping_for() > Some(STALL_MAX);
@@ -76,7 +76,7 @@ fn write(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Says on stderr what is going on.
+/// Prints a progress message to stderr.
 pub(crate) fn progress(line: impl Display) {
     diagnostic(format_args!("{line}\n"));
 }
@@ -86,12 +86,12 @@ pub(crate) fn progress_lines() -> Progress {
     Progress::new(Mode::Lines, |text| diagnostic(text))
 }
 
-/// Says on stderr what went wrong.
+/// Prints an error to stderr.
 pub(crate) fn error(error: impl Display) {
     progress(format_args!("error: {error}"));
 }
 
-/// Says on stderr what looks wrong but does not stop anything.
+/// Prints a warning to stderr.
 pub(crate) fn warning(warning: impl Display) {
     progress(format_args!("warning: {warning}"));
 }

@@ -1,5 +1,5 @@
-//! Rebuild: how does a node get back the state of a group that its disk lost,
-//! while its log is good?
+//! `rdb rebuild-state`: restores the lost state of one group from another node's snapshot. The
+//! node's own log must be intact.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::signals::StopSignals;
 use crate::{node, runtime};
 
-/// How long an interrupted transfer gets to remove its file. Verifying cannot be cancelled.
+/// How long an interrupted transfer may take to remove its file. Verification cannot be cancelled.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches a snapshot of the group from another node before the group opens.
@@ -37,20 +37,20 @@ async fn interruptible(config: Config, group: GroupId) -> Result<Exit, Failure> 
         biased;
         done = tokio::spawn(rebuild(config, group)) => done.map_err(Failure::cannot("rebuild"))?,
         () = signals.recv() => {
-            Err(Failure::new(Exit::Interrupted, "interrupted; the same command starts over"))
+            Err(Failure::new(Exit::Interrupted, "interrupted; rerun the command to start over"))
         }
     }
 }
 
 async fn rebuild(config: Config, group: GroupId) -> Result<Exit, Failure> {
     let tls = node::peer_tls(&config)?;
-    // The transport needs a listener, but nobody will connect to it: any free port will do.
+    // The transport needs a listener, but no node will connect to it, so any free port will do.
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
     let transport = Arc::new(TlsTransport::new(listener, tls));
     let rebuilt = raft::snapshot::rebuild::rebuild(&config.node, transport, group).await;
     let name = rebuilt.map_err(|error| Failure::new(exit_of(&error), error))?;
-    tracing::info!("group {group} starts from {name}; start the node now");
+    tracing::info!("group {group} will be rebuilt from {name}; you can start the node now");
     Ok(Exit::Success)
 }
 

@@ -1,6 +1,7 @@
-//! Recover: makes a backup of what survives of a cluster without a majority, and restores it.
+//! `rdb recover`: builds a backup from the surviving nodes of a cluster that has lost its majority,
+//! and restores it.
 //!
-//! [`survivor`] finds the newest state of each group, and [`salvage`] what they add up to.
+//! [`survivor`] finds the newest state of each group, and [`salvage`] merges those into a backup.
 
 mod salvage;
 pub(crate) mod scratch;
@@ -24,55 +25,55 @@ use crate::{output, restore};
 /// The arguments of `rdb recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directories that survive, or copies of them. They are only read.
+    /// The surviving data directories, or copies of them. They are not modified.
     #[arg(value_name = "DIR", required = true)]
     directories: Vec<PathBuf>,
-    /// Only say how new each group is, and which shards nobody has.
+    /// Only report how recent each group's data is, and which shards are lost.
     #[arg(long)]
     dry_run: bool,
-    /// Where to keep the result, as a backup. Beside it there must be room for the directories.
+    /// The backup file to write. Its directory also needs free space for a copy of each DIR.
     #[arg(long, value_name = "FILE", default_value = "rdb-recovered.backup")]
     file: PathBuf,
-    /// Only write that file, for `rdb restore` or `rdb dev --restore`.
+    /// Only write the backup file, for later use with `rdb restore` or `rdb dev --restore`.
     #[arg(long)]
     only_file: bool,
-    /// Confirm that the other nodes are gone for good.
+    /// Confirm that the other nodes are permanently gone, instead of being prompted.
     #[arg(long)]
     yes: bool,
     /// Keep the old cluster's tokens valid.
     #[arg(long)]
     keep_tokens: bool,
-    /// How to show the groups.
+    /// Output format of the report.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
 impl RecoverArgs {
-    /// Whether it takes a node's settings.
+    /// Whether this run bootstraps a new cluster, and therefore needs a node's configuration.
     pub(crate) fn founds(&self) -> bool {
         !self.dry_run && !self.only_file
     }
 }
 
-/// Recovers into the node of `config`, if there is one.
+/// Writes a backup from the survivors. If `config` is given, restores it with that node.
 pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Failure> {
     let file = args.file.display();
     if let Some(data) =
         config.as_ref().map(|it| &it.node.data).filter(|it| it.join("identity").exists())
     {
         return Err(Failure::refused(format!(
-            "data directory {} is in use: move it away, and name it as one that survives",
+            "data directory {} already holds a node; move it elsewhere, and pass it as a survivor",
             data.display()
         )));
     }
     if !args.dry_run && args.file.exists() {
         return Err(Failure::usage(format!(
-            "{file} exists: go on with `rdb restore {file}`, or name another --file"
+            "{file} already exists; continue with `rdb restore {file}`, or use a different --file"
         )));
     }
     let scratch = Scratch::beside(&args.file)?;
     let salvage = Salvage::of(survivor::newest(&args.directories, &scratch.path)?)?;
-    // Beside a token, stdout has nothing else.
+    // A restore may print a token, which must be the only output on stdout.
     let show = if args.founds() { output::progress } else { output::data };
     show(salvage.report(args.output));
     if args.dry_run {
@@ -87,7 +88,7 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
 
 fn write(salvage: &Salvage, draft: &Path, file: &Path) -> Result<(), Failure> {
     let to = File::options().write(true).create_new(true).mode(0o600).open(draft);
-    let to = to.or_fault("make backup", draft)?;
+    let to = to.or_fault("create backup", draft)?;
     salvage.write(BufWriter::new(&to)).map_err(Failure::cannot("write the backup"))?;
     to.sync_all().or_fault("sync backup", draft)?;
     Ok(disk::file::rename_durably(draft, &std::path::absolute(file).or_fault("find", file)?)?)
@@ -96,18 +97,18 @@ fn write(salvage: &Salvage, draft: &Path, file: &Path) -> Result<(), Failure> {
 fn confirm(yes: bool, others: &[String]) -> Result<(), Failure> {
     let others = if others.is_empty() { "all old nodes".to_owned() } else { others.join(", ") };
     let question = format!(
-        "{others} must be gone for good: if they come back, there are two clusters with \
+        "{others} must be permanently gone: if they come back, there will be two clusters with \
          different data"
     );
     if yes {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("{question}\nhint: add --yes if they are")));
+        return Err(Failure::usage(format!("{question}\nhint: add --yes to confirm this")));
     }
-    output::progress(format_args!("{question}. Type `gone` to go on:"));
+    output::progress(format_args!("{question}. Type `gone` to continue:"));
     match io::stdin().lines().next() {
         Some(Ok(line)) if line.trim() == "gone" => Ok(()),
-        _ => Err(Failure::new(Exit::Failure, "nothing was done")),
+        _ => Err(Failure::new(Exit::Failure, "cancelled; nothing was changed")),
     }
 }

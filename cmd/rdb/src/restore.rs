@@ -1,4 +1,5 @@
-//! Restore: checks a backup, and runs the node that founds a cluster from it until all is in.
+//! `rdb restore`: verifies a backup, then runs a node that bootstraps a cluster from it. The node
+//! stops when the restore is complete.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -16,10 +17,10 @@ use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output};
 
-/// The error of an interrupted restore.
-pub(crate) const UNFINISHED: &str = "the restore is not finished; the same command goes on with it";
+/// The error message of an interrupted restore.
+pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the command to resume it";
 
-/// A backup that was found whole.
+/// A verified backup that is ready to be restored.
 #[derive(Debug)]
 pub(crate) struct Restore {
     file: PathBuf,
@@ -27,10 +28,10 @@ pub(crate) struct Restore {
     keep_tokens: bool,
 }
 
-/// Founds a cluster from the file, with the node of `config`.
+/// Bootstraps a cluster from the backup file, using the node that `config` describes.
 pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<Exit, Failure> {
     if config.node.groups == 0 {
-        return Err(Failure::usage("cluster.groups is 0, but rows need a group"));
+        return Err(Failure::usage("cluster.groups is 0, but a restore needs at least one group"));
     }
     let summary = verify(file)?;
     let Summary { id, cluster, taken_ms, rows, .. } = summary;
@@ -40,34 +41,39 @@ pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<
     Ok(node::run(config, Some(Restore { file: file.to_owned(), summary, keep_tokens })))
 }
 
-/// Reads all of the file. Nothing is written before that.
+/// Reads and verifies the whole backup file. Call this before writing anything.
 pub(crate) fn verify(file: &Path) -> Result<Summary, Failure> {
     let mut progress = output::progress_lines();
-    let report = |rows| progress.count(|| format!("checked {rows} rows"));
+    let report = |rows| progress.count(|| format!("verified {rows} rows"));
     backup::verify(open(file)?, report).map_err(|error| refused(file, &error))
 }
 
 fn open(file: &Path) -> Result<BufReader<File>, Failure> {
     let shown = file.display();
     if file.exists() && !file.is_file() || file == Path::new("-") {
-        return Err(Failure::usage(format!("{shown} is no file: a backup is read twice")));
+        return Err(Failure::usage(format!(
+            "{shown} must be a regular file, because it is read twice"
+        )));
     }
     let opened = File::open(file).map(BufReader::new);
     opened.map_err(|error| Failure::usage(format!("cannot open {shown}: {error}")))
 }
 
 fn refused(file: &Path, error: &backup::Error) -> Failure {
-    Failure::refused(format!("cannot restore {}: {error}; take another backup", file.display()))
+    Failure::refused(format!("cannot restore {}: {error}; use another backup", file.display()))
 }
 
 impl Restore {
-    /// Gives the file to the cluster of this node.
+    /// Streams the backup into this node's cluster.
     pub(crate) async fn carry_out(self, control: &Control) -> Result<(), Failure> {
         let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
         let reader = Reader::open(open(&file)?).map_err(|error| refused(&file, &error))?;
         let mut manifest = reader.manifest.clone();
         if manifest.id != id {
-            return Err(Failure::refused(format!("{} was replaced meanwhile", file.display())));
+            return Err(Failure::refused(format!(
+                "{} changed after it was verified",
+                file.display()
+            )));
         }
         let secret = manifest.switch.map(|_| Token::secret(rand::random()));
         manifest.tokens.retain(|_| keep_tokens);
@@ -78,7 +84,7 @@ impl Restore {
         let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {
-            output::progress("rights are on; this administrator's token is shown only once:");
+            output::progress("auth is enabled; this administrator token is shown only once:");
             output::data(secret);
         }
         Ok(())

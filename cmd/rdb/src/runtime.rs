@@ -1,10 +1,10 @@
-//! Runtime: the threads that a verb runs on.
+//! Builds the tokio runtimes that subcommands run on.
 
 use tokio::runtime::{Builder, Runtime};
 
 use crate::exit::Failure;
 
-/// Starts a runtime with that many worker threads.
+/// Starts a multi-threaded runtime with `workers` worker threads.
 pub(crate) fn start(workers: usize) -> Result<Runtime, Failure> {
     let mut runtime = Builder::new_multi_thread();
     runtime.worker_threads(workers).enable_all();
@@ -15,7 +15,7 @@ pub(crate) fn start(workers: usize) -> Result<Runtime, Failure> {
     runtime.build().map_err(Failure::cannot("start the runtime"))
 }
 
-/// Starts a runtime without threads of its own.
+/// Starts a runtime that runs all tasks on the calling thread.
 pub(crate) fn current_thread() -> Result<Runtime, Failure> {
     Builder::new_current_thread().enable_all().build().map_err(Failure::cannot("start a runtime"))
 }

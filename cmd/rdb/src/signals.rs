@@ -1,7 +1,8 @@
-//! Signals: stops any verb on SIGTERM or SIGINT.
+//! Stops any subcommand on SIGTERM or SIGINT.
 //!
-//! They are received on a thread that nothing else can block. While a verb holds [`StopSignals`],
-//! it is told and stops by itself. At any other time the process exits with 130.
+//! Signals are received on a dedicated thread, so nothing else can block them. While a subcommand
+//! holds [`StopSignals`], it is notified and shuts itself down. Otherwise the process exits with
+//! code 130.
 
 use std::process;
 use std::sync::{LazyLock, OnceLock};
@@ -19,22 +20,22 @@ use crate::runtime;
 /// Signals within this time count as one: `timeout` signals its child and then its process group.
 const REPEATED_WITHIN: Duration = Duration::from_millis(100);
 
-/// Announces each request to stop.
+/// Broadcasts each stop request.
 static REQUESTS: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
 static FIRST_REQUEST: OnceLock<Instant> = OnceLock::new();
 
-/// The requests to stop, for a verb that handles them.
+/// Receives stop requests, for a subcommand that handles them itself.
 #[derive(Debug)]
 pub(crate) struct StopSignals(watch::Receiver<()>);
 
 impl StopSignals {
-    /// Takes over all requests from now on, until it is dropped.
+    /// Receives all stop requests from now on, until the returned value is dropped.
     pub(crate) fn listen() -> Self {
         Self(REQUESTS.subscribe())
     }
 
-    /// Waits for the next request. Cancelling the wait loses none.
+    /// Waits for the next stop request. This is cancel safe: no request is lost.
     pub(crate) async fn recv(&mut self) {
         let _sender_is_static = self.0.changed().await;
     }
@@ -52,12 +53,12 @@ pub(crate) fn start(more: &[SignalKind]) -> Result<(), Failure> {
         .map_err(Failure::cannot("wait for signals"))
 }
 
-/// The time since the process was first asked to stop, if it was.
+/// Returns the time since the first stop request, if there was one.
 pub(crate) fn stopping_for() -> Option<Duration> {
     FIRST_REQUEST.get().map(Instant::elapsed)
 }
 
-/// Ends the process at once.
+/// Exits immediately with code 130.
 pub(crate) fn exit() -> ! {
     process::exit(Exit::Interrupted.code().into())
 }

@@ -1,4 +1,4 @@
-//! Telemetry: where do log lines and panics go? To stderr, as text or JSON.
+//! Sends log lines and panics to stderr, as text or JSON.
 
 use std::backtrace::Backtrace;
 use std::fmt::Debug;
@@ -13,8 +13,8 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 use crate::config::{Log, LogFormat};
 use crate::output::LogWriter;
 
-/// What openraft logs as errors when a group is stopped with calls in flight. A group that stops
-/// because of a fault logs that fault under other words.
+/// Fragments of the errors that openraft logs when a group is stopped with calls in flight. A group
+/// that stops because of a fault logs that fault in a different message.
 const ORDERLY_STOP: [&str; 6] = [
     ": raft stopped",
     "failed to receive from RaftCore",
@@ -24,7 +24,7 @@ const ORDERLY_STOP: [&str; 6] = [
     "sm::Worker may have shutdown",
 ];
 
-/// Drops those lines: groups are stopped at every shutdown, and whenever a replica moves.
+/// Drops the [`ORDERLY_STOP`] errors. Groups stop at every shutdown and whenever a replica moves.
 struct QuietStops;
 
 impl<S: Subscriber> Layer<S> for QuietStops {
@@ -40,14 +40,14 @@ impl<S: Subscriber> Layer<S> for QuietStops {
     }
 }
 
-/// Sends log lines to stderr from here on, and makes a panic on any thread end
-/// the process: a node that lost a task is worth less than one that restarts.
+/// Starts logging to stderr, and makes a panic on any thread abort the process. Restarting a node
+/// is safer than letting it run without one of its tasks.
 ///
 /// # Panics
 ///
-/// If it is called twice, or with a level that the check of the config refuses.
+/// Panics if called twice, or with a log level that configuration validation would reject.
 pub fn start(log: &Log) {
-    let filter = EnvFilter::builder().parse(&log.level).expect("the config is checked");
+    let filter = EnvFilter::builder().parse(&log.level).expect("the log level was validated");
     let lines = fmt().with_env_filter(filter).with_writer(|| LogWriter);
     match log.format {
         LogFormat::Text => lines.with_ansi(false).finish().with(QuietStops).init(),

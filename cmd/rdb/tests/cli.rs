@@ -1,4 +1,4 @@
-//! The `rdb` binary as a script sees it: help, codes, streams.
+//! Runs the `rdb` binary as a script would, and checks its help, exit codes, stdout and stderr.
 
 use std::fs;
 use std::net::TcpListener;
@@ -20,18 +20,18 @@ fn code(args: &[&str]) -> Option<i32> {
 fn stdout(args: &[&str]) -> String {
     let output = rdb(args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("data is text")
+    String::from_utf8(output.stdout).expect("stdout is UTF-8")
 }
 
 fn stderr(args: &[&str]) -> String {
     let output = rdb(args);
     assert!(!output.status.success(), "{args:?}");
     assert!(output.stdout.is_empty(), "{args:?}: data goes to stdout, errors do not");
-    String::from_utf8(output.stderr).expect("messages are text")
+    String::from_utf8(output.stderr).expect("stderr is UTF-8")
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("the path is text")
+    path.to_str().expect("the path is UTF-8")
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn inspection_writes_json_and_finds_a_damaged_identity() {
     assert_eq!(code(&["inspect", text(dir.path())]), Some(20));
 }
 
-/// Starts no node: the port of one of them is taken.
+/// No node starts, because the port of one of them is in use.
 #[test]
 fn dev_says_which_port_is_taken_and_by_whom() {
     let dir = tempfile::tempdir().unwrap();
@@ -138,7 +138,7 @@ fn dev_says_which_port_is_taken_and_by_whom() {
     let args = ["dev", "--data-dir", text(dir.path()), "--https-port", &first];
     assert_eq!(code(&args), Some(22));
     let refused = stderr(&args);
-    assert!(refused.contains(&format!("port {port} is taken by")), "{refused}");
+    assert!(refused.contains(&format!("port {port} is in use by")), "{refused}");
     assert!(refused.contains(&format!("pid {}", std::process::id())), "{refused}");
     assert!(refused.contains("--https-port"), "{refused}");
 }
@@ -152,7 +152,7 @@ fn dev_leaves_alone_what_it_did_not_make() {
     assert!(data.exists());
 }
 
-/// The nodes are `false`: they end at once.
+/// The nodes run `/bin/false`, so they exit immediately.
 #[test]
 fn dev_reports_nodes_that_die_and_gives_up_without_a_majority() {
     let dir = tempfile::tempdir().unwrap();

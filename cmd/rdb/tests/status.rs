@@ -1,10 +1,6 @@
-//! Status: `rdb dev` reads the status from the real server, over TLS.
+//! Tests that the status client of `rdb dev` can read the status from the real server over TLS.
 
-#![allow(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "a test that panics has failed, which is what it is for"
-)]
+#![allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

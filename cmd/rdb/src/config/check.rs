@@ -1,7 +1,7 @@
-//! Check: do the settings make sense together?
+//! Validates the merged settings and builds the [`Config`].
 //!
-//! The only way to a [`Config`]. It reports everything that is wrong, not the
-//! first thing. [`files`] looks at the disk, everything else is pure.
+//! There is no other way to build one. Validation reports all errors, not only the first.
+//! [`files`] reads the disk, and everything else is pure.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -28,21 +28,21 @@ const WORKERS_DEFAULT_MAX: usize = 4;
 const WORKERS_MAX: u64 = 1024;
 const CONNECTIONS_MAX: u64 = 65_536;
 const HEARTBEATS_PER_ELECTION: u32 = 3;
-// While a snapshot is made, the log grows on; what it replaces is deleted later.
+// The log keeps growing while a snapshot is built, and the old entries are only purged afterwards.
 const LOGS_PER_MAP: u64 = 4;
 const MAP_BYTES_MIN: u64 = 16 << 20;
-// 65 groups and the log must fit the 47 bits of a process's addresses.
+// The maps of 65 groups and of the log must fit in a 47-bit address space.
 const MAP_BYTES_MAX: u64 = 1 << 40;
 const PAGE_BYTES: u64 = 4096;
-/// The window of the scrubber: a month at most, or damage may reach a majority unnoticed.
+/// The valid scrub windows. With more than a month, corruption could reach a majority unnoticed.
 const SCRUB_WINDOWS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
 const VALUE_BYTES_MIN: u64 = 1 << 10;
-// The system hands out ports from here on to outgoing connections.
+// The OS assigns ports from this one upwards to outgoing connections.
 const EPHEMERAL_PORTS_START: u16 = 32_768;
 
-/// Builds the config, with warnings about what is allowed but likely a mistake.
-/// With `peer.seeds_file` it has no seeds yet: [`SeedSources::read`] gives them.
+/// Builds the config, and returns warnings about settings that are valid but probably mistakes.
+/// If `peer.seeds_file` is set, the config has no seeds yet: get them from [`SeedSources::read`].
 pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let check = &mut Checker { merged, problems: Vec::new() };
     let name = name(check);
@@ -86,7 +86,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     Ok((config, warnings))
 }
 
-/// Checks that the files it names are there, and that its keys are private.
+/// Checks that the certificate and key files can be opened, and that no key is world-readable.
 pub fn files(config: &Config) -> Result<(), Problems> {
     let (peer, https) = (&config.peer.tls, config.https.tls.as_ref());
     let named = [
@@ -106,9 +106,7 @@ pub fn files(config: &Config) -> Result<(), Problems> {
         }
         let is_key = [setting::PEER_KEY, setting::HTTPS_KEY].contains(&setting);
         if is_key && fs::metadata(path).is_ok_and(|file| file.mode() & 0o007 != 0) {
-            problems.push(format!(
-                "{name}: {shown} can be read by everyone on this machine; chmod 600 {shown}"
-            ));
+            problems.push(format!("{name}: {shown} is world-readable; run `chmod 600 {shown}`"));
         }
     }
     if problems.is_empty() { Ok(()) } else { Err(Problems(problems)) }
@@ -118,8 +116,8 @@ fn name(check: &mut Checker<'_>) -> String {
     let Some(name) = check.required(&setting::NODE_NAME, text) else { return String::new() };
     if !is_name(&name) {
         let reason = format!(
-            "`{name}` is not 1 to 63 of a-z A-Z 0-9 _ . -, or no name that certificates can have: \
-             none ends in a number like 1 or db.1"
+            "invalid name `{name}`: use 1 to 63 characters from a-z A-Z 0-9 _ . -; the name must \
+             also be valid in a certificate, so its last part cannot be a number, as in 1 or db.1"
         );
         check.refuse(&setting::NODE_NAME, &reason);
     }
@@ -138,7 +136,7 @@ fn drain_notice(check: &mut Checker<'_>) -> Duration {
 fn origins(check: &mut Checker<'_>) -> Vec<String> {
     let origins = check.optional(&setting::HTTPS_ALLOWED_ORIGINS, list).unwrap_or_default();
     for origin in origins.iter().filter(|origin| !is_origin(origin)) {
-        let reason = format!("`{origin}` is neither scheme://host:port nor *");
+        let reason = format!("invalid origin `{origin}`: expected scheme://host:port or *");
         check.refuse(&setting::HTTPS_ALLOWED_ORIGINS, &reason);
     }
     origins
@@ -192,7 +190,7 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
     Peer { listen: check.address(&setting::PEER_LISTEN), seeds, tls }
 }
 
-/// The name and the address in `name=host:port`.
+/// Splits `name=host:port` into name and address. Returns `None` if either is invalid.
 pub(crate) fn named_address(text: &str) -> Option<(&str, &str)> {
     text.split_once('=').filter(|(name, address)| is_name(name) && is_host_and_port(address))
 }
@@ -214,7 +212,7 @@ fn cluster_settings(check: &mut Checker<'_>) -> Settings {
     let duration = value::duration(&after).ok().filter(|duration| *duration >= least);
     if duration.is_none() && after != "never" {
         let reason =
-            format!("`{after}` is neither `never` nor a duration of {least:?} or more, as 10m");
+            format!("`{after}` must be `never` or a duration of {least:?} or more, such as 10m");
         check.refuse(&setting::CLUSTER_REPLACE_AFTER, &reason);
     }
     Settings {
@@ -233,13 +231,15 @@ fn timers(check: &mut Checker<'_>) -> raft::Timers {
     if min < heartbeat.saturating_mul(HEARTBEATS_PER_ELECTION) {
         let reason = format!(
             "{min:?} is less than three heartbeats of {heartbeat:?}: one late heartbeat would \
-             cost an election"
+             trigger an election"
         );
         check.refuse(&setting::RAFT_ELECTION_MIN, &reason);
     }
     if max <= min {
-        let reason =
-            format!("{max:?} must be more than raft.election_min, {min:?}: followers must differ");
+        let reason = format!(
+            "{max:?} must be greater than raft.election_min ({min:?}), so that followers time out \
+             at different times"
+        );
         check.refuse(&setting::RAFT_ELECTION_MAX, &reason);
     }
     raft::Timers { heartbeat, election_min: min, election_max: max }
@@ -251,8 +251,8 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     if !SCRUB_WINDOWS.contains(&scrub_window) {
         let (min, max) = SCRUB_WINDOWS.into_inner();
         let reason = format!(
-            "{scrub_window:?} must be from {min:?} to {max:?}: damage must be found before it is \
-             on a majority"
+            "{scrub_window:?} must be between {min:?} and {max:?}, so that corruption is found \
+             before it affects a majority"
         );
         check.refuse(&setting::STORAGE_SCRUB_WINDOW, &reason);
     }
@@ -264,14 +264,14 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     }
     if log_bytes > log_bytes_max / (u64::from(groups) + 1) {
         let reason = format!(
-            "{log_bytes} bytes for each of {groups} groups and the meta group are more than a \
-             quarter of storage.map_size: the log would be full before snapshots make it shorter"
+            "{log_bytes} bytes for each of {groups} groups and the meta group exceed a quarter of \
+             storage.map_size: the log would fill up before snapshots truncate it"
         );
         check.refuse(&setting::STORAGE_SNAPSHOT_LOG_BYTES, &reason);
     }
     let disk_millionths = check.number(&setting::STORAGE_SNAPSHOT_DISK_FRACTION);
     if disk_millionths == 0 {
-        check.refuse(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be more than 0%");
+        check.refuse(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be greater than 0%");
     }
     let storage = raft::StorageOptions {
         map_bytes: usize::try_from(map.next_multiple_of(PAGE_BYTES)).unwrap_or(usize::MAX),
@@ -282,8 +282,8 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
         scrub_window,
     };
     if storage.disk_floor_bytes >= storage.disk_reserve_bytes {
-        let reason = "must be more than storage.disk_floor: writes must be refused before the \
-                      node has to stop";
+        let reason = "must be greater than storage.disk_floor, so that writes are rejected before \
+                      the node has to stop";
         check.refuse(&setting::STORAGE_DISK_RESERVE, reason);
     }
     storage
@@ -296,7 +296,7 @@ fn request_limits(check: &mut Checker<'_>, name: &str) -> server::Options {
     let request_timeout = check.duration(&setting::LIMITS_REQUEST_TIMEOUT);
     if request_timeout.is_zero() || request_timeout > limits::REQUEST_TIMEOUT_MAX {
         let most = limits::REQUEST_TIMEOUT_MAX;
-        let reason = format!("{request_timeout:?} must be more than 0 and at most {most:?}");
+        let reason = format!("{request_timeout:?} must be positive and at most {most:?}");
         check.refuse(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
     }
     server::Options {
@@ -317,10 +317,10 @@ fn workers(check: &mut Checker<'_>) -> usize {
 
 fn log(check: &mut Checker<'_>) -> Log {
     let level = check.optional(&setting::LOG_LEVEL, text).unwrap_or_default();
-    // The filter would take a misspelled level for the name of a module, and log nothing else.
+    // The filter would treat a misspelled level as a module name, and log nothing else.
     let words = level.split(',').map(str::trim);
     for (word, meant) in words.filter_map(|word| Some((word, suggestion::near_level(word)?))) {
-        check.refuse(&setting::LOG_LEVEL, &format!("`{word}` is no level: use {meant}"));
+        check.refuse(&setting::LOG_LEVEL, &format!("unknown level `{word}`; use {meant}"));
     }
     if let Err(error) = EnvFilter::builder().parse(&level) {
         check.refuse(&setting::LOG_LEVEL, &format!("`{level}`: {error}"));
@@ -339,8 +339,8 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     {
         if address.port() >= EPHEMERAL_PORTS_START {
             warnings.push(format!(
-                "{}: port {} is one the system gives to outgoing connections; one below \
-                 {EPHEMERAL_PORTS_START} is sure to be free after a restart",
+                "{}: port {} is in the ephemeral range, so an outgoing connection may hold it \
+                 after a restart; use a port below {EPHEMERAL_PORTS_START}",
                 setting.name(),
                 address.port()
             ));
@@ -351,7 +351,7 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
         warnings.push(format!("https.plain: {listen} serves clients without TLS"));
     }
     if config.https.tls.is_none() && merged.value(&setting::HTTPS_CERT).is_some() {
-        warnings.push("https.cert: not used, because https.plain is true".to_owned());
+        warnings.push("https.cert: ignored because https.plain is true".to_owned());
     }
     warnings
 }
@@ -381,7 +381,7 @@ fn list(value: &Value) -> Option<Vec<String>> {
     if let Value::List(items) = value { Some(items.clone()) } else { None }
 }
 
-/// Reads typed values from the merged settings, and collects what is wrong with them.
+/// Reads typed values from the merged settings, and collects validation errors.
 struct Checker<'a> {
     merged: &'a Merged,
     problems: Vec<String>,
@@ -400,7 +400,7 @@ impl Checker<'_> {
         let value = self.optional(setting, read);
         if value.is_none() {
             let (flag, variable) = (setting.flag(), setting.variable());
-            let hint = format!("set it in the file, by --{flag} or by {variable}");
+            let hint = format!("set it in the configuration file, with --{flag} or {variable}");
             self.problems.push(format!("{} is not set: {hint}", setting.name()));
         }
         value
@@ -424,7 +424,7 @@ impl Checker<'_> {
         }
     }
 
-    /// A size in bytes, a count, or a fraction in millionths.
+    /// Reads a size in bytes, a count, or a fraction in millionths.
     fn number(&self, setting: &Setting) -> u64 {
         match self.merged.value(setting) {
             Some(Value::Size(number) | Value::Count(number)) => *number,
@@ -441,7 +441,7 @@ impl Checker<'_> {
                 _ => number.to_string(),
             };
             let [given, least, most] = [number, *range.start(), *range.end()].map(written);
-            self.refuse(setting, &format!("{given} is not in {least} to {most}"));
+            self.refuse(setting, &format!("{given} must be between {least} and {most}"));
         }
         number
     }

@@ -1,4 +1,4 @@
-//! Example: writes configuration files from the table of settings.
+//! Generates configuration files from the table of settings.
 
 use crate::config::merge::Merged;
 use crate::config::setting::{self, Setting};
@@ -7,12 +7,12 @@ use crate::config::value::Value;
 const WIDTH: usize = 76;
 
 const HEAD: &str = "\
-# Settings of an rdb node, with their defaults. Run `rdb config check --config
-# FILE` after a change. A flag wins over an environment variable, that over this
-# file, this file over the default. Paths are relative to this file.
+# Configuration of an rdb node, with the default values. After a change, run
+# `rdb config check --config FILE`. Flags override environment variables, which
+# override this file. Relative paths are resolved from this file's directory.
 ";
 
-/// A file with every setting, its meaning and its default.
+/// Returns a configuration file with every setting, its description and its default.
 #[must_use]
 pub fn example() -> String {
     let tables = tables(|setting| {
@@ -20,7 +20,7 @@ pub fn example() -> String {
             Some(value) => format!("{} = {value}", setting.key),
             None => {
                 let shown = Value::from_text(setting.kind, setting.example)
-                    .expect("a test reads every example of the table");
+                    .expect("a test checks that every example parses");
                 format!("# {} = {shown}", setting.key)
             }
         };
@@ -31,7 +31,7 @@ pub fn example() -> String {
     format!("{HEAD}\n{tables}")
 }
 
-/// The values in force as a file, each with its source if `origin` is set.
+/// Returns the effective settings as a configuration file, with their sources if `origin` is set.
 #[must_use]
 pub fn in_force(merged: &Merged, origin: bool) -> String {
     tables(|setting| {
@@ -43,7 +43,7 @@ pub fn in_force(merged: &Merged, origin: bool) -> String {
     })
 }
 
-/// TOML tables with the text that `entry` gives for each setting. Empty tables are left out.
+/// Formats TOML tables from the text that `entry` returns for each setting. Omits empty tables.
 pub(crate) fn tables(entry: impl Fn(&Setting) -> Option<String>) -> String {
     let tables = setting::ALL.chunk_by(|a, b| a.group == b.group).filter_map(|settings| {
         let entries = settings.iter().filter_map(&entry).collect::<Vec<_>>().join("\n");

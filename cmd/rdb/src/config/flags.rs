@@ -1,4 +1,4 @@
-//! Flags: the settings as flags of a verb, made from the table.
+//! Generates a command-line flag for each setting in the table.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,18 +8,18 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use crate::config::setting;
 use crate::config::value::Kind;
 
-/// The environment variable that names the file.
+/// The environment variable that holds the path of the configuration file.
 pub const FILE_VARIABLE: &str = "RDB_CONFIG";
 
 const FILE: &str = "config";
-const HEADING: &str = "Settings (flag, else environment, else file, else default)";
+const HEADING: &str = "Settings (flags override environment variables, which override the file)";
 
-/// The file and the settings that were given as flags.
+/// The configuration file and the settings that were given as flags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    /// The file to read.
+    /// The path given with `--config`.
     pub file: Option<PathBuf>,
-    /// Settings by the name of their flag.
+    /// The unparsed values, by flag name.
     pub given: BTreeMap<String, String>,
 }
 
@@ -29,7 +29,7 @@ impl Args for Flags {
             .long(FILE)
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
-            .help(format!("TOML file with settings [env: {FILE_VARIABLE}]"));
+            .help(format!("Configuration file, in TOML [env: {FILE_VARIABLE}]"));
         let settings = setting::ALL.iter().map(|setting| {
             let default = setting.default.map(|text| format!(" [default: {text}]"));
             let help = format!(

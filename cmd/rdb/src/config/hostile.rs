@@ -1,4 +1,4 @@
-//! Hostile: fuzzes the parsers of the configuration.
+//! Fuzzes the configuration parsers.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -39,12 +39,12 @@ plain = true
 "#;
 
 fn merged(text: &str) -> Result<Merged, String> {
-    // Beside no other: its relative paths stay what they are.
+    // The path has no directory, so relative paths in the file are left unchanged.
     let file = Some((PathBuf::from("rdb.toml"), text.to_owned()));
     Merged::from_sources(&Sources { file, ..Sources::default() }).map_err(|why| why.to_string())
 }
 
-/// A problem may quote its setting, and there may be many: an operator reads all.
+/// The memory limit is generous, because all errors are reported and each may quote its setting.
 #[test]
 fn fuzz_configuration_files() {
     let words = [
@@ -79,7 +79,7 @@ fn fuzz_configuration_files() {
         let Ok((read, checked)) = read else {
             return Taken::Refused;
         };
-        // What is in force says so in the same form.
+        // Printing the effective settings and parsing them again must give the same result.
         let again = merged(&in_force(&read, false)).unwrap();
         for setting in setting::ALL {
             assert_eq!(again.value(setting), read.value(setting), "{}", setting.name());
@@ -90,7 +90,7 @@ fn fuzz_configuration_files() {
     });
 }
 
-/// The same words, from a flag or the environment: the setting's number in front.
+/// Fuzzes values as flags and environment variables give them. The first byte picks the setting.
 #[test]
 fn fuzz_configuration_values() {
     let seeds = (0_u8..).zip(setting::ALL).map(|(number, setting)| {

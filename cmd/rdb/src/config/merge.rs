@@ -1,5 +1,6 @@
-//! Merge: who set what? Flags win over the environment, the environment over
-//! the file, the file over the defaults. Each value keeps its origin.
+//! Merges settings from all sources, and records the origin of each value.
+//!
+//! Flags override environment variables, which override the file, which overrides the defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,22 +16,22 @@ use crate::config::value::Value;
 pub struct Sources {
     /// Flags, by name without dashes.
     pub flags: BTreeMap<String, String>,
-    /// The variables of the environment that start with `RDB_`.
+    /// The environment variables that start with `RDB_`.
     pub environment: BTreeMap<String, String>,
-    /// The file's path and text.
+    /// The path and contents of the configuration file.
     pub file: Option<(PathBuf, String)>,
 }
 
-/// Who set a value.
+/// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag(String),
     /// An environment variable.
     Environment(String),
-    /// The file.
+    /// The configuration file.
     File(PathBuf),
-    /// Nobody.
+    /// The setting's default.
     Default,
 }
 
@@ -41,7 +42,7 @@ pub struct Merged {
 }
 
 impl Merged {
-    /// Merges the sources, or says everything that is wrong with them.
+    /// Merges the sources, or returns all errors found in them.
     pub fn from_sources(sources: &Sources) -> Result<Self, Problems> {
         let mut problems = Vec::new();
         let mut merged = Self::default();
@@ -67,13 +68,13 @@ impl Merged {
         if problems.is_empty() { Ok(merged) } else { Err(Problems(problems)) }
     }
 
-    /// What the setting holds, if anything.
+    /// Returns the value of the setting, if it has one.
     #[must_use]
     pub fn value(&self, setting: &Setting) -> Option<&Value> {
         self.values.get(&setting.name()).map(|(value, _)| value)
     }
 
-    /// Who set it.
+    /// Returns where the setting's value came from, if it has one.
     #[must_use]
     pub fn origin(&self, setting: &Setting) -> Option<&Origin> {
         self.values.get(&setting.name()).map(|(_, origin)| origin)
@@ -100,7 +101,9 @@ impl Merged {
     fn take_file(&mut self, path: &Path, text: &str, problems: &mut Vec<String>) {
         let file: toml::Table = match text.parse() {
             Ok(file) => file,
-            Err(error) => return problems.push(format!("{} is not TOML: {error}", path.display())),
+            Err(error) => {
+                return problems.push(format!("{} is not valid TOML: {error}", path.display()));
+            }
         };
         for (group, keys) in &file {
             let known = setting::ALL.iter().any(|setting| setting.group == group);
@@ -208,6 +211,6 @@ mod tests {
     #[test]
     fn a_file_that_is_not_toml_is_an_error() {
         let problems = Merged::from_sources(&file("raft = [")).unwrap_err().to_string();
-        assert!(problems.contains("/etc/rdb/rdb.toml is not TOML"), "{problems}");
+        assert!(problems.contains("/etc/rdb/rdb.toml is not valid TOML"), "{problems}");
     }
 }

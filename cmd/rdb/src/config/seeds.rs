@@ -1,5 +1,7 @@
-//! Seeds: the nodes that this one greets, from `peer.seeds`, `peer.seeds_file` and
-//! `peer.advertise`. Where two of them name one node, the later wins.
+//! Reads the seeds: the nodes that this node contacts to bootstrap or join a cluster.
+//!
+//! Seeds come from `peer.seeds`, `peer.seeds_file` and `peer.advertise`. If several of them name
+//! the same node, the last one in that order wins.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,9 +22,9 @@ pub type Seeds = BTreeMap<String, String>;
 pub struct SeedSources {
     /// The node's name.
     pub name: String,
-    /// `peer.seeds`, as it was at the start.
+    /// The value of `peer.seeds` at startup.
     pub listed: Vec<String>,
-    /// The configuration file, if `peer.seeds` is from there.
+    /// The path of the configuration file, if `peer.seeds` was set there.
     pub listed_in: Option<PathBuf>,
     /// `peer.seeds_file`.
     pub file: Option<PathBuf>,
@@ -31,7 +33,7 @@ pub struct SeedSources {
 }
 
 impl SeedSources {
-    /// The seeds, as the files have them at this moment.
+    /// Reads the files again and returns the current seeds.
     pub fn read(&self) -> Result<Seeds, Problems> {
         // A configuration that came through a pipe cannot be read twice.
         let listed_in = self.listed_in.as_deref().filter(|path| path.is_file());
@@ -40,7 +42,7 @@ impl SeedSources {
         self.merge(listed.as_ref().unwrap_or(&self.listed), &text.transpose()?.unwrap_or_default())
     }
 
-    /// The seeds, given `peer.seeds` and the text of `peer.seeds_file`.
+    /// Merges `listed` (`peer.seeds`) with `text` (the seeds file), and validates the result.
     pub(super) fn merge(&self, listed: &[String], text: &str) -> Result<Seeds, Problems> {
         let source = match &self.file {
             Some(path) => format!("peer.seeds_file {}", path.display()),
@@ -51,7 +53,7 @@ impl SeedSources {
         seeds.extend(parse(&source, entries(text), &mut problems));
         let name = &self.name;
         if seeds.is_empty() {
-            problems.push(format!("{source}: names no node; name=host:port is expected"));
+            problems.push(format!("{source}: no nodes are listed; expected name=host:port"));
         } else if let Some(address) = &self.advertise {
             seeds.insert(name.clone(), address.clone());
         } else if !name.is_empty() && !seeds.contains_key(name) {
@@ -67,13 +69,14 @@ impl SeedSources {
             }
         }
         if seeds.len() > NODES_MAX {
-            problems.push(format!("{source}: {} nodes are more than {NODES_MAX}", seeds.len()));
+            problems
+                .push(format!("{source}: {} nodes exceed the limit of {NODES_MAX}", seeds.len()));
         }
         if problems.is_empty() { Ok(seeds) } else { Err(Problems(problems)) }
     }
 }
 
-/// Entries are separated by commas or lines; `#` starts a comment.
+/// Splits a node list into entries, which commas or newlines separate. `#` starts a comment.
 pub(crate) fn entries(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.trim_start_matches('\u{feff}').lines();
     let lines = lines.map(|line| line.split_once('#').map_or(line, |(before, _)| before));
@@ -140,7 +143,7 @@ mod tests {
         let listed = ["a=h:1", "b=h:2", "c=h:3"].map(str::to_owned);
         assert_eq!(shown(sources.merge(&listed, "a=f:1,b=f:2")), "a=out:1 b=f:2 c=h:3");
         assert_eq!(shown(sources.merge(&[], "b=f:2")), "a=out:1 b=f:2");
-        // With itself as its only seed, an empty node would found a cluster.
+        // If it were its own only seed, an empty node would bootstrap a new cluster.
         assert!(sources.merge(&[], "").is_err());
     }
 
@@ -148,12 +151,12 @@ mod tests {
     fn a_broken_file_is_named_with_its_fault() {
         let ten: Vec<_> = (1..=10).map(|n| format!("n{n}=h:{n}")).collect();
         for (text, fault) in [
-            ("# nobody", "names no node"),
+            ("# empty", "no nodes are listed"),
             ("a=h:1\nb=h", "`b=h` is not name=host:port"),
             ("a=h:1\na=h:2", "repeats a name"),
             ("a=h:1\nb=h:1", "repeats a's address"),
             ("b=h:2", "`a` is not in"),
-            (&ten.join("\n"), "10 nodes are more than 9"),
+            (&ten.join("\n"), "10 nodes exceed the limit of 9"),
         ] {
             let said = node_a().merge(&[], text).unwrap_err().to_string();
             assert!(said.contains(fault) && said.contains("peer.seeds_file /seeds"), "{said}");

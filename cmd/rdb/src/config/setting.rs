@@ -1,24 +1,24 @@
-//! Setting: what may an operator set?
+//! The table of all settings.
 //!
-//! One table. The flags of `rdb node`, the environment variables, the keys of
-//! the file, `rdb config example` and its defaults are all read from it.
+//! The flags of `rdb node`, the environment variables, the keys of the configuration file, the
+//! defaults and the output of `rdb config example` are all derived from this table.
 
 use crate::config::value::{Kind, Value};
 
-/// One thing an operator may set.
+/// The definition of one setting.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The TOML table it stands in.
+    /// The TOML table that contains the setting.
     pub group: &'static str,
-    /// Its key there.
+    /// The key within that table.
     pub key: &'static str,
-    /// What it holds.
+    /// The type of the value.
     pub kind: Kind,
-    /// What it holds when nobody sets it; `None` if it is then absent or computed.
+    /// The default value; `None` if the setting has no default, or a computed one.
     pub default: Option<&'static str>,
-    /// A value to show where there is no default.
+    /// An example value for a setting without a default.
     pub example: &'static str,
-    /// Why one would set it.
+    /// The description shown in `--help` and in the example file.
     pub doc: &'static str,
 }
 
@@ -46,146 +46,156 @@ macro_rules! settings {
 
 settings! {
     NODE_NAME: "node" "name", Kind::Text, None, "rdb_replica_0",
-        "This node's name. Must be the name in its peer certificate and stand in peer.seeds.";
+        "Name of this node. It must match the peer certificate and be listed in peer.seeds.";
     NODE_DATA_DIR: "node" "data_dir", Kind::Path, Some("rdb-data"), "",
-        "Where log, state and snapshots are kept. One node per directory.";
+        "Directory for the log, state and snapshots. Each node needs its own.";
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
-        "In place of an end with exit code 20 to 23, stay without serving until told to stop. \
-         For containers, which are started again whatever the code.";
+        "Instead of exiting with code 20 to 23, keep running without serving until stopped. This \
+         prevents restart loops in containers, which are restarted whatever the exit code.";
     NODE_CONTROLLER: "node" "controller", Kind::Switch, Some("false"), "",
-        "Hold no data group: only answer clients, and take part in the meta group.";
+        "Store no data groups on this node. It only serves clients and takes part in the meta \
+         group.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
-        "Where clients connect. Until `rdbctl auth enable`, whoever reaches it may do everything.";
+        "Address to listen on for clients. Until you run `rdbctl auth enable`, anyone who can \
+         connect has full access.";
     HTTPS_ALSO_LISTEN: "https" "also_listen", Kind::Address, None, "127.0.0.1:8081",
-        "A second address with the same routes, for clients that expect gRPC and HTTP apart.";
+        "Second address that serves the same routes, for clients that expect gRPC and HTTP on \
+         separate ports.";
     HTTPS_ADVERTISED: "https" "advertised", Kind::List, None,
         "rdb_replica_0=node0.example:8080,rdb_replica_1=node1.example:8080",
-        "Where clients reach the nodes, as name=host:port, for dkv's cluster status to show in \
-         place of their peer addresses.";
+        "Client addresses of the nodes, as name=host:port. The dkv-compatible cluster status shows \
+         them instead of the peer addresses.";
     HTTPS_CERT: "https" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
-        "Certificate chain for clients, PEM.";
+        "PEM file with the certificate chain that the node presents to clients.";
     HTTPS_KEY: "https" "key", Kind::Path, None, "certs/rdb_replica_0.key",
-        "Private key of https.cert, PEM, not readable by others.";
+        "PEM file with the private key of https.cert. It must not be world-readable.";
     HTTPS_CLIENT_CA: "https" "client_ca", Kind::Path, None, "certs/ca.crt",
-        "The authority of the certificates of the proxy, the operator and clients, PEM. A proxy \
-         that shows one may retry requests at other nodes, and say who its clients are.";
+        "PEM file with the CA that signs proxy, administrator and client certificates. A proxy \
+         that presents such a certificate may retry requests on other nodes, and is trusted to \
+         identify its clients.";
     HTTPS_PLAIN: "https" "plain", Kind::Switch, Some("false"), "",
-        "Serve clients without TLS. Only behind a proxy on the same machine.";
+        "Serve clients without TLS. Use this only behind a proxy on the same machine.";
 
     HTTPS_DRAIN_NOTICE: "https" "drain_notice", Kind::Duration, Some("0ms"), "",
-        "How long a node that is told to stop says that it is not ready before it takes no more \
-         connections: two intervals of the proxy's health check; 10s at most.";
+        "How long a stopping node reports that it is not ready before it stops accepting \
+         connections. Set it to twice the proxy's health check interval. At most 10s.";
     HTTPS_ALLOWED_ORIGINS: "https" "allowed_origins", Kind::List, None,
         "https://admin.example,http://localhost:3000",
-        "Origins of web pages on other hosts that may read and write (CORS), as \
-         scheme://host:port; * allows all.";
+        "Web origins that may read and write from a browser (CORS), as scheme://host:port. Use * \
+         to allow all origins.";
 
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
-        "Where the other nodes connect, always with mutual TLS.";
+        "Address to listen on for other nodes. These connections always use mutual TLS.";
     PEER_ADVERTISE: "peer" "advertise", Kind::Text, None, "node0.example:7402",
-        "Where the other nodes reach this one, as host:port. Takes the place of its own entry in \
-         the seeds.";
+        "Address at which other nodes reach this node, as host:port. It overrides this node's \
+         entry in the seeds.";
     PEER_CA: "peer" "ca", Kind::Path, None, "certs/ca.crt",
-        "The authority that signs the nodes' certificates, PEM.";
+        "PEM file with the CA that signs the nodes' certificates.";
     PEER_CERT: "peer" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
-        "This node's certificate for peers, for server and client use, PEM.";
+        "PEM file with the certificate that this node presents to other nodes. It must allow both \
+         server and client authentication.";
     PEER_KEY: "peer" "key", Kind::Path, None, "certs/rdb_replica_0.key",
-        "Private key of peer.cert, PEM, not readable by others.";
+        "PEM file with the private key of peer.cert. It must not be world-readable.";
     PEER_SEEDS: "peer" "seeds", Kind::List, None,
         "rdb_replica_0=node0.example:7402,rdb_replica_1=node1.example:7402,\
          rdb_replica_2=node2.example:7402",
-        "Nodes as name=host:port, this one included. To found a cluster: all founders, the same on \
-         each. To join one: any of its nodes. Read again when the configuration file changes.";
+        "Nodes to contact, as name=host:port, including this node. To bootstrap a cluster, list \
+         all initial members, identically on every node. To join a cluster, list any of its \
+         members. The list is reloaded when the configuration file changes.";
     PEER_SEEDS_FILE: "peer" "seeds_file", Kind::Path, None, "seeds.txt",
-        "A file with seeds, instead of or beside peer.seeds: separated by commas or lines, with # \
-         for comments. Read again when it changes.";
+        "File with seeds, used instead of or in addition to peer.seeds. Entries are separated by \
+         commas or newlines, and # starts a comment. The file is reloaded when it changes.";
 
     CLUSTER_GROUPS: "cluster" "groups", Kind::Count, Some("2"), "",
-        "Data groups at founding, the same on all founders; 0 to 64. Later: `rdbctl group`.";
+        "Number of data groups in a new cluster, from 0 to 64. It must be the same on all initial \
+         members. Use `rdbctl group` to add and remove groups later.";
     CLUSTER_REPLICAS: "cluster" "replicas", Kind::Count, Some("5"), "",
-        "Replicas of each group, if there are so many nodes; 1 to 9. Read at founding only; \
-         `rdbctl cluster set` changes it.";
+        "Number of replicas per group, from 1 to 9, if the cluster has enough nodes. Read only at \
+         bootstrap; use `rdbctl cluster set` to change it later.";
     CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
-        "How long a node may be silent before others take its replicas: 1s or more, or never. Read \
-         at founding only; `rdbctl cluster set` changes it.";
+        "How long a node may be unreachable before its replicas move to other nodes: 1s or more, \
+         or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it later.";
     CLUSTER_FOUNDING_DELAY: "cluster" "founding_delay", Kind::Duration, Some("3s"), "",
-        "How long an empty node waits for a member's greeting before it founds a cluster. With \
-         less, a wiped node may found a second one.";
+        "How long an empty node waits to be contacted by an existing cluster before it bootstraps \
+         a new one. If this is too short, a wiped node may bootstrap a second cluster.";
 
     RAFT_HEARTBEAT: "raft" "heartbeat", Kind::Duration, Some("100ms"), "",
-        "How often a leader tells its followers that it is there.";
+        "Interval at which a leader sends heartbeats to its followers.";
     RAFT_ELECTION_MIN: "raft" "election_min", Kind::Duration, Some("400ms"), "",
-        "The shortest silence of a leader after which a follower stands for election.";
+        "Minimum election timeout: how long a follower waits without a message from the leader \
+         before it starts an election.";
     RAFT_ELECTION_MAX: "raft" "election_max", Kind::Duration, Some("800ms"), "",
-        "The longest such silence. Each follower draws its own in between.";
+        "Maximum election timeout. Each follower picks a random timeout between raft.election_min \
+         and this value.";
 
     STORAGE_MAP_SIZE: "storage" "map_size", Kind::Size, Some("64GiB"), "",
-        "How much clients may fill the log with, and the state of each group. Address space, not \
-         disk.";
+        "Size limit of the log, and of each group's state, for client writes. This reserves \
+         address space, not disk space.";
     STORAGE_SNAPSHOT_LOG_BYTES: "storage" "snapshot_log_bytes", Kind::Size, Some("64MiB"), "",
-        "A group takes a snapshot after this much log, or at least as much as the last snapshot \
-         has, if that is more.";
+        "A group takes a snapshot once its log has grown by this much, or by the size of its last \
+         snapshot if that is larger.";
     STORAGE_SNAPSHOT_DISK_FRACTION: "storage" "snapshot_disk_fraction",
         Kind::Fraction, Some("10%"), "",
-        "A group whose log and state exceed this part of the free disk takes snapshots earlier: \
-         after an eighth of that log.";
+        "If a group's log and state exceed this fraction of the free disk space, the group takes \
+         snapshots earlier: after one eighth of the usual log growth.";
     STORAGE_LOG_KEEP_ENTRIES: "storage" "log_keep_entries", Kind::Count, Some("1000"), "",
-        "Entries kept in the log behind a snapshot, so that a follower a little behind needs no \
-         snapshot; fewer if they are long.";
+        "Number of log entries to keep after a snapshot, so that a slightly lagging follower can \
+         catch up without a snapshot. Fewer are kept if the entries are large.";
     STORAGE_DISK_RESERVE: "storage" "disk_reserve", Kind::Size, Some("512MiB"), "",
-        "Below this much free disk the node has no room for writes. They are refused unless a \
-         majority of the nodes has room; reads and deletes go on.";
+        "Free disk space that a node needs to accept writes. Writes are rejected unless a majority \
+         of the nodes has this much; reads and deletes continue.";
     STORAGE_DISK_FLOOR: "storage" "disk_floor", Kind::Size, Some("64MiB"), "",
-        "Below this much free disk the node stops, with exit code 21.";
+        "If free disk space falls below this, the node stops with exit code 21.";
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
-        "Within it, a running node reads everything on its disk again and checks it; 1s to 720h.";
+        "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 
     LIMITS_VALUE_BYTES_MAX: "limits" "value_bytes_max", Kind::Size, Some("1MiB"), "",
-        "The longest value a client may write; 8MiB at most. Above 3MiB, tell gRPC clients to take \
-         answers of more than 4MiB.";
+        "Maximum size of a value, at most 8MiB. Above 3MiB, configure gRPC clients to accept \
+         responses larger than 4MiB.";
     LIMITS_CONNECTIONS_MAX: "limits" "connections_max", Kind::Count, Some("4096"), "",
-        "Client connections at once. Further ones are closed at once.";
+        "Maximum number of concurrent client connections. Further ones are closed immediately.";
     LIMITS_REQUEST_TIMEOUT: "limits" "request_timeout", Kind::Duration, Some("5s"), "",
-        "How long the node works on a request before it answers; 10s at most.";
+        "How long the node works on a request before it responds with an error. At most 10s.";
 
     RUNTIME_WORKERS: "runtime" "workers", Kind::Count, None, "4",
-        "Threads that serve requests. By default one per core, four at most.";
+        "Number of threads that serve requests. The default is one per CPU core, up to four.";
 
     LOG_FORMAT: "log" "format", Kind::Choice(&["text", "json"]), Some("text"), "",
-        "How log lines look: text or json.";
+        "Log format: text or json.";
     LOG_LEVEL: "log" "level", Kind::Text, Some("info,openraft=error"), "",
-        "What is logged: error, warn, info, debug, trace, or directives such as info,raft=debug.";
+        "Log level (error, warn, info, debug or trace), or filter directives such as \
+         info,raft=debug.";
 }
 
 impl Setting {
-    /// Its name in messages: `raft.heartbeat`.
+    /// The name used in messages, such as `raft.heartbeat`.
     #[must_use]
     pub fn name(&self) -> String {
         format!("{}.{}", self.group, self.key)
     }
 
-    /// Its flag, without the dashes in front: `raft-election-min`.
+    /// The flag without its leading dashes, such as `raft-election-min`.
     #[must_use]
     pub fn flag(&self) -> String {
         format!("{}-{}", self.group, self.key).replace('_', "-")
     }
 
-    /// Its environment variable: `RDB_RAFT_ELECTION_MIN`.
+    /// The environment variable, such as `RDB_RAFT_ELECTION_MIN`.
     #[must_use]
     pub fn variable(&self) -> String {
         format!("RDB_{}_{}", self.group, self.key).to_ascii_uppercase()
     }
 
-    /// What it holds when nobody sets it.
+    /// The parsed default value, if the setting has one.
     #[must_use]
     pub fn default_value(&self) -> Option<Value> {
         self.default.map(|text| {
-            Value::from_text(self.kind, text).expect("a test reads every default of the table")
+            Value::from_text(self.kind, text).expect("a test checks that every default parses")
         })
     }
 
-    /// The setting of that name.
+    /// Looks up a setting by its table and key.
     #[must_use]
     pub fn find(group: &str, key: &str) -> Option<&'static Self> {
         ALL.iter().find(|setting| setting.group == group && setting.key == key)

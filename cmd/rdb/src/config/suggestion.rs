@@ -1,4 +1,4 @@
-//! Suggestion: which name was meant?
+//! Suggests corrections for misspelled setting names, environment variables and log levels.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use strsim::levenshtein;
 
 use crate::config::setting;
 
-/// The message for a key that no setting of a known group has.
+/// Returns the error message for an unknown key in a known table.
 pub(crate) fn unknown_key(path: &Path, group: &str, key: &str) -> String {
     let names = || setting::ALL.iter().map(|setting| (setting.group, setting.key));
     let here = names().filter(|(table, _)| *table == group).map(|(_, name)| name);
@@ -22,7 +22,7 @@ pub(crate) fn unknown_key(path: &Path, group: &str, key: &str) -> String {
     format!("unknown key {group}.{key} in {}; {hint}", path.display())
 }
 
-/// The message for a top-level name that is not a table of settings.
+/// Returns the error message for a top-level name that is not a table of settings.
 pub(crate) fn unknown_group(path: &Path, group: &str) -> String {
     let mut groups: Vec<_> = setting::ALL.iter().map(|setting| setting.group).collect();
     groups.dedup();
@@ -35,14 +35,14 @@ pub(crate) fn unknown_group(path: &Path, group: &str) -> String {
     format!("unknown table [{group}] in {}; {hint}", path.display())
 }
 
-/// The variable that this one is a near miss of.
+/// Returns the known environment variable that `variable` is probably a misspelling of.
 pub(crate) fn near_variable(variable: &str) -> Option<String> {
     let variables: Vec<_> = setting::ALL.iter().map(setting::Setting::variable).collect();
     let near = nearest(variable, variables.iter().map(String::as_str))?;
     Some(near.to_owned())
 }
 
-/// The level that was probably meant by a word that is not a level, such as `warning`.
+/// Returns the log level that `word` probably means, if `word` is a near miss such as `warning`.
 pub(crate) fn near_level(word: &str) -> Option<&'static str> {
     const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
     let word = word.to_lowercase();
@@ -57,7 +57,7 @@ pub(crate) fn near_level(word: &str) -> Option<&'static str> {
     meant.filter(|level| *level != word)
 }
 
-/// The candidate that takes the fewest edits, if they are few for its length.
+/// Returns the candidate with the smallest edit distance, if that is small for its length.
 fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .map(|candidate| (levenshtein(word, candidate), candidate))

@@ -1,69 +1,69 @@
-//! Value: what one setting holds, and how it is written.
+//! Parses and formats the values of settings.
 //!
-//! The same words are read from flags, environment and TOML: durations as
-//! `250ms`, sizes as `64MiB`. Writing a value and reading it gives it back.
+//! Flags, environment variables and TOML share one syntax, such as `250ms` for a duration and
+//! `64MiB` for a size. A formatted value parses back to the same value.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What sort of value a setting takes.
+/// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Any text.
+    /// Any string.
     Text,
-    /// A file or directory. In a file, relative to that file's directory.
+    /// A file or directory. A relative path in a configuration file starts at that file's folder.
     Path,
     /// An IP address and port to listen on.
     Address,
-    /// A length of time, as `250ms`.
+    /// A duration, such as `250ms`.
     Duration,
-    /// A number of bytes, as `64MiB`.
+    /// A number of bytes, such as `64MiB`.
     Size,
-    /// A whole number.
+    /// A non-negative integer.
     Count,
-    /// A part of a whole, as `10%`.
+    /// A percentage, such as `10%`.
     Fraction,
     /// `true` or `false`.
     Switch,
-    /// Several texts; separated by commas outside of TOML.
+    /// A list of strings: an array in TOML, and comma-separated elsewhere.
     List,
-    /// One of these words.
+    /// One of the given strings.
     Choice(&'static [&'static str]),
 }
 
-/// What a setting holds.
+/// The parsed value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A text or a choice.
+    /// A free-form string, or one of a [`Kind::Choice`].
     Text(String),
     /// A file or directory.
     Path(PathBuf),
     /// An address to listen on.
     Address(SocketAddr),
-    /// A length of time.
+    /// A duration.
     Duration(Duration),
     /// A number of bytes.
     Size(u64),
-    /// A whole number.
+    /// A non-negative integer.
     Count(u64),
-    /// A part of a whole.
+    /// A percentage.
     Fraction(Fraction),
-    /// Yes or no.
+    /// A boolean.
     Switch(bool),
-    /// Several texts.
+    /// A list of strings.
     List(Vec<String>),
 }
 
-/// A part of a whole, exact to a millionth.
+/// A fraction from 0 to 1, stored exactly in millionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fraction {
     millionths: u32,
 }
 
 impl Value {
-    /// Reads the value of a flag or an environment variable.
+    /// Parses the value of a flag or an environment variable.
     pub fn from_text(kind: Kind, text: &str) -> Result<Self, String> {
         Ok(match kind {
             Kind::Text => Self::Text(text.to_owned()),
@@ -77,7 +77,7 @@ impl Value {
             Kind::Count => Self::Count(count(text)?),
             Kind::Fraction => Self::Fraction(Fraction::parse(text)?),
             Kind::Switch => Self::Switch(
-                text.parse().map_err(|_| format!("`{text}` is neither `true` nor `false`"))?,
+                text.parse().map_err(|_| format!("`{text}` must be `true` or `false`"))?,
             ),
             Kind::List => Self::List(
                 text.split(',')
@@ -88,48 +88,46 @@ impl Value {
             ),
             Kind::Choice(words) if words.contains(&text) => Self::Text(text.to_owned()),
             Kind::Choice(words) => {
-                return Err(format!("`{text}` is none of {}", words.join(", ")));
+                return Err(format!("`{text}` must be one of {}", words.join(", ")));
             }
         })
     }
 
-    /// Reads a value of a TOML file.
+    /// Parses a value from a TOML file.
     pub fn from_toml(kind: Kind, value: &toml::Value) -> Result<Self, String> {
         match (kind, value) {
             (Kind::Count, toml::Value::Integer(number)) => u64::try_from(*number)
                 .map(Self::Count)
-                .map_err(|_| format!("{number} is less than 0")),
+                .map_err(|_| format!("{number} must not be negative")),
             (Kind::Switch, toml::Value::Boolean(on)) => Ok(Self::Switch(*on)),
             (Kind::List, toml::Value::Array(items)) => items
                 .iter()
                 .map(|item| item.as_str().map(str::to_owned))
                 .collect::<Option<_>>()
                 .map(Self::List)
-                .ok_or_else(|| "a list of strings is expected".to_owned()),
+                .ok_or_else(|| "expected a list of strings".to_owned()),
             (Kind::Count | Kind::Switch | Kind::List, other) => {
-                Err(format!("{} is expected, this is a {}", kind.describe(), other.type_str()))
+                Err(format!("expected {}, found {}", kind.describe(), other.type_str()))
             }
             (_, toml::Value::String(text)) => Self::from_text(kind, text),
-            (_, other) => Err(format!(
-                "{} in quotes is expected, this is a {}",
-                kind.describe(),
-                other.type_str()
-            )),
+            (_, other) => {
+                Err(format!("expected {} in quotes, found {}", kind.describe(), other.type_str()))
+            }
         }
     }
 }
 
 impl Kind {
-    /// What a value of this kind looks like.
+    /// Describes a value of this kind, for error messages.
     #[must_use]
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Text => "a text",
+            Self::Text => "a string",
             Self::Path => "a path",
             Self::Address => "an address such as \"0.0.0.0:8080\"",
             Self::Duration => "a duration such as \"250ms\"",
             Self::Size => "a size such as \"64MiB\"",
-            Self::Count => "a whole number",
+            Self::Count => "an integer",
             Self::Fraction => "a percentage such as \"10%\"",
             Self::Switch => "true or false",
             Self::List => "a list of strings",
@@ -137,7 +135,7 @@ impl Kind {
         }
     }
 
-    /// What stands for the value in `--help`.
+    /// The placeholder for the value in `--help`.
     #[must_use]
     pub fn placeholder(self) -> &'static str {
         match self {
@@ -155,7 +153,7 @@ impl Kind {
 }
 
 impl fmt::Display for Value {
-    /// As TOML has it.
+    /// Formats the value as TOML.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quoted = |text: String| toml::Value::String(text).to_string();
         match self {
@@ -176,15 +174,15 @@ impl fmt::Display for Value {
 }
 
 impl Fraction {
-    /// This part of `bytes`, rounded down.
+    /// Returns this fraction of `bytes`, rounded down.
     #[must_use]
     pub fn of(self, bytes: u64) -> u64 {
         let part = u128::from(bytes) * u128::from(self.millionths) / 1_000_000;
-        u64::try_from(part).expect("a part is no more than the whole")
+        u64::try_from(part).expect("a fraction is at most 1")
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is not a percentage of 0% to 100%, such as 10% or 0.1%");
+        let wrong = || format!("`{text}` is not a percentage from 0% to 100%, such as 10% or 0.1%");
         let number = text.strip_suffix('%').ok_or_else(wrong)?.trim_end();
         let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
         let digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
@@ -209,10 +207,10 @@ impl fmt::Display for Fraction {
     }
 }
 
-/// No more than a TOML file can hold.
+/// Parses a count. The maximum is `i64::MAX`, the largest integer that TOML can represent.
 fn count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| i64::try_from(*number).is_ok());
-    number.ok_or_else(|| format!("`{text}` is not a whole number of 0 to {}", i64::MAX))
+    number.ok_or_else(|| format!("`{text}` is not an integer between 0 and {}", i64::MAX))
 }
 
 /// Parses a duration such as `250ms`.

@@ -1,10 +1,11 @@
-//! Add: `rdb dev add-node`, one more node for the running cluster.
+//! `rdb dev add-node`: adds a node to a running dev cluster.
 //!
-//! It makes the certificate, picks ports and records the node in the marker, which the running
-//! `rdb dev` watches. After that it only waits, so the node joins whatever becomes of it.
+//! The command picks ports, generates a certificate and records the node in the marker file, which
+//! the running `rdb dev` watches. After that it only waits, so the node joins even if the command
+//! is interrupted.
 //!
-//! While it waits, it holds a lock on `node-N.adding`, and deletes that file at its end. Such a
-//! file without a lock is from a run that was broken off: the next one goes on with that node.
+//! While it waits, the command holds a lock on `node-N.adding`, and it deletes that file when it is
+//! done. An unlocked file is left over from an interrupted run: the next run resumes with its node.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -32,34 +33,34 @@ use crate::runtime;
 use crate::signals::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-// Each round costs every node a TLS handshake.
+// Longer than `POLL_INTERVAL`, because each status request costs a node a TLS handshake.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
-// Nodes greet each other once a second: what they still say after this long is not just late news.
+// Nodes gossip once a second, so a status that persists for this long is not merely stale.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `rdb dev add-node`.
 #[derive(Clone, Debug, Args)]
 pub struct AddArgs {
-    /// Return as soon as the node is started.
+    /// Return as soon as the node has started, without waiting for it to join.
     #[arg(long)]
     pub no_wait: bool,
-    /// Say which node would be added, and change nothing.
+    /// Show which node would be added, without changing anything.
     #[arg(long)]
     pub dry_run: bool,
-    /// How long to wait. The node goes on joining after that.
+    /// How long to wait. The node continues to join after the timeout.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub timeout: Duration,
-    /// How to show the node.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
 }
 
-/// The node that this run is about.
+/// The node that this run adds.
 struct Choice {
     node: NodePlan,
-    /// An earlier run recorded it.
+    /// Whether an earlier, interrupted run recorded the node.
     resumed: bool,
-    /// Keeps other runs from taking the node for theirs.
+    /// Prevents concurrent runs from resuming with this node.
     _lock: Option<Flock<File>>,
 }
 
@@ -72,18 +73,18 @@ pub fn run(directory: &Path, args: &AddArgs) -> Result<Exit, Failure> {
             added = add(&root, args) => return added.map(|()| Exit::Success),
             () = signals.recv() => (Exit::Interrupted, "interrupted".to_owned()),
             () = tokio::time::sleep(args.timeout) => {
-                (Exit::Unavailable, format!("not done after {:?}", args.timeout))
+                (Exit::Unavailable, format!("timed out after {:?}", args.timeout))
             }
         };
-        let hint = "a node that was recorded goes on joining; the same command waits for it again";
+        let hint = "if a node was already added, it continues to join; rerun this command to wait";
         Err(Failure::new(exit, format!("{why}\nhint: {hint}")))
     })
 }
 
 async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
     if report(root).await?.removed.is_none() {
-        let message = "the running `rdb dev` is of release 0.1.0, which takes up no nodes; stop \
-                       it, and start that of this release";
+        let message = "the running `rdb dev` is version 0.1.0, which cannot add nodes; stop it and \
+                       start it again with this version";
         return Err(Failure::new(Exit::Unavailable, message));
     }
     let plan = load(root)?;
@@ -96,8 +97,8 @@ async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
         return Ok(());
     }
     output::progress(match choice.resumed {
-        true => format!("{}: recorded by an add-node that was broken off; going on", node.name),
-        false => format!("{}: recorded, with a certificate; log {}", node.name, node.log.display()),
+        true => format!("{}: resuming an interrupted add-node", node.name),
+        false => format!("{}: added, logging to {}", node.name, node.log.display()),
     });
     let member = if args.no_wait { None } else { Some(joined(&plan, node, &client).await?) };
     let started = started(root, node).await?;
@@ -110,18 +111,18 @@ fn unsupervised(root: &Path) -> Failure {
     let root = report::quoted(&root.display().to_string());
     let message = format!(
         "no `rdb dev` is running in {root}; start `rdb dev --data-dir {root}` in another terminal, \
-         or name the directory of a running one with --data-dir"
+         or point --data-dir at the directory of a running one"
     );
     Failure::new(Exit::Unavailable, message)
 }
 
 fn load(root: &Path) -> Result<Plan, Failure> {
     let marker = Marker::load(root)?.ok_or_else(|| unsupervised(root))?;
-    // Which program runs the nodes is up to the running `rdb dev`.
+    // The program is left empty, because only the running `rdb dev` starts nodes.
     Ok(Plan::new(root.to_owned(), marker, String::new()))
 }
 
-/// `dev.json` of the running `rdb dev`, as soon as its cluster is up.
+/// Waits until the cluster of the running `rdb dev` is up, and returns its `dev.json`.
 async fn report(root: &Path) -> Result<Report, Failure> {
     let mut progress = output::progress_lines();
     while process::holder(root).is_some() && Marker::load(root)?.is_some() {
@@ -158,7 +159,7 @@ async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Fail
     }
 }
 
-/// Takes over the node of a run that was broken off, or else records a new one.
+/// Resumes with the node of an interrupted run if there is one, and otherwise records a new node.
 fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
     let _marker = marker::lock(root)?;
     let mut plan = load(root)?;
@@ -176,18 +177,18 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
         return Ok(Choice { node, resumed: false, _lock: None });
     }
     authority.certify_node(&node.name)?;
-    let held = lock(File::create(node.adding()).or_fault("make file", &node.adding())?);
+    let held = lock(File::create(node.adding()).or_fault("create file", &node.adding())?);
     plan.marker.store(root)?;
     Ok(Choice { node, resumed: false, _lock: held })
 }
 
-/// A number that no node ever had, and ports that no node has, whether it runs or not.
+/// Picks a node number that was never used, and ports that no running or stopped node has.
 fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
     let seeds = roster.seeds(plan);
     if seeds.len() >= NODES_MAX {
         return Err(Failure::usage(format!(
-            "a cluster has at most {NODES_MAX} nodes, dead ones included, and this one is full; \
-             make room with `rdbctl node drain NAME` and `rdbctl node remove NAME`"
+            "the cluster is full: it can have at most {NODES_MAX} nodes, including dead ones; \
+             remove one with `rdbctl node drain NAME` and `rdbctl node remove NAME`"
         )));
     }
     let is_new = |name: String| {
@@ -202,10 +203,10 @@ fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
         let peer_port = port::free_from(plan.marker.peer_port.saturating_add(number), &taken)?;
         Some(Added { number, https_port, peer_port })
     });
-    added.ok_or_else(|| Failure::refused("no two ports are free; stop what listens on them"))
+    added.ok_or_else(|| Failure::refused("cannot find two free ports; free some and try again"))
 }
 
-/// The node's entry in `dev.json`, as soon as it has one. Fails if the node has ended.
+/// Waits for the node's entry in `dev.json` and returns it. Fails if the node has exited.
 async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
     let name = &node.name;
     let why = loop {
@@ -213,13 +214,13 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
             Failure::new(failure.exit, format!("{failure}\nhint: {name} will start with it"))
         })?;
         if report.removed.is_some_and(|removed| removed.contains(name)) {
-            break format!("{name} was removed meanwhile");
+            break format!("{name} has been removed from the cluster");
         }
         match report.nodes.into_iter().find(|listed| listed.name == *name) {
             Some(listed) if process::exists(listed.pid) => return Ok(listed),
             Some(listed) => {
                 let (log, command) = (node.log.display(), report::command_line(&listed.command));
-                break format!("{name} does not run; see {log}, then start it again: {command}");
+                break format!("{name} is not running; check {log}, then restart it: {command}");
             }
             None => tokio::time::sleep(POLL_INTERVAL).await,
         }
@@ -227,7 +228,7 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
     Err(Failure::new(Exit::Unavailable, why))
 }
 
-/// Waits until the node has joined and the cluster is at rest.
+/// Waits until the node has joined and the cluster has no replica changes left to make.
 async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<Node, Failure> {
     let mut progress = output::progress_lines();
     let mut last_busy = Instant::now();
@@ -240,7 +241,7 @@ async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<N
                 last_busy = Instant::now();
             }
             Ok(member) if member.node_id != listed.node_id => {}
-            // The next command may ask any node, so the others get a moment to know as much.
+            // The user's next command may go to any node, so give the others time to catch up.
             Ok(member) if status::agree(&statuses) || last_busy.elapsed() > NEWS_TIMEOUT => {
                 let single_voter = status::warning(&statuses, WarningCode::SingleVoter);
                 single_voter.into_iter().for_each(output::warning);
@@ -273,8 +274,8 @@ fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, ar
     }
     let what = match member {
         Some(member) => format!("{name} has joined as node {}, {}", member.node_id, member.state),
-        None if !args.dry_run => format!("{name} is started, and joins by itself"),
-        None if choice.resumed => format!("would wait for {name}, whose add-node was broken off"),
+        None if !args.dry_run => format!("{name} has started and is joining the cluster"),
+        None if choice.resumed => format!("would wait for {name}, whose add-node was interrupted"),
         None => format!("would add {name}"),
     };
     output::data(format_args!("{what}: {https}, peer {peer}, data in {data}"));

@@ -1,8 +1,8 @@
-//! Authority: the certificate authority of a dev cluster.
+//! The certificate authority (CA) of a dev cluster.
 //!
-//! A private authority under `certs/` signs a certificate per node, one for
-//! clients and one for administrators. The subject's common name is the name,
-//! its organizational unit the role. Certificates that are still valid are kept.
+//! A private CA in `certs/` signs one certificate per node, one for clients and one for
+//! administrators. The subject's common name (CN) holds the name, and its organizational unit (OU)
+//! the role. Certificates that are still valid are reused.
 
 use std::fmt;
 use std::fs;
@@ -26,24 +26,25 @@ use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const AUTHORITY_DAYS: u32 = 3_650;
-// Some TLS clients refuse server certificates that live longer.
+// Some TLS clients reject server certificates with a longer lifetime.
 const LEAF_DAYS: u32 = 820;
 const RENEW_DAYS: u32 = 30;
 // Clocks of containers and their host may differ a little.
 const BACKDATED: Duration = DAY;
 
 const AUTHORITY: &str = "ca";
+// Must not change: new certificates name it as their issuer, also under an existing CA.
 const AUTHORITY_NAME: &str = "rdb dev authority";
 const NODE_ROLE: &str = "node";
 
-/// The authority, ready to sign.
+/// A CA whose key is loaded, ready to sign certificates.
 pub struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// Makes a key and a certificate for the node.
+    /// Generates a key and a certificate for the node.
     pub fn certify_node(&self, name: &str) -> Result<(), Failure> {
         self.certify(name, NODE_ROLE)
     }
@@ -55,20 +56,20 @@ impl Authority {
     }
 }
 
-/// What [`ensure`] did.
+/// How many certificates [`ensure`] created and reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ensured {
     made: usize,
     kept: usize,
 }
 
-/// Makes whatever certificates these nodes need and do not have, or that end soon.
+/// Generates the certificates that these nodes need, if they are missing or expire soon.
 pub fn ensure<'a>(
     directory: &Path,
     nodes: impl Iterator<Item = &'a str>,
 ) -> Result<Ensured, Failure> {
-    fs::create_dir_all(directory).or_fault("make directory", directory)?;
-    // Under a new authority, the old certificates are void.
+    fs::create_dir_all(directory).or_fault("create directory", directory)?;
+    // A new CA invalidates all existing certificates.
     let fresh = !is_good(directory, AUTHORITY, LEAF_DAYS);
     if fresh {
         let key = KeyPair::generate()?;
@@ -89,17 +90,16 @@ pub fn ensure<'a>(
     Ok(ensured)
 }
 
-/// The authority that is there. It makes no new one, which running nodes would not trust.
+/// Loads the existing CA. It never creates a new one, which running nodes would not trust.
 pub fn open(directory: &Path) -> Result<Authority, Failure> {
     let path = directory.join(format!("{AUTHORITY}.key"));
     let pem = fs::read_to_string(&path).map_err(|error| error.to_string());
     let key = pem.and_then(|pem| KeyPair::from_pem(&pem).map_err(|error| error.to_string()));
-    let hint = "put it back, or restart `rdb dev` without that file: it then makes a new authority \
-                and new certificates, and the data stays";
+    let hint = "restore the file, or restart `rdb dev` without it to generate a new CA and new \
+                certificates; the data is kept";
     let key = key.map_err(|error| format!("{error}\nhint: {hint}"));
-    let key =
-        key.map_err(Failure::cannot(format!("read the authority's key {}", path.display())))?;
-    // Name and key are all that a leaf takes from its issuer.
+    let key = key.map_err(Failure::cannot(format!("read the CA key {}", path.display())))?;
+    // Signing needs only the issuer's name and key, so the CA certificate is not read.
     Ok(Authority { directory: directory.to_owned(), issuer: Issuer::new(root()?, key) })
 }
 
@@ -132,7 +132,7 @@ fn leaf(name: &str, role: &str) -> Result<CertificateParams, rcgen::Error> {
     Ok(params)
 }
 
-/// Whether certificate and key are there and good for that many more days.
+/// Whether the certificate and its key exist, and the certificate is valid for `days` more days.
 fn is_good(directory: &Path, name: &str, days: u32) -> bool {
     let certificate = CertificateDer::from_pem_file(directory.join(format!("{name}.crt")));
     let Ok(certificate) = certificate else { return false };
@@ -141,7 +141,7 @@ fn is_good(directory: &Path, name: &str, days: u32) -> bool {
         && !expiry.has_passed(SystemTime::now() + DAY * days)
 }
 
-/// Writes the key, then the certificate: a certificate that is there has its key.
+/// Writes the key before the certificate, so that a certificate never exists without its key.
 fn store(directory: &Path, name: &str, key: &str, certificate: &str) -> Result<(), Fault> {
     let path = directory.join(format!("{name}.crt"));
     disk::file::remove_if_present(&path)?;
@@ -149,7 +149,7 @@ fn store(directory: &Path, name: &str, key: &str, certificate: &str) -> Result<(
     disk::file::write_durably(&path, certificate.as_bytes())
 }
 
-/// Nobody but the owner may ever read the key, not even while it is written.
+/// Writes a private key. The file is readable only by its owner from the moment it is created.
 fn store_key(path: &Path, key: &str) -> Result<(), Fault> {
     disk::file::remove_if_present(path)?;
     let mut file = fs::File::options()
@@ -157,7 +157,7 @@ fn store_key(path: &Path, key: &str) -> Result<(), Fault> {
         .create_new(true)
         .mode(0o600)
         .open(path)
-        .or_fault("make key file", path)?;
+        .or_fault("create key file", path)?;
     file.write_all(key.as_bytes()).or_fault("write key file", path)?;
     file.sync_all().or_fault("sync key file", path)
 }
@@ -165,9 +165,9 @@ fn store_key(path: &Path, key: &str) -> Result<(), Fault> {
 impl fmt::Display for Ensured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.made, self.kept) {
-            (made, 0) => write!(f, "{made} made"),
-            (0, kept) => write!(f, "{kept} kept"),
-            (made, kept) => write!(f, "{made} made, {kept} kept"),
+            (made, 0) => write!(f, "{made} created"),
+            (0, kept) => write!(f, "{kept} reused"),
+            (made, kept) => write!(f, "{made} created, {kept} reused"),
         }
     }
 }

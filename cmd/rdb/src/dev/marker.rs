@@ -1,7 +1,7 @@
-//! Marker: what did an earlier `rdb dev` make in this directory?
+//! The marker file, which records what an earlier `rdb dev` created in its directory.
 //!
-//! A marker file tells. Without it nothing is wiped and nothing is taken over:
-//! the directory may be someone's real data.
+//! Without a marker, `rdb dev` neither wipes nor reuses anything, because the directory may hold
+//! real data.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,41 +16,43 @@ use crate::dev::process;
 use crate::exit::Failure;
 use crate::output;
 
-/// The version of the marker's form.
+/// The format version of a marker without added nodes.
 pub const FORMAT: u32 = 1;
-/// Its version with added nodes, which release 0.1.0 must refuse: it would forget them.
+/// The format version of a marker with added nodes. Release 0.1.0 must reject such a marker,
+/// because it would forget those nodes.
 pub const FORMAT_GROWN: u32 = 2;
 
 const MARKER: &str = "made-by-rdb-dev.json";
 
-/// The options of the run that made the cluster, and the nodes that were added since.
+/// The options of the run that created the cluster, and the nodes that were added since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
-    /// The version of this form.
+    /// The format version: [`FORMAT`] or [`FORMAT_GROWN`].
     pub format: u32,
-    /// How many nodes founded the cluster.
+    /// The number of initial members.
     pub nodes: u16,
-    /// Port of node 0 for clients.
+    /// The client port of node 0.
     pub https_port: u16,
-    /// Port of node 0 for the other nodes.
+    /// The peer port of node 0.
     pub peer_port: u16,
-    /// Data groups at the founding.
+    /// The number of data groups at bootstrap.
     pub groups: u32,
-    /// Settings for every node.
+    /// The `--set` arguments, which apply to every node.
     pub set: Vec<String>,
-    /// The nodes of `rdb dev add-node`, in their order. Removed ones stay, for `--fresh` to wipe.
+    /// The nodes added by `rdb dev add-node`, oldest first. Removed nodes remain in the list, so
+    /// that `--fresh` wipes them too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub added: Vec<Added>,
 }
 
-/// A node that is no founder.
+/// A node that was added after bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Added {
-    /// The number in its name.
+    /// The number in the node's name.
     pub number: u16,
-    /// Its port for clients.
+    /// The node's client port.
     pub https_port: u16,
-    /// Its port for the other nodes.
+    /// The node's peer port.
     pub peer_port: u16,
 }
 
@@ -65,7 +67,7 @@ impl Marker {
         match serde_json::from_str::<Self>(&text) {
             Ok(made) if matches!(made.format, FORMAT | FORMAT_GROWN) => Ok(Some(made)),
             Ok(made) => Err(Failure::refused(format!(
-                "{} has format {}, this release knows up to {FORMAT_GROWN}",
+                "{} has format version {}, but this release supports only up to {FORMAT_GROWN}",
                 path.display(),
                 made.format
             ))),
@@ -75,17 +77,18 @@ impl Marker {
 
     /// Writes the marker.
     pub fn store(&self, root: &Path) -> Result<(), Failure> {
-        let text = serde_json::to_vec_pretty(self).expect("numbers and texts make JSON");
+        let text = serde_json::to_vec_pretty(self).expect("numbers and strings always serialize");
         Ok(disk::file::write_durably(&root.join(MARKER), &text)?)
     }
 
-    /// Removes the nodes' data, logs and configurations. Refused while one of
-    /// the nodes runs. The certificates stay, so that command lines with their
-    /// paths go on working; the marker stays, because they are ours.
+    /// Deletes the nodes' data, logs and configuration files. Fails if any node is running.
+    ///
+    /// The certificates are kept, so that commands that refer to them continue to work. The marker
+    /// is kept too, because it shows that `rdb dev` created those certificates.
     pub fn wipe(&self, root: &Path) -> Result<(), Failure> {
         let nodes = Plan::new(root.to_owned(), self.clone(), String::new()).nodes;
         let running = nodes.iter().filter_map(|node| process::holder(&node.data));
-        refuse(running, root, "--fresh wipes only what no node uses")?;
+        refuse(running, root, "--fresh cannot wipe data that is in use")?;
         disk::file::remove_if_present(&plan::report_file(root))?;
         for node in &nodes {
             match fs::remove_dir_all(&node.data) {
@@ -101,15 +104,15 @@ impl Marker {
     }
 }
 
-/// Waits for the right to load, change and store the marker: `rdb dev` and any number of
-/// `rdb dev add-node` do that.
+/// Waits for the lock that guards loading, changing and storing the marker. `rdb dev` and any
+/// number of `rdb dev add-node` processes may do that concurrently.
 pub fn lock(root: &Path) -> Result<Flock<File>, Failure> {
     let directory = File::open(root).or_fault("open directory", root)?;
     let held = Flock::lock(directory, FlockArg::LockExclusive);
     Ok(held.map_err(|(_, errno)| io::Error::from(errno)).or_fault("lock directory", root)?)
 }
 
-/// Refuses a directory without marker that holds what looks like nodes.
+/// Rejects a directory that appears to contain nodes. Call this only if there is no marker.
 pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(root).or_fault("list directory", root)?;
     for entry in entries {
@@ -117,7 +120,8 @@ pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
         let name = name.to_string_lossy();
         if name.starts_with("rdb_replica_") || name.starts_with("node-") || name == "certs" {
             return Err(Failure::refused(format!(
-                "{} holds {name}, but not from `rdb dev` (no {MARKER}); name another --data-dir",
+                "{} contains {name}, which `rdb dev` did not create ({MARKER} is missing); use a \
+                 different --data-dir",
                 root.display()
             )));
         }
@@ -125,7 +129,7 @@ pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses if one of the plan's nodes runs.
+/// Fails with `reason` if any of the plan's nodes is running.
 pub fn refuse_running(plan: &Plan, reason: &str) -> Result<(), Failure> {
     refuse(plan.nodes.iter().filter_map(|node| process::holder(&node.data)), &plan.root, reason)
 }
@@ -136,7 +140,7 @@ fn refuse(running: impl Iterator<Item = u32>, root: &Path, reason: &str) -> Resu
         return Ok(());
     }
     Err(Failure::refused(format!(
-        "nodes in {} still run (pid {}): {reason}; stop them first",
+        "nodes in {} are still running (pid {}): {reason}; stop them first",
         root.display(),
         pids.join(", ")
     )))

@@ -1,4 +1,4 @@
-//! Plan: which node has which name, port, file and directory?
+//! Assigns each node of a dev cluster its name, ports, files and data directory.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,40 +19,40 @@ pub(super) const DEFAULT: Marker = Marker {
     added: Vec::new(),
 };
 
-/// A cluster on this machine.
+/// The layout of a dev cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Where everything is kept. Absolute.
+    /// The absolute path of the directory that holds all of the cluster's files.
     pub root: PathBuf,
-    /// The founders, then the added nodes; removed ones too.
+    /// The initial members, followed by the added nodes. Includes removed nodes.
     pub nodes: Vec<NodePlan>,
-    /// The options that a later run takes over.
+    /// The options that a later run inherits.
     pub marker: Marker,
     program: String,
 }
 
-/// One node of it.
+/// The layout of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodePlan {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where clients reach it.
+    /// The port for clients.
     pub https_port: u16,
-    /// Where the other nodes reach it.
+    /// The port for other nodes.
     pub peer_port: u16,
-    /// Its configuration.
+    /// The configuration file.
     pub config: PathBuf,
-    /// Its data directory.
+    /// The data directory.
     pub data: PathBuf,
-    /// Where its stdout and stderr go.
+    /// The file that receives the node's stdout and stderr.
     pub log: PathBuf,
-    /// What starts it.
+    /// The command line that starts the node.
     pub command: Vec<String>,
 }
 
 impl Plan {
-    /// Fills what the arguments leave open from what an earlier run made, then
-    /// from the defaults.
+    /// Builds the plan from the arguments. Omitted options come from the marker of an earlier run,
+    /// or else from the defaults.
     pub fn resolve(
         root: PathBuf,
         args: &DevArgs,
@@ -61,7 +61,7 @@ impl Plan {
         if let Some(earlier) = earlier {
             refuse_other(&root, "peer-port", args.peer_port, earlier.peer_port)?;
             refuse_other(&root, "groups", args.groups, earlier.groups).map_err(|refused| {
-                let hint = "`rdbctl group` adds and removes groups of a running cluster";
+                let hint = "use `rdbctl group` to add or remove groups in a running cluster";
                 Failure::usage(format!("{refused}\nhint: {hint}"))
             })?;
         }
@@ -78,13 +78,13 @@ impl Plan {
         let plan = Self::new(root, marker, program(args)?);
         let mut seen = BTreeSet::new();
         if let Some(port) = plan.nodes.iter().flat_map(NodePlan::ports).find(|p| !seen.insert(*p)) {
-            let message = format!("an added node has port {port}; choose another --https-port");
+            let message = format!("an added node uses port {port}; choose another --https-port");
             return Err(Failure::usage(message));
         }
         Ok(plan)
     }
 
-    /// The cluster that the marker records, with nodes that `program` runs.
+    /// Builds the plan of the cluster that the marker records. `program` runs the nodes.
     #[must_use]
     pub fn new(root: PathBuf, marker: Marker, program: String) -> Self {
         let founders = (0..marker.nodes).map(|number| Added {
@@ -97,29 +97,31 @@ impl Plan {
         Self { root, nodes, marker, program }
     }
 
-    /// Plans one more node. The marker is not stored.
+    /// Adds a node to the plan. The caller must store the updated marker.
     pub fn add(&mut self, added: Added) -> &NodePlan {
         self.marker.format = marker::FORMAT_GROWN;
         self.marker.added.push(added);
         self.nodes.push(NodePlan::new(&self.root, added, &self.program));
-        self.nodes.last().expect("one was just pushed")
+        self.nodes.last().expect("a node was just pushed")
     }
 
-    /// Refuses a `--nodes` that is neither the number of founders nor that of `present` nodes.
+    /// Rejects a `--nodes` that matches neither the number of initial members nor `present`.
     pub fn refuse_other_count(&self, given: Option<u16>, present: usize) -> Result<(), Failure> {
         let given = given.filter(|given| usize::from(*given) != present);
         refuse_other(&self.root, "nodes", given, self.marker.nodes).map_err(|refused| {
-            Failure::usage(format!("{refused}\nhint: `rdb dev add-node` grows a running cluster"))
+            Failure::usage(format!(
+                "{refused}\nhint: use `rdb dev add-node` to grow a running cluster"
+            ))
         })
     }
 
-    /// Where the certificates are.
+    /// The directory that holds the certificates.
     #[must_use]
     pub fn certificates(&self) -> PathBuf {
         self.root.join("certs")
     }
 
-    /// The authority's certificate.
+    /// The path of the CA certificate.
     #[must_use]
     pub fn ca(&self) -> PathBuf {
         self.certificates().join("ca.crt")
@@ -141,25 +143,25 @@ impl NodePlan {
         }
     }
 
-    /// Both of its ports.
+    /// The client port and the peer port.
     #[must_use]
     pub fn ports(&self) -> [u16; 2] {
         [self.https_port, self.peer_port]
     }
 
-    /// The file that is there until `rdb dev add-node` has reported this node.
+    /// The path of the file that exists until `rdb dev add-node` has finished adding this node.
     #[must_use]
     pub fn adding(&self) -> PathBuf {
         self.config.with_extension("adding")
     }
 
-    /// Where clients reach it.
+    /// The URL for clients.
     #[must_use]
     pub fn url(&self) -> String {
         format!("https://localhost:{}", self.https_port)
     }
 
-    /// Where the other nodes reach it.
+    /// The address for other nodes.
     #[must_use]
     pub fn peer(&self) -> String {
         format!("localhost:{}", self.peer_port)
@@ -172,7 +174,7 @@ pub fn node_name(n: u16) -> String {
     format!("rdb_replica_{n}")
 }
 
-/// The file that tells programs about the cluster in `root`.
+/// The path of `dev.json`, which describes the cluster in `root` to other programs.
 #[must_use]
 pub fn report_file(root: &Path) -> PathBuf {
     root.join("dev.json")
@@ -184,8 +186,8 @@ where
 {
     match given {
         Some(given) if given != made => Err(Failure::usage(format!(
-            "the cluster in {} was made with --{option} {made}, which cannot change; \
-             leave --{option} out, start over with --fresh, or name another --data-dir",
+            "the cluster in {} was created with --{option} {made}, which cannot be changed; \
+             omit --{option}, start over with --fresh, or use a different --data-dir",
             root.display()
         ))),
         _ => Ok(()),
@@ -196,7 +198,7 @@ fn check_ports(https: u16, peer: u16, count: u16) -> Result<(), Failure> {
     for (option, first) in [("https-port", https), ("peer-port", peer)] {
         if first == 0 || first.checked_add(count).is_none_or(|end| end > PORTS_END) {
             return Err(Failure::usage(format!(
-                "--{option} {first}: ports {first} and up must stay in 1 to {}",
+                "--{option} {first}: the ports of all nodes must be between 1 and {}",
                 PORTS_END - 1
             )));
         }
@@ -214,7 +216,7 @@ fn program(args: &DevArgs) -> Result<String, Failure> {
         Some(path) => std::path::absolute(path),
         None => std::env::current_exe(),
     };
-    let path = path.map_err(Failure::cannot("find the program"))?;
+    let path = path.map_err(Failure::cannot("find the rdb binary"))?;
     Ok(path.display().to_string())
 }
 
@@ -260,7 +262,7 @@ mod tests {
 
         let other = DevArgs { groups: Some(3), ..args() };
         let refused = Plan::resolve("/dev".into(), &other, Some(&first.marker)).unwrap_err();
-        assert!(refused.to_string().contains("was made with --groups 2"), "{refused}");
+        assert!(refused.to_string().contains("was created with --groups 2"), "{refused}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Port: is it free, and if not, who has it?
+//! Checks whether ports are free, and finds the process that listens on a port.
 
 use std::fs;
 use std::io;
@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use crate::dev::process;
 
-/// From here on the system hands out ports to outgoing connections, so that a
-/// node might find its own taken after a restart.
+/// The start of the ephemeral port range. A node must listen below it, or an outgoing connection
+/// could take its port during a restart.
 pub const PORTS_END: u16 = 32_768;
 const UNPRIVILEGED_START: u16 = 1024;
 
-// A node that was just killed keeps its sockets until its last thread is gone,
-// which takes as long as the disk takes to answer that thread.
+// A node that was just killed keeps its sockets until its last thread exits, and that thread may
+// be blocked on disk I/O.
 const FREE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits a moment for all the ports to be free; else says which are not.
+/// Waits briefly for all ports to be free. The error describes the ports that are still in use.
 pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
     let start = Instant::now();
     loop {
@@ -32,7 +32,8 @@ pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
     }
 }
 
-/// The first port from `wanted` on that is free and not `reserved`; else the nearest one below.
+/// Returns the first free port at or above `wanted`, or else the nearest one below it. Skips the
+/// `reserved` ports.
 #[must_use]
 pub fn free_from(wanted: u16, reserved: &[u16]) -> Option<u16> {
     let below = (UNPRIVILEGED_START..wanted.min(PORTS_END)).rev();
@@ -40,19 +41,19 @@ pub fn free_from(wanted: u16, reserved: &[u16]) -> Option<u16> {
     ports.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
 }
 
-/// Why nobody can listen on the port, if so.
+/// Returns why the port cannot be bound, or `None` if it is free.
 fn taken(port: u16) -> Option<String> {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => None,
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Some(match listener(port) {
-            Some(owner) => format!("port {port} is taken by {owner}"),
-            None => format!("port {port} is taken by another process"),
+            Some(owner) => format!("port {port} is in use by {owner}"),
+            None => format!("port {port} is in use by another process"),
         }),
         Err(error) => Some(format!("cannot listen on port {port}: {error}")),
     }
 }
 
-/// Name and pid of the process that listens on the port, as far as we may see it.
+/// Returns the name and pid of the process that listens on the port, if `/proc` reveals it.
 fn listener(port: u16) -> Option<String> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
     let inode = tables.iter().find_map(|table| {
@@ -66,7 +67,7 @@ fn listener(port: u16) -> Option<String> {
     Some(format!("{} (pid {pid})", name.trim()))
 }
 
-/// The socket of a line of the kernel's table, if it listens on the port.
+/// Parses a line of `/proc/net/tcp`, and returns the socket's inode if it listens on the port.
 fn listening_inode(line: &str, port: u16) -> Option<u64> {
     const LISTEN: &str = "0A";
     let mut fields = line.split_ascii_whitespace();

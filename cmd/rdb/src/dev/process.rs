@@ -1,8 +1,8 @@
-//! Process: which process runs a node, whoever started it?
+//! Finds the process that runs a node, even if `rdb dev` did not start it.
 //!
-//! A node writes its pid into `<data>/lock` and keeps that file open and
-//! locked as long as it lives. So a process of that pid that has the file open
-//! is the node, and a stale or reused pid is not.
+//! A node writes its pid to `<data>/lock`, and keeps that file open and locked until it exits. A
+//! process with that pid is the node only if it has the file open, which rules out stale and reused
+//! pids.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::path::Path;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// The pid of the process that holds the data directory.
+/// Returns the pid of the process that holds the data directory.
 #[must_use]
 pub fn holder(data: &Path) -> Option<u32> {
     let lock = fs::canonicalize(data.join("lock")).ok()?;
@@ -18,20 +18,20 @@ pub fn holder(data: &Path) -> Option<u32> {
     has_open(pid, &lock).then_some(pid)
 }
 
-/// Whether there is a process of that pid.
+/// Whether a process with this pid exists.
 #[must_use]
 pub fn exists(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
 
-/// Sends a signal; a process that is gone already is as good as one that got it.
+/// Sends a signal. Errors are ignored, because the process may have exited already.
 pub fn send(pid: u32, signal: Signal) {
     if let Ok(pid) = i32::try_from(pid) {
         let _gone = kill(Pid::from_raw(pid), signal);
     }
 }
 
-/// Whether the process has that file, or that `socket:[INODE]`, open.
+/// Whether the process has `file` open, which may be a path or `socket:[INODE]`.
 pub(super) fn has_open(pid: u32, file: &Path) -> bool {
     let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
     open.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == file))

@@ -1,5 +1,5 @@
-//! Report: what does one need to know of the running cluster? A table and a
-//! command line for people, `dev.json` for programs.
+//! Describes the running dev cluster: a table and example commands for the user, and `dev.json`
+//! for programs.
 
 use std::fs;
 use std::path::Path;
@@ -16,30 +16,30 @@ pub struct Report {
     ca: String,
     client_cert: String,
     client_key: String,
-    /// The nodes, dead ones too, but no removed ones.
+    /// The nodes, including dead ones but not removed ones.
     pub nodes: Vec<NodeReport>,
-    /// The names of the removed ones; `None` from release 0.1.0.
+    /// The names of the removed nodes; `None` if release 0.1.0 wrote the file.
     pub removed: Option<Vec<String>>,
 }
 
-/// One node in it.
+/// One node in `dev.json`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id; 0 as long as it has none.
+    /// The node id, or 0 if none has been assigned yet.
     pub node_id: u64,
-    /// Its process, or its last one.
+    /// The pid of the node's current or most recent process.
     pub pid: u32,
     https: String,
     peer: String,
     data: String,
-    /// What starts it.
+    /// The command line that starts the node.
     pub command: Vec<String>,
 }
 
 impl Report {
-    /// The report on these nodes; the plan's other nodes are the removed ones.
+    /// Creates a report that lists `nodes` as present, and the plan's other nodes as removed.
     #[must_use]
     pub fn new(plan: &Plan, cluster_id: &str, nodes: Vec<NodeReport>) -> Self {
         let file = |name| plan.certificates().join(name).display().to_string();
@@ -56,7 +56,7 @@ impl Report {
 }
 
 impl NodeReport {
-    /// The planned node, with its id and process.
+    /// Creates the entry for a planned node with this id and pid.
     #[must_use]
     pub fn new(node: &NodePlan, node_id: u64, pid: u32) -> Self {
         Self {
@@ -71,19 +71,19 @@ impl NodeReport {
     }
 }
 
-/// Writes `dev.json`, whole or not at all.
+/// Writes `dev.json` atomically.
 pub fn write(root: &Path, report: &Report) -> Result<(), Failure> {
-    let text = serde_json::to_vec_pretty(report).expect("numbers and texts make JSON");
+    let text = serde_json::to_vec_pretty(report).expect("numbers and strings always serialize");
     Ok(disk::file::write_durably(&report_file(root), &text)?)
 }
 
-/// Reads `dev.json`, if it is there.
+/// Reads `dev.json`. Returns `None` if it is missing or invalid.
 #[must_use]
 pub fn read(root: &Path) -> Option<Report> {
     serde_json::from_slice(&fs::read(report_file(root)).ok()?).ok()
 }
 
-/// The table of nodes.
+/// Formats the nodes as a table.
 #[must_use]
 pub fn table(report: &Report) -> String {
     let rows =
@@ -95,7 +95,7 @@ pub fn table(report: &Report) -> String {
     cli::table::align(header, rows, 1).trim_end().to_owned()
 }
 
-/// A command line that writes a value, ready to be pasted.
+/// Returns a `curl` command that writes a value, ready to be pasted into a shell.
 #[must_use]
 pub fn curl(report: &Report) -> String {
     let url = report.nodes.first().map(|it| format!("{}/command", it.https)).unwrap_or_default();
@@ -104,11 +104,11 @@ pub fn curl(report: &Report) -> String {
     format!("curl --cacert {ca} {url} -H 'Content-Type: application/json' -d '{body}'")
 }
 
-/// A command line that shows the status, with the flags that `rdbctl` cannot find by itself.
+/// Returns an `rdbctl status` command, with flags for whatever `rdbctl` cannot discover itself.
 #[must_use]
 pub fn rdbctl(root: &Path, report: &Report) -> String {
     if fs::canonicalize("rdb-dev").is_ok_and(|found| found == root) {
-        return "rdbctl status\nIn this directory, rdbctl finds nodes and authority by itself."
+        return "rdbctl status\nIn this directory, rdbctl finds the nodes and the CA automatically."
             .into();
     }
     let urls: Vec<_> = report.nodes.iter().map(|node| node.https.as_str()).collect();
@@ -116,13 +116,13 @@ pub fn rdbctl(root: &Path, report: &Report) -> String {
     format!("rdbctl status --cacert {ca} -e {}", urls.join(","))
 }
 
-/// The words as a shell command.
+/// Joins the words into a shell command, quoting them where necessary.
 #[must_use]
 pub fn command_line(words: &[String]) -> String {
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
-/// The text as one word of a shell command.
+/// Quotes `text` if necessary, so that a shell reads it as one word.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-=:@%+,".contains(&b);

@@ -1,7 +1,8 @@
-//! Roster: which nodes belong to the dev cluster, and which were removed?
+//! Tracks which nodes belong to the dev cluster, and which were removed.
 //!
-//! The nodes' identity files are the record: each has the newest topology that its node has heard
-//! of. So a removal is known whether or not the node, or `rdb dev`, ran at the time.
+//! The source is the nodes' identity files, each of which holds the newest topology that its node
+//! has seen. A removal is therefore known even if the removed node or `rdb dev` was not running
+//! at the time.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,19 +17,20 @@ use raft::identity::{Adopted, Identity};
 use crate::config::seeds::Seeds;
 use crate::dev::plan::{NodePlan, Plan};
 
-/// What the data directories of a plan say.
+/// The cluster's membership, according to the data directories of a plan.
 #[derive(Debug, Default)]
 pub struct Roster {
-    /// Inode and time of each identity file when it was read; a node replaces its file whole.
+    /// The inode and modification time of each identity file when it was last read. Nodes replace
+    /// the file atomically, so these reveal a change.
     stamps: Vec<Option<(u64, SystemTime)>>,
-    /// By node name.
+    /// The cluster membership that each identity file records, by node name.
     identities: BTreeMap<String, Adopted>,
     cluster: Option<ClusterId>,
     newest: Topology,
 }
 
 impl Roster {
-    /// Reads the files. One that is damaged is for its node to complain about.
+    /// Reads the identity files. Skips damaged ones, which their nodes report themselves.
     #[must_use]
     pub fn read(plan: &Plan) -> Self {
         let mut roster = Self::default();
@@ -36,7 +38,7 @@ impl Roster {
         roster
     }
 
-    /// Reads them again if one has changed.
+    /// Reads the identity files again if any of them has changed.
     pub fn refresh(&mut self, plan: &Plan) {
         let files = plan.nodes.iter().map(|node| (node, node.data.join("identity")));
         let stamps: Vec<_> = files.clone().map(|(_, path)| stamp(&path)).collect();
@@ -46,7 +48,7 @@ impl Roster {
         self.stamps = stamps;
         let read = files.filter_map(|(node, path)| Some((node.name.clone(), adopted(&path)?)));
         self.identities = read.collect();
-        // A directory from another cluster must not speak for this one.
+        // Prefer the cluster that most directories belong to, in case one is from another cluster.
         let all = || self.identities.values();
         let fellows = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
         let version = |of: &Adopted| of.topology.as_ref().map(|topology| topology.version);
@@ -61,13 +63,14 @@ impl Roster {
         self.cluster.is_some()
     }
 
-    /// The id in the node's directory.
+    /// Returns the node id recorded in the node's data directory.
     #[must_use]
     pub fn id(&self, name: &str) -> Option<u64> {
         self.identities.get(name).map(|adopted| adopted.node_id.0)
     }
 
-    /// Whether the id in the node's directory has ended; without one, the last id of its name.
+    /// Whether the node id in the node's data directory has been removed. If the directory has no
+    /// id, this checks the most recent node with that name.
     #[must_use]
     pub fn is_removed(&self, name: &str) -> bool {
         let state = match self.identities.get(name) {
@@ -78,12 +81,12 @@ impl Roster {
         state == Some(State::Removed)
     }
 
-    /// The plan's nodes that are not removed.
+    /// Returns the plan's nodes that have not been removed.
     pub fn present<'a>(&self, plan: &'a Plan) -> impl Iterator<Item = &'a NodePlan> {
         plan.nodes.iter().filter(|node| !self.is_removed(&node.name))
     }
 
-    /// Those, and the members that someone else has started.
+    /// Returns the addresses of the present nodes, and of members that `rdb dev` did not start.
     #[must_use]
     pub fn seeds(&self, plan: &Plan) -> Seeds {
         let members = self.newest.members().filter(|(_, member)| !self.is_removed(&member.name));

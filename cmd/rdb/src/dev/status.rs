@@ -1,4 +1,4 @@
-//! Status: is the dev cluster up? Asks the nodes over HTTPS, as a client would.
+//! Determines whether the dev cluster is up, by querying the nodes over HTTPS as a client would.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,36 +19,36 @@ use crate::exit::Failure;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-// The body of an HTTP/1.0 answer is never chunked and ends with the connection, so reading it
-// takes no HTTP client, which would add much to the build time.
+// The body of an HTTP/1.0 response is never chunked and ends with the connection. Reading it
+// therefore needs no HTTP client library, which would add much to the build time.
 const REQUEST: &[u8] = b"GET /v1/status HTTP/1.0\r\nhost: localhost\r\n\r\n";
 
-/// How far the cluster is.
+/// How far the cluster's startup has progressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
     /// Every running node is ready and every group has a leader.
     pub whole: bool,
     /// A majority is ready and every group has a leader.
     pub serving: bool,
-    /// Nobody knows of a cluster, though every running node answers.
+    /// Every running node responds, but none belongs to a cluster yet.
     pub unfounded: bool,
-    /// What is missing, for people.
+    /// A human-readable description of what is still missing.
     pub text: String,
 }
 
-/// Asks nodes on this machine for their status.
+/// Fetches the status of nodes on this machine.
 pub struct StatusClient(TlsConnector);
 
 impl StatusClient {
-    /// Trusts only the authority of that certificate. Shows the operator's from beside it, so that
-    /// it is answered whatever the rights are.
+    /// Creates a client that trusts only the CA certificate `ca`. It presents the administrator
+    /// certificate from the same directory, so that its requests succeed even with auth enabled.
     pub fn new(ca: &Path) -> Result<Self, Failure> {
         let (chain, key) = (ca.with_file_name("admin.crt"), ca.with_file_name("admin.key"));
         let read = Files { chain, key, authorities: Some(ca.to_owned()) }.read()?;
         Ok(Self(Arc::new(read.client(&[])?).into()))
     }
 
-    /// Asks all ports at once; `None` for those that do not answer in time.
+    /// Queries all ports concurrently. A node that fails or does not respond in time yields `None`.
     pub async fn ask(&self, ports: impl Iterator<Item = u16>) -> Vec<Option<Status>> {
         let answers = join_all(ports.map(|port| timeout(ANSWER_TIMEOUT, self.get(port)))).await;
         answers.into_iter().map(|answer| answer.ok()?).collect()
@@ -67,7 +67,7 @@ impl StatusClient {
     }
 }
 
-/// Decides from the nodes' answers, and from which of them run, how far the cluster is.
+/// Computes the cluster's readiness from which nodes are running and from their responses.
 #[must_use]
 pub fn judge(running: &[bool], answers: &[Option<Status>]) -> Readiness {
     let statuses: Vec<_> = answers.iter().flatten().collect();
@@ -95,22 +95,24 @@ pub fn judge(running: &[bool], answers: &[Option<Status>]) -> Readiness {
     Readiness { whole, serving, unfounded, text }
 }
 
-/// The groups that need a leader, by the newest record. One that forms has no shards yet.
+/// Returns the groups that need a leader, according to the newest topology. A group that is still
+/// forming has no shards yet, so it is left out.
 fn groups(statuses: &[&Status]) -> BTreeSet<u32> {
     let newest = statuses.iter().flat_map(|status| &status.cluster).max_by_key(|it| it.version);
     let Some(newest) = newest else {
-        // Nodes of release 0.1.0 have no record, and a replica of every group.
+        // Nodes of release 0.1.0 report no topology, but have a replica of every group.
         return statuses.iter().flat_map(|status| &status.groups).map(|it| it.gid).collect();
     };
     newest.groups.iter().filter(|it| it.state != GroupState::Forming).map(|it| it.gid).collect()
 }
 
-/// The node, if it answers that it has joined and the cluster is at rest; else what is missing.
+/// Returns the node if its status shows that it has joined and no replica changes are pending.
+/// Otherwise, the error describes what is still missing.
 pub fn joined(answer: Option<&Status>) -> Result<&Node, String> {
-    let status = answer.ok_or("the node does not answer yet")?;
+    let status = answer.ok_or("the node is not responding yet")?;
     let reason = || status.reason.clone().unwrap_or_else(|| "the node is joining".to_owned());
     let overview = status.cluster.as_ref().ok_or_else(reason)?;
-    // Copies come first, and take longest.
+    // Prefer to report a copy step, because copies run first and take longest.
     if let Some(step) = overview.steps.iter().min_by_key(|step| step.action != Action::Copy) {
         let (left, action) = (overview.steps.len(), step.action);
         let stuck = warning(std::slice::from_ref(status), WarningCode::NoMajority);
@@ -121,8 +123,8 @@ pub fn joined(answer: Option<&Status>) -> Result<&Node, String> {
     node.filter(|_| status.ready).ok_or_else(reason)
 }
 
-/// Whether the members that answer have one topology with nothing left to do, hear each other,
-/// and have each other as seeds.
+/// Whether all responding members have the same topology with no pending steps, can reach each
+/// other, and have each other as seeds.
 #[must_use]
 pub fn agree(statuses: &[Status]) -> bool {
     let members = || statuses.iter().filter_map(|it| Some((&it.node, it.cluster.as_ref()?)));
@@ -133,7 +135,7 @@ pub fn agree(statuses: &[Status]) -> bool {
         && warning(statuses, WarningCode::LoneSeeds).is_none()
 }
 
-/// The first warning of that kind.
+/// Returns the message of the first warning with this code.
 #[must_use]
 pub fn warning(statuses: &[Status], code: WarningCode) -> Option<&str> {
     let mut all = statuses.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings);
@@ -141,12 +143,12 @@ pub fn warning(statuses: &[Status], code: WarningCode) -> Option<&str> {
 }
 
 fn describe(nodes: usize, statuses: &[&Status], ready: usize, leaderless: &[u32]) -> String {
-    let mut text = format!("{} of {nodes} nodes answer, {ready} ready", statuses.len());
+    let mut text = format!("{} of {nodes} nodes responding, {ready} ready", statuses.len());
     if !leaderless.is_empty() && !statuses.is_empty() {
         let names: Vec<_> = leaderless.iter().map(ToString::to_string).collect();
         text.push_str(&format!(", no leader yet in group {}", names.join(", ")));
     }
-    // One is enough: they differ in little, and the rest is in the nodes' logs.
+    // One node's reason is enough: the reasons are similar, and the others are in the nodes' logs.
     if let Some(reason) = statuses.iter().find_map(|status| status.reason.as_ref()) {
         text.push_str(&format!(" ({reason})"));
     }
@@ -188,7 +190,7 @@ mod tests {
         let leaderless = status(true, &[Some("a"), None]);
         let readiness = judge(&[true; 2], &[leaderless.clone(), leaderless]);
         assert!(!readiness.serving);
-        assert_eq!(readiness.text, "2 of 2 nodes answer, 2 ready, no leader yet in group 1");
+        assert_eq!(readiness.text, "2 of 2 nodes responding, 2 ready, no leader yet in group 1");
         assert!(!judge(&[true, false, false], &[led, None, None]).serving);
     }
 

@@ -1,9 +1,9 @@
-//! Supervisor: starts the nodes, watches them, stops them.
+//! Starts, watches and stops the nodes of a dev cluster.
 //!
-//! A node may be our child, or a process that was found holding the node's
-//! data directory: left over from an earlier run, or started by hand. Both are
-//! watched and, at the end, stopped. None is ever restarted. A removed node is not started
-//! and not reported, but watched all the same: someone may wipe it and start it again.
+//! A node is either a child process, or an adopted process that was found holding the node's data
+//! directory: one left over from an earlier run, or started by hand. The supervisor watches both
+//! kinds and stops them on exit, but never restarts one. It neither starts nor lists a removed
+//! node, but still watches it, because the user may wipe it and start it again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -30,7 +30,7 @@ use crate::restore;
 use crate::signals::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-// How long a cluster that serves may lack a node before it counts as up anyway.
+// How long to wait for the remaining nodes once the cluster is serving. It then counts as up.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(15);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ const LOG_TAIL_LINES: usize = 8;
 /// A backup, and whether its tokens stay valid.
 type Restore<'a> = (&'a Path, bool);
 
-/// The nodes of a plan and their processes.
+/// Owns the processes of the nodes in a plan.
 #[derive(Debug)]
 pub struct Supervisor {
     plan: Plan,
@@ -53,32 +53,32 @@ pub struct Supervisor {
 struct Node {
     plan: NodePlan,
     process: Process,
-    /// Its process, or its last one.
+    /// The pid of the node's current or most recent process.
     pid: u32,
-    /// Its id, or its last one; 0 before the first.
+    /// The current or most recent node id, or 0 if none has been assigned yet.
     id: u64,
 }
 
 #[derive(Debug)]
 enum Process {
-    /// We started it.
+    /// A process that this supervisor started.
     Child(Child),
-    /// It holds the data directory; someone else started it.
+    /// A process that holds the data directory, but was started elsewhere.
     Adopted,
-    /// There is none.
+    /// The node is not running.
     None,
 }
 
 impl Supervisor {
-    /// A supervisor that has not started or found any process yet.
+    /// Creates a supervisor that has not started or adopted any process yet.
     #[must_use]
     pub fn new(plan: Plan, roster: Roster) -> Self {
         let nodes = plan.nodes.iter().cloned().map(Node::idle);
         Self { nodes: nodes.collect(), plan, roster, cluster_id: String::new() }
     }
 
-    /// Starts whatever does not run, and supervises until a signal asks to stop.
-    /// `is_new` says that no node of this cluster has ever run.
+    /// Starts the nodes that are not running, and supervises all nodes until a stop signal arrives.
+    /// `is_new` means that no node of this cluster has ever run.
     pub async fn run(mut self, is_new: bool, args: &DevArgs) -> Result<Exit, Failure> {
         let mut signals = StopSignals::listen();
         let mut restore = args.restore.as_deref().map(|file| (file, args.keep_tokens));
@@ -113,17 +113,19 @@ impl Supervisor {
         let mut ports = Vec::new();
         for node in &mut self.nodes {
             match node.adopt() {
-                Some(pid) => node.say(&format!("runs already, pid {pid}")),
+                Some(pid) => node.say(&format!("already running, pid {pid}")),
                 None if self.roster.is_removed(&node.plan.name) => {}
                 None => ports.extend(node.plan.ports()),
             }
         }
         port::wait_until_free(&ports).await.map_err(|taken| {
-            Failure::refused(format!("{taken}; choose others with --https-port and --peer-port"))
+            Failure::refused(format!(
+                "{taken}; choose other ports with --https-port and --peer-port"
+            ))
         })
     }
 
-    /// The first node restores the file, if there is one.
+    /// Starts the nodes that are not running. The first one restores the backup, if there is one.
     fn start(&mut self, is_new: bool, mut restore: Option<Restore<'_>>) -> Result<(), Failure> {
         let delay = setting::CLUSTER_FOUNDING_DELAY.name();
         let founds = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
@@ -135,7 +137,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Waits until the first node has restored its file, and starts it as any other.
+    /// Waits until the first node has restored the backup, then restarts it as a normal node.
     async fn finish_restore(&mut self) -> Result<(), Failure> {
         let Some((first, others)) = self.nodes.split_first_mut() else { return Ok(()) };
         let status = loop {
@@ -155,8 +157,8 @@ impl Supervisor {
         let exit = status.and_then(|it| exit::find(it.code()?)).map_or(Exit::Failure, |it| it.0);
         let root = self.plan.root.display();
         let hint =
-            format!("--fresh wipes an earlier cluster; the nodes' logs are {root}/node-*.log");
-        Err(Failure::new(exit, format!("the backup is not restored\nhint: {hint}")))
+            format!("see the logs in {root}/node-*.log; use --fresh to wipe an earlier cluster");
+        Err(Failure::new(exit, format!("failed to restore the backup\nhint: {hint}")))
     }
 
     async fn wait_until_up(&mut self, timeout: Duration) -> Result<(), Failure> {
@@ -173,12 +175,12 @@ impl Supervisor {
             let running: Vec<_> = self.present().map(Node::runs).collect();
             let readiness = status::judge(&running, &answers);
             if readiness.whole {
-                output::progress(format_args!("up after {:.1?}", start.elapsed()));
+                output::progress(format_args!("cluster is up after {:.1?}", start.elapsed()));
                 return Ok(());
             }
             serving_since = readiness.serving.then(|| serving_since.unwrap_or_else(Instant::now));
             if serving_since.is_some_and(|since| since.elapsed() > STRAGGLER_TIMEOUT) {
-                output::warning(format_args!("the cluster serves, but {}", readiness.text));
+                output::warning(format_args!("the cluster is only partly up: {}", readiness.text));
                 return Ok(());
             }
             self.give_up_if_hopeless(&readiness, &running, start.elapsed() > timeout)?;
@@ -196,18 +198,18 @@ impl Supervisor {
         let alive = running.iter().filter(|runs| **runs).count();
         let all = running.len();
         let reason = if alive < api::majority::of(all) {
-            format!("only {alive} of {all} nodes still run, a majority is needed")
+            format!("only {alive} of {all} nodes are still running, but a majority is needed")
         } else if alive < all && readiness.unfounded {
-            format!("only {alive} of {all} nodes still run, a new cluster needs all of them")
+            format!("only {alive} of {all} nodes are still running, but bootstrapping needs all")
         } else if late {
-            format!("the cluster is not up in time: {}", readiness.text)
+            format!("timed out waiting for the cluster: {}", readiness.text)
         } else {
             return Ok(());
         };
         let root = self.plan.root.display();
         let message = format!(
-            "{reason}\nhint: the nodes' logs are {root}/node-*.log; --timeout gives them more \
-             time, --fresh starts over"
+            "{reason}\nhint: see the logs in {root}/node-*.log; use --timeout to wait longer, or \
+             --fresh to start over"
         );
         Err(Failure::new(Exit::Unavailable, message))
     }
@@ -216,9 +218,9 @@ impl Supervisor {
         self.report_changes();
         let report = self.report();
         output::data(report::table(&report));
-        output::data(format_args!("\nTry it:\n  {}", report::curl(&report)));
+        output::data(format_args!("\nTry it in another terminal:\n  {}", report::curl(&report)));
         output::data(format_args!("  {}", report::rdbctl(&self.plan.root, &report)));
-        output::data("\nCtrl-C stops the cluster; its data stays.");
+        output::data("\nPress Ctrl-C to stop the cluster. Its data is kept for the next run.");
         report::write(&self.plan.root, &report)
     }
 
@@ -252,15 +254,15 @@ impl Supervisor {
         }
     }
 
-    /// Stops whatever runs, whoever started it and even if it was started just
-    /// now. After ten seconds, or on a second signal, nodes are killed.
+    /// Stops all running nodes, including adopted ones and those that have only just started.
+    /// After ten seconds, or on a second signal, the remaining nodes are killed.
     async fn stop(&mut self, signals: &mut StopSignals) {
         output::progress("stopping the nodes");
         let start = Instant::now();
         let mut impatient = false;
         let (mut asked, mut killed) = (BTreeSet::new(), BTreeSet::new());
         let mut idle_polls = 0;
-        // Twice, so that a node in the middle of its start is seen too.
+        // Require two idle polls in a row, so that a node that is still starting is not missed.
         while idle_polls < 2 {
             idle_polls += 1;
             impatient |= start.elapsed() > STOP_TIMEOUT;
@@ -269,7 +271,7 @@ impl Supervisor {
                     && !status.success()
                     && status.code() != Some(Exit::Removed.code().into())
                 {
-                    node.say(&format!("pid {} ended: {}", node.pid, describe(Some(status))));
+                    node.say(&format!("pid {} exited: {}", node.pid, describe(Some(status))));
                 }
                 if !node.runs() && node.adopt().is_none() {
                     continue;
@@ -280,12 +282,12 @@ impl Supervisor {
                     process::send(pid, Signal::SIGTERM);
                 }
                 if impatient && killed.insert(pid) {
-                    output::warning(format_args!("{name} (pid {pid}) did not stop: killed"));
+                    output::warning(format_args!("{name} (pid {pid}) did not stop; killing it"));
                     process::send(pid, Signal::SIGKILL);
                 }
             }
             if start.elapsed() > STOP_TIMEOUT + KILL_TIMEOUT {
-                output::warning("gave up on nodes that cannot be killed");
+                output::warning("some nodes are still running after SIGKILL; giving up");
                 return;
             }
             tokio::select! {
@@ -297,7 +299,7 @@ impl Supervisor {
 
     /// Reports the nodes that died, came back or were removed.
     fn report_changes(&mut self) {
-        // Before the roster is read: a node writes its removal down before it ends.
+        // Reap before reading the roster: a removed node records its removal before it exits.
         let ends: Vec<_> = self.nodes.iter_mut().map(Node::reap).collect();
         let before = self.roster.seeds(&self.plan);
         self.roster.refresh(&self.plan);
@@ -309,11 +311,11 @@ impl Supervisor {
             node.id = self.roster.id(name).unwrap_or(node.id);
             let removed = self.roster.is_removed(name);
             if removed && before.contains_key(name) {
-                node.say(&format!("was removed; {} may be deleted", node.plan.data.display()));
+                node.say(&format!("was removed; you can delete {}", node.plan.data.display()));
             }
             match end {
                 Some(end) if removed => {
-                    node.say(&format!("pid {} ended: {}", node.pid, describe(end)));
+                    node.say(&format!("pid {} exited: {}", node.pid, describe(end)));
                 }
                 Some(end) => node.report_death(end),
                 None => {}
@@ -355,14 +357,15 @@ impl Node {
             output::progress(format_args!("  | {line}"));
         }
         let command = report::command_line(&self.plan.command);
-        output::progress(format_args!("  start it again: {command}"));
+        output::progress(format_args!("  to restart it, run: {command}"));
     }
 
     fn runs(&self) -> bool {
         !matches!(self.process, Process::None)
     }
 
-    /// `Some` if the process ended since the last call; with its status if it was our child.
+    /// Returns `Some` if the process has exited since the last call. The exit status inside is only
+    /// known for a child process.
     fn reap(&mut self) -> Option<Option<ExitStatus>> {
         let status = match &mut self.process {
             Process::Child(child) => Some(child.try_wait().ok().flatten()?),
@@ -385,8 +388,8 @@ impl Node {
     }
 }
 
-/// Starts a node in its own process group, so that Ctrl-C reaches only us. Its
-/// file decides, not our environment.
+/// Starts a node in its own process group, so that Ctrl-C reaches only the supervisor. Settings are
+/// removed from the node's environment, so that they do not override its configuration file.
 fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)
@@ -397,7 +400,7 @@ fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<
     let (program, args) = plan.command.split_first().expect("a command has a program");
     let mut command = Command::new(program);
     match restore {
-        // Its progress and its token are for the user.
+        // A restore inherits stdout and stderr, so that the user sees its progress and its token.
         Some((file, keep_tokens)) => command
             .args(["restore", "--log-level", "error", "--config"])
             .args([&plan.config, file])
@@ -410,14 +413,15 @@ fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<
         command.env_remove(setting.variable());
     }
     if founds {
-        // There is no member whose greeting to wait for. Not in the file: later starts must wait.
+        // A new cluster has no existing member to wait for. The delay is overridden here and not
+        // in the file, because later starts must wait.
         command.env(setting::CLUSTER_FOUNDING_DELAY.variable(), "0s");
     }
     command.spawn().map_err(Failure::cannot("start a node"))
 }
 
 fn describe(status: Option<ExitStatus>) -> String {
-    let Some(status) = status else { return "not our child, status unknown".to_owned() };
+    let Some(status) = status else { return "status unknown (not a child process)".to_owned() };
     match status.code().and_then(exit::find) {
         Some((_, meaning)) => format!("{status} ({meaning})"),
         None => status.to_string(),
@@ -449,7 +453,8 @@ mod tests {
     fn an_end_is_described_by_its_meaning() {
         assert_eq!(
             describe(Some(ExitStatus::from_raw(22 << 8))),
-            "exit status: 22 (refused: data directory in use, of another node or damaged)"
+            "exit status: 22 (refused: data directory is in use, is damaged or belongs to another \
+             node)"
         );
         assert_eq!(describe(Some(ExitStatus::from_raw(9))), "signal: 9 (SIGKILL)");
     }

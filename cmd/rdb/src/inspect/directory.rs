@@ -1,4 +1,4 @@
-//! Directory: finds the identity, the log and the states in a data directory.
+//! Finds the identity file, the log and the groups' states in a data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The directory, if anything in it is a node's.
+    /// Returns `None` unless `path` has an identity, a log or a state. `only` selects one group.
     #[must_use]
     pub fn find(path: &Path, only: Option<GroupId>) -> Option<Self> {
         let known = ["identity", LOG_FOLDER, STATE_FOLDER];
@@ -33,14 +33,14 @@ impl Directory {
         self.only.is_none_or(|only| only == group)
     }
 
-    /// The folder of the log, if there is a log in it.
+    /// Returns the log's folder, if it contains a log.
     #[must_use]
     pub fn log(&self) -> Option<PathBuf> {
         let folder = self.path.join(LOG_FOLDER);
         folder.join(DATA_FILE).exists().then_some(folder)
     }
 
-    /// The folders of the groups' state, by group.
+    /// Returns the state folder of each selected group, sorted by group id.
     #[must_use]
     pub fn groups(&self) -> Vec<(GroupId, PathBuf)> {
         let entries = fs::read_dir(self.path.join(STATE_FOLDER)).into_iter().flatten().flatten();
@@ -55,7 +55,7 @@ impl Directory {
         groups
     }
 
-    /// Shows the identity with its topology, and the pid of the node if it runs.
+    /// Adds the identity with its topology, and the node's pid if it is running.
     pub fn describe(&self, findings: &mut Findings) {
         let mut table = Table::new("identity", &["field", "value"]);
         table.add(["process".into(), process::holder(&self.path).into()]);
@@ -84,7 +84,7 @@ impl Directory {
     }
 }
 
-/// Adds a row per field, those of nested objects under their path.
+/// Adds one row per field. Nested fields are named by their dotted path.
 fn fields(prefix: &str, value: &Value, table: &mut Table) {
     match value {
         Value::Object(object) => {

@@ -1,7 +1,7 @@
-//! Entry: what does a record of the log say?
+//! Decodes log records into human-readable descriptions.
 //!
-//! A record's body is the peer message of the entry; its payload says in
-//! `api`'s forms what is to be applied.
+//! A record's body is an entry, encoded as the protobuf message that nodes exchange. The entry's
+//! payload holds the commands to apply, in the encoding that `api` defines.
 
 use api::backup::Restore;
 use api::codec::Malformed;
@@ -12,27 +12,27 @@ use prost::Message;
 
 use crate::inspect::{sharding, topology};
 
-// So many commands of an entry are shown; the count says how many there are.
+// At most this many commands are shown per entry. The `commands` column has the total.
 const COMMANDS_SHOWN: usize = 4;
 
-/// An entry, described.
+/// The description of one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Described {
-    /// The term it was proposed in.
+    /// The term in which the entry was proposed.
     pub term: Option<u64>,
-    /// The node that proposed it.
+    /// The node that proposed the entry.
     pub node: Option<u64>,
-    /// The time its leader stamped on it, milliseconds.
+    /// The timestamp that the leader assigned, in milliseconds.
     pub time_ms: Option<u64>,
-    /// What sort of entry it is.
+    /// The type of the entry.
     pub kind: &'static str,
-    /// How many commands it carries.
+    /// The number of commands in the entry.
     pub commands: usize,
-    /// What it does.
+    /// A summary of what the entry does.
     pub detail: String,
 }
 
-/// Describes the body of a record of that group.
+/// Describes the body of a record from the log of `group`.
 pub fn describe(group: GroupId, body: &[u8]) -> Result<Described, String> {
     let entry = peer::Entry::decode(body).map_err(|error| error.to_string())?;
     let id = entry.id.ok_or("entry without an id")?;
@@ -51,7 +51,7 @@ pub fn describe(group: GroupId, body: &[u8]) -> Result<Described, String> {
     Ok(described)
 }
 
-/// The voters of a membership: one set, or two while it changes.
+/// Formats the voters of a membership: one set, or two during joint consensus.
 #[must_use]
 pub fn voters(membership: &peer::Membership) -> String {
     let sets = membership.configs.iter().map(|voters| {
@@ -106,13 +106,13 @@ fn command(group: GroupId, format: &Bytes) -> Result<String, Malformed> {
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
             MetaOperation::Auth(change) => {
                 let (action, detail) = api::auth::audit::of_rights(&change);
-                format!("rights: {action} {detail}")
+                format!("auth: {action} {detail}")
             }
-            MetaOperation::Restore(Restore::Begin(id)) => format!("begin to restore backup {id}"),
+            MetaOperation::Restore(Restore::Begin(id)) => format!("begin restoring backup {id}"),
             MetaOperation::Restore(Restore::Finish(_)) => "finish the restore".to_owned(),
-            MetaOperation::Restore(_) => "restore collections or rights".to_owned(),
+            MetaOperation::Restore(_) => "restore collections, roles or tokens".to_owned(),
             MetaOperation::Found { cluster, groups, members, .. } => {
-                format!("found {cluster}, {groups} groups, {} members", members.len())
+                format!("bootstrap {cluster}, {groups} groups, {} members", members.len())
             }
             MetaOperation::CreateCollection { name } => format!("create collection {name:?}"),
             MetaOperation::BeginDrop { name } => format!("drop collection {name:?}"),

@@ -1,4 +1,4 @@
-//! Log: entries, votes and positions of the groups' logs.
+//! Shows and verifies the entries, votes and positions in the groups' logs.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,7 @@ use crate::inspect::table::{Findings, Table};
 
 const PART: &str = "log";
 
-/// A line per group: how far its log goes. A deleted replica has only its vote left, and no line.
+/// Adds one row per group, with its log positions. Skips deleted replicas, which keep only a vote.
 pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "first", "last", "entries", "bytes", "purged", "committed"];
     let mut table = Table::new("log", columns);
@@ -43,7 +43,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
     findings.add(table);
 }
 
-/// A line per group: its vote.
+/// Adds one row per group, with its vote.
 pub fn votes(directory: &Directory, findings: &mut Findings) {
     let mut table = Table::new("votes", &["group", "term", "node", "committed"]);
     with_log(directory, findings, |log, gid, findings| {
@@ -63,7 +63,7 @@ pub fn votes(directory: &Directory, findings: &mut Findings) {
     findings.add(table);
 }
 
-/// A line per entry, from an index on, up to a limit per group.
+/// Adds one row per entry, starting at `--from`, with at most `--limit` rows per group.
 pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Findings) {
     let columns =
         &["group", "index", "term", "node", "time_ms", "kind", "commands", "bytes", "detail"];
@@ -103,7 +103,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
     }
 }
 
-/// Checks every record, and that every entry can be read.
+/// Verifies every record, and checks that every entry can be decoded.
 pub fn verify(directory: &Directory, findings: &mut Findings) {
     let mut table = Table::new("verified log", &["groups", "entries", "bytes", "problems"]);
     let Some(log) = open(directory, findings) else { return };
@@ -123,7 +123,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
     }
     each(&log, directory, findings, |log, gid, findings| {
         log.records(gid, 0..u64::MAX, &mut |record| {
-            // A record whose checksum fails is reported already.
+            // Records with a bad checksum were already reported above.
             if let Ok(body) = record.body
                 && let Err(error) = entry::describe(gid, body)
             {
@@ -140,8 +140,8 @@ fn open(directory: &Directory, findings: &mut Findings) -> Option<Inspector> {
     Inspector::open(&folder).map_err(|fault| findings.problem(PART, None, fault)).ok()
 }
 
-/// Opens the log and calls `look` for each group in it. An environment opens
-/// once per process.
+/// Opens the log and calls `look` for each selected group. A process can have an LMDB environment
+/// open only once at a time, so all groups share one inspector.
 fn with_log(
     directory: &Directory,
     findings: &mut Findings,

@@ -1,4 +1,4 @@
-//! Sharding: owners, pins and moves as the meta group has them, and the entries that change them.
+//! Shows the shard owners, pins and moves in the meta group, and describes their log entries.
 
 use api::MoveId;
 use api::moves::Step;
@@ -9,7 +9,7 @@ use state::MetaState;
 use crate::inspect::table::{Findings, Table};
 use crate::inspect::topology::ids;
 
-/// A line per data group, and a line per move that is not over.
+/// Adds one row per data group, and one per move in progress.
 pub fn show(meta: &MetaState, findings: &mut Findings) {
     let mut shards = Table::new("shards", &["group", "count", "pinned", "owned"]);
     for (gid, _) in meta.topology.data_groups() {
@@ -35,7 +35,7 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
     [shards, moves].into_iter().for_each(|table| findings.add(table));
 }
 
-/// What an entry of the meta group proposes.
+/// Describes a sharding change in the meta group's log.
 pub(super) fn decision(reshard: &Reshard) -> String {
     match reshard {
         Reshard::AddGroup { voters, size, replaces } => {
@@ -51,7 +51,7 @@ pub(super) fn decision(reshard: &Reshard) -> String {
         Reshard::Pin { shards, to: Some(group) } => format!("pin shards {shards} to group {group}"),
         Reshard::Pin { shards, to: None } => format!("unpin shards {shards}"),
         Reshard::Begin { from, to, shards } => {
-            format!("begin to move shards {shards} from group {from} to {to}")
+            format!("begin moving shards {shards} from group {from} to {to}")
         }
         Reshard::Commit { id, size } => format!("commit move {id}, {} rows", size.rows),
         Reshard::Abort { id, why } => format!("abort move {id}: {why:?}"),
@@ -59,7 +59,7 @@ pub(super) fn decision(reshard: &Reshard) -> String {
     }
 }
 
-/// What a step of a move does in a data group.
+/// Describes a step of a move in a data group's log.
 pub(super) fn step(id: MoveId, step: &Step) -> String {
     match step {
         Step::Send(shards) | Step::Receive(shards) => format!("move {id}, shards {shards}"),
@@ -74,7 +74,7 @@ pub(super) fn step(id: MoveId, step: &Step) -> String {
     }
 }
 
-/// What a new group is told.
+/// Describes an entry that prepares a new group with the existing collections and row versions.
 pub(super) fn preparation(Prepare { config, watermark, first, collections }: &Prepare) -> String {
     let (count, version) = (collections.len(), watermark.sequence);
     format!("{count} collections from {first}, config {config}, versions after {version}")

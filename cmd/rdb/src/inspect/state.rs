@@ -1,4 +1,4 @@
-//! State: what the groups have applied, and their snapshots.
+//! Shows and verifies the groups' applied state and their snapshots.
 
 use api::GroupId;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use crate::inspect::{entry, sharding, topology};
 const PART: &str = "state";
 const SNAPSHOT: &str = "snapshot";
 
-/// A line per group: how far it has applied, how large it is.
+/// Adds one row per group, with its applied index and its size.
 pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns =
         &["group", "applied", "term", "voters", "rows", "used_bytes", "clean", "snapshots"];
@@ -36,7 +36,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
     findings.add(table);
 }
 
-/// Sizes, members, tables and collections, without reading any rows.
+/// Adds sizes, members, tables and collections, without reading any stored rows.
 pub fn details(directory: &Directory, findings: &mut Findings) {
     groups(directory, findings);
     let mut sizes = Table::new(
@@ -90,7 +90,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
     [sizes, members, tables, collections].into_iter().for_each(|table| findings.add(table));
 }
 
-/// Checks every row and every snapshot.
+/// Verifies every row and every snapshot.
 pub fn verify(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "rows", "bytes", "digest", "dedup_items", "problems"];
     let mut table = Table::new("verified state", columns);
@@ -104,7 +104,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         }
         let silent = scrub.problems.saturating_sub(scrub.described.len() as u64);
         if silent > 0 {
-            findings.problem(PART, Some(gid.0), format!("{silent} more"));
+            findings.problem(PART, Some(gid.0), format!("{silent} more problems are not listed"));
         }
         table.add([
             gid.0.into(),
@@ -119,13 +119,13 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
     snapshots(directory, Depth::Verify, findings);
 }
 
-/// A line per snapshot file.
+/// Adds one row per snapshot file.
 pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
     let columns = &["group", "file", "bytes", "raw_bytes", "last", "term", "checked"];
     let mut table = Table::new("snapshots", columns);
     each(directory, Depth::Glance, findings, |gid, report, findings| {
         for found in &report.snapshots {
-            // The environment is read once; only the file is read whole.
+            // `depth` applies only to the snapshot file, so that the state is not verified twice.
             let found = state::inspect::look_at_snapshot(&found.path, depth);
             table.add(snapshot_row(gid, &found, findings));
         }
@@ -154,7 +154,7 @@ fn snapshot_row(gid: GroupId, found: &SnapshotReport, findings: &mut Findings) -
     ]
 }
 
-/// Calls `show` with what lies in each group's folder.
+/// Calls `show` with the report on each group's folder.
 fn each(
     directory: &Directory,
     depth: Depth,
@@ -164,7 +164,7 @@ fn each(
     for (gid, folder) in directory.groups() {
         match state::inspect::look(&folder, depth) {
             Ok(report) => show(gid, &report, findings),
-            // A running node has deleted this replica meanwhile.
+            // The running node has deleted this replica since the folders were listed.
             Err(_) if matches!(folder.try_exists(), Ok(false)) => {}
             Err(error) => findings.problem(PART, Some(gid.0), error),
         }

@@ -8,13 +8,13 @@ use crate::inspect::OutputFormat;
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// What the rows are.
+    /// The table's title, which is also its key in the JSON output.
     pub name: &'static str,
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
 }
 
-/// Everything that was found, and everything that is wrong with it.
+/// The tables and problems that an inspection has found.
 #[derive(Debug, Default)]
 pub struct Findings {
     tables: Vec<Table>,
@@ -22,15 +22,15 @@ pub struct Findings {
 }
 
 impl Table {
-    /// No rows yet.
+    /// Creates an empty table. The column names are also the keys in the JSON output.
     #[must_use]
     pub fn new(name: &'static str, columns: &'static [&'static str]) -> Self {
         Self { name, columns, rows: Vec::new() }
     }
 
-    /// Adds a row: a value per column.
+    /// Adds a row with one value per column.
     pub fn add<const N: usize>(&mut self, row: [Value; N]) {
-        debug_assert_eq!(N, self.columns.len(), "a row of {} has a value per column", self.name);
+        debug_assert_eq!(N, self.columns.len(), "wrong number of columns in table {}", self.name);
         self.rows.push(row.into());
     }
 
@@ -60,7 +60,7 @@ impl Findings {
         self.tables.push(table);
     }
 
-    /// Adds a problem, once: in which part, in which group, what.
+    /// Records a problem in `part` (such as the log) of `group`. Duplicates are ignored.
     pub fn problem(&mut self, part: &str, group: Option<u32>, what: impl ToString) {
         let row = vec![part.into(), group.into(), what.to_string().into()];
         if !self.problems.contains(&row) {
@@ -74,7 +74,7 @@ impl Findings {
         self.problems.is_empty()
     }
 
-    /// Everything as text, problems last.
+    /// Formats all tables, followed by the problems.
     #[must_use]
     pub fn render(&self, format: OutputFormat) -> String {
         let problems = Table {

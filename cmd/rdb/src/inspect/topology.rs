@@ -1,4 +1,4 @@
-//! Topology: nodes and replicas as a directory has them on record, and the changes in its log.
+//! Shows the nodes and replicas that a data directory records, and describes topology changes.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::inspect::directory::Directory;
 use crate::inspect::table::{Findings, Table};
 
-/// Level and settings, and a line per node, group and replica.
+/// Adds the cluster version and settings, and one row per node, group and replica.
 pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {
     let mut cluster = Table::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
     cluster.add([
@@ -49,11 +49,11 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
     [cluster, nodes, groups, replicas].into_iter().for_each(|table| findings.add(table));
 }
 
-/// What an entry of the meta group proposes.
+/// Describes a topology change in the meta group's log.
 #[must_use]
 pub fn describe(change: &Change) -> String {
     match change {
-        Change::RaiseTo(version) => format!("raise the level to {version}"),
+        Change::RaiseTo(version) => format!("raise the cluster version to {version}"),
         Change::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }
@@ -63,7 +63,7 @@ pub fn describe(change: &Change) -> String {
         }
         Change::Mark { node, state } => format!("mark node {node} as {}", word(state)),
         Change::Shrink(node) => {
-            format!("mark node {node} as draining, below three voters if need be")
+            format!("mark node {node} as draining, even if fewer than three voters remain")
         }
         Change::Control { node, controller } => format!("set node {node} controller={controller}"),
         Change::Place(Move { group, version, voters, add, drop }) => {
@@ -73,7 +73,7 @@ pub fn describe(change: &Change) -> String {
         Change::Settled { group, version } => format!("group {group} settled at version {version}"),
         Change::Advance { group, node, id, to } => {
             let phase = to.map_or_else(|| "deleted".to_owned(), word);
-            format!("replica of group {group} on node {node} (stay {id}): {phase}")
+            format!("replica of group {group} on node {node} (replica id {id}): {phase}")
         }
     }
 }
@@ -86,7 +86,7 @@ fn setting(setting: &Setting) -> String {
     }
 }
 
-/// `, LABEL 1,2,3`, or nothing for no nodes.
+/// Formats the nodes as `, LABEL 1,2,3`. Returns an empty string if there are none.
 pub(super) fn ids(label: &str, nodes: &BTreeSet<NodeId>) -> String {
     let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
     if ids.is_empty() { String::new() } else { format!(", {label} {}", ids.join(",")) }

@@ -1,25 +1,25 @@
-//! Descriptors: how many connections may this process have, besides its own files?
+//! Limits client connections to the file descriptors that the node can spare.
 //!
-//! A process that has as many files open as it may cannot write a snapshot, which is
-//! a storage fault: then clients could end a node by connecting to it. So the soft
-//! limit is raised to the hard one, and clients get what the node itself does not need.
+//! A process that runs out of descriptors cannot write a snapshot, which is a storage fault.
+//! Clients could then stop a node just by connecting to it. To prevent that, the node raises its
+//! soft limit to the hard limit, reserves what it needs, and gives clients only the remainder.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::exit::Failure;
 
-/// What a node opens for itself: log and states, snapshots on their way in and out,
-/// connections of the other nodes, its listeners.
+/// Descriptors reserved for the node itself: the log, the states, snapshot transfers, peer
+/// connections and listeners.
 const OWN: u64 = 256;
 
-/// For the states of groups that are added while the node runs. Under a low limit they get half
-/// of what is to spare.
+/// Descriptors reserved for the states of groups that are added while the node runs. Under a low
+/// limit, groups get half of the spare descriptors instead.
 const GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
 
-/// A node that could accept fewer clients refuses to start.
+/// The node does not start unless it can accept at least this many client connections.
 const CONNECTIONS_MIN: u64 = 16;
 
-/// How many of the `wanted` connections the process has descriptors for.
+/// Returns how many of the `wanted` connections the process has descriptors for.
 pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
     let Some(limit) = raise() else { return Ok(wanted) };
     let available = clients(limit, wanted)?;
@@ -28,13 +28,13 @@ pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
             limits.connections_max = wanted,
             connections = available,
             descriptors = limit,
-            "fewer clients at once: the process may open too few files; raise `ulimit -Hn`"
+            "accepting fewer connections because the open file limit is low; raise `ulimit -Hn`"
         );
     }
     Ok(available)
 }
 
-/// Raises the limit as far as it may be, and returns it. `None`: the system has none.
+/// Raises the open file limit as far as possible and returns it, or `None` if it cannot be read.
 pub(crate) fn raise() -> Option<u64> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
     let raised = soft >= hard || setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok();
@@ -44,8 +44,8 @@ pub(crate) fn raise() -> Option<u64> {
 fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {
     match limit.saturating_sub(OWN) {
         available if available < CONNECTIONS_MIN => Err(Failure::usage(format!(
-            "this process may open {limit} files and connections, and a node needs {OWN} for \
-             itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, \
+            "the open file limit of {limit} is too low: a node needs {OWN} file descriptors for \
+             itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, or \
              LimitNOFILE= in systemd)"
         ))),
         available => {

@@ -1,8 +1,8 @@
-//! Down: keeps a failed node from being restarted in a loop (`node.stay_down`).
+//! Keeps a failed node from being restarted in a loop (`node.stay_down`).
 //!
 //! Container engines restart a process whatever its exit code. So after a fault that needs an
 //! operator, the node replaces itself with `rdb down CODE`, which has no files open, serves
-//! nobody, and waits for a signal.
+//! no requests, and waits for a signal.
 
 use std::env;
 use std::os::unix::process::CommandExt;
@@ -12,25 +12,25 @@ use crate::exit::{self, Exit, Failure};
 use crate::runtime;
 use crate::signals::StopSignals;
 
-/// The verb that runs [`wait`].
+/// The hidden subcommand that runs [`wait`].
 pub(crate) const VERB: &str = "down";
 
-/// Replaces the process. Returns if this exit needs no operator, or if `exec` fails.
+/// Replaces the process with `rdb down`. Returns if `exit` needs no operator, or if `exec` fails.
 pub(crate) fn stay(exit: Exit) {
     if !matches!(exit, Exit::StorageFault | Exit::DiskFull | Exit::Refused) {
         return;
     }
     tracing::error!(
         code = exit.code(),
-        "this node stays down until somebody starts it again: {}",
+        "this node stays down until it is restarted: {}",
         exit::find(exit.code().into()).unwrap_or_default().1
     );
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
     let error = Command::new(program).args([VERB, &exit.code().to_string()]).exec();
-    tracing::error!(%error, "it cannot stay, and ends");
+    tracing::error!(%error, "cannot execute `rdb down`; exiting instead");
 }
 
-/// Waits for SIGTERM or SIGINT, then ends as the node would have.
+/// Waits for SIGTERM or SIGINT, then returns the exit code of the failed node.
 pub(crate) fn wait(code: u8) -> Result<Exit, Failure> {
     runtime::current_thread()?.block_on(async {
         StopSignals::listen().recv().await;

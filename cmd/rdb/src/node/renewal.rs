@@ -1,4 +1,4 @@
-//! Renewal: reloads certificates while the node runs.
+//! Reloads certificates while the node runs.
 //!
 //! The files are polled, and read at once on SIGHUP. New connections use the new certificates;
 //! open ones are left alone. An expired certificate is logged as an error but still served,
@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Watches the files of both listeners for as long as the process lives.
+/// Watches the certificate files of both listeners until the process exits.
 pub(super) async fn follow(
     clients: Option<Arc<Tls>>,
     peers: Arc<Reloading<PeerTls>>,
@@ -25,7 +25,7 @@ pub(super) async fn follow(
         clients.map(|files| Watched::new("clients", Role::Https, files, Arc::clone(&expiries)));
     let mut peers = Watched::new("other nodes", Role::Peer, peers, expiries);
     let Ok(mut hangup) = signal(SignalKind::hangup()) else {
-        tracing::error!("cannot listen for SIGHUP; renewed certificates need a restart");
+        tracing::error!("cannot listen for SIGHUP; restart the node to load renewed certificates");
         return;
     };
     loop {
@@ -48,7 +48,7 @@ struct Watched<T> {
     expiries: Arc<Expiries>,
     /// The error that was logged last.
     logged: String,
-    /// The expiry that was logged as passed.
+    /// The expiry date that was already logged as passed, so that it is logged only once.
     expired: Option<Expiry>,
 }
 
@@ -80,7 +80,7 @@ impl<T> Watched<T> {
                     tracing::warn!(
                         door,
                         error,
-                        "new certificates cannot be used, the old ones stay"
+                        "cannot load the new certificates; keeping the old ones"
                     );
                     self.logged = error;
                 }
@@ -98,7 +98,7 @@ impl<T> Watched<T> {
                 door = self.door,
                 file = %self.files.files().chain.display(),
                 expired = expiry.to_string(),
-                "this node's certificate has expired and will be refused: renew it"
+                "this node's certificate has expired and will be rejected: renew it"
             );
         }
     }

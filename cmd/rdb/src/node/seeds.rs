@@ -1,9 +1,9 @@
-//! Seeds: takes up changed seeds while the node runs.
+//! Reloads the seeds while the node runs.
 
 use crate::config::seeds::{SeedSources, Seeds};
 use crate::reload::{self, Debounce};
 
-/// Polls the files for as long as the process lives, and gives changed seeds to `take`.
+/// Polls the files until the process exits, and passes changed seeds to `take`.
 pub(super) async fn follow(sources: SeedSources, first: Seeds, take: impl Fn(Seeds)) {
     let read = move || sources.read().map_err(|problems| problems.to_string());
     let on_change = move |result: Result<Seeds, String>| match result {
@@ -11,7 +11,7 @@ pub(super) async fn follow(sources: SeedSources, first: Seeds, take: impl Fn(See
             tracing::info!(?seeds, "new seeds are in use");
             take(seeds);
         }
-        Err(error) => tracing::warn!(error, "new seeds cannot be used, the old ones stay"),
+        Err(error) => tracing::warn!(error, "cannot load the new seeds; keeping the old ones"),
     };
     match reload::poll(first, Debounce::On, read, on_change).await {}
 }

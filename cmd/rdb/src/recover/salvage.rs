@@ -1,7 +1,8 @@
-//! Salvage: what do states add up to that ended at different times?
+//! Merges the surviving group states, which may date from different times, into one backup.
 //!
-//! The map may be older or newer than the groups, so it is not asked. A shard's last version
-//! only rises, wherever it moves: of the groups that have all its rows, the highest counts.
+//! The shard map may be older or newer than the groups, so it is ignored. A shard's last version
+//! only increases, even when the shard moves. Each shard is therefore taken from the group with the
+//! highest version, among the groups that have all of its rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -26,15 +27,17 @@ pub(super) struct Salvage {
     meta: MetaView,
     manifest: Manifest,
     groups: Vec<Found>,
-    /// Collections that some group has fenced, whatever the catalogue says.
+    /// Collections that are being dropped, or that any group has fenced even though the catalogue
+    /// still lists them.
     dropped: BTreeSet<CollectionId>,
-    /// Shards that nobody has.
+    /// Shards of which no surviving group has all rows.
     lost: ShardSet,
-    /// Rows of collections that are newer than the catalogue, which alone has their names.
+    /// The number of rows in collections that are newer than the catalogue. Only the catalogue
+    /// holds collection names, so these rows cannot be recovered.
     nameless_rows: u64,
 }
 
-/// How new one group is.
+/// How recent the surviving state of one group is, and which shards are taken from it.
 #[derive(Serialize)]
 struct Found {
     group: GroupId,
@@ -49,11 +52,12 @@ impl Salvage {
     pub(super) fn of(remains: Remains) -> Result<Self, Failure> {
         let meta = remains.groups.get(&GroupId::META).and_then(|it| it.store.meta());
         let meta = meta.map(|meta| meta.borrow().clone()).filter(|meta| meta.cluster().is_some());
-        let no_meta = "no directory has the meta group, which names the collections; take a backup";
+        let no_meta = "none of the directories has the meta group, which holds the collection \
+                       names; restore from a backup instead";
         let meta = meta.ok_or_else(|| Failure::refused(no_meta))?;
         if meta.topology.restoring.is_some() {
             return Err(Failure::refused(
-                "this cluster was being restored; restore its backup again",
+                "this cluster was in the middle of a restore; restore its backup again",
             ));
         }
         let mut manifest = meta.manifest(BackupId(rand::random()), 0);
@@ -71,7 +75,7 @@ impl Salvage {
             }
         }
         manifest.collections.retain(|it| !dropped.contains(&CollectionId(it.id)));
-        // A lost shard's versions are unknown; those of the others are the best guess.
+        // A lost shard's versions are unknown. The highest surviving version is the best estimate.
         let lost = ShardSet::ALL - newest.keys().copied().collect();
         let highest = newest.values().map(|it| it.0).max().filter(|_| !lost.is_empty());
         manifest.watermark.sequence = manifest.watermark.sequence.max(highest.unwrap_or(0));
@@ -89,7 +93,7 @@ impl Salvage {
         Ok(Self { remains, meta, manifest, groups, dropped, lost, nameless_rows })
     }
 
-    /// The names of the members whose directories were not given.
+    /// Returns the names of the members whose directories were not given.
     pub(super) fn others(&self) -> Vec<String> {
         let members = self.meta.topology.members().map(|(_, member)| member.name.clone());
         members.filter(|name| !self.remains.names.contains(name)).collect()
@@ -113,12 +117,12 @@ impl Salvage {
         let table = cli::table::align(header, rows, 1);
         let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
         lines.push(match lost.len() {
-            0 => "Every shard survives.".to_owned(),
-            count => format!("Nobody has {count} shards, which will be empty: {lost}"),
+            0 => "All shards survived.".to_owned(),
+            count => format!("{count} shards are lost and will be empty: {lost}"),
         });
         if *nameless_rows > 0 {
             lines.push(format!(
-                "{nameless_rows} rows are left out: their collections' names are lost."
+                "{nameless_rows} rows are omitted because the names of their collections are lost."
             ));
         }
         lines.push("Writes after a group's last entry may be missing.".to_owned());

@@ -1,8 +1,9 @@
-//! Scratch: the folder for a recovery's copies, which goes at its end and on a signal.
+//! The temporary folder that holds the copies made during a recovery. It is removed when the
+//! recovery ends or is interrupted.
 //!
-//! Copying and replaying cannot be cancelled, and deleting files under them could pass for a lost
-//! group. So on a signal the process replaces itself, which ends all its threads, and only then
-//! removes the folder.
+//! Copying and replaying cannot be cancelled, and deleting their files while they run could look
+//! like a lost group. So on a signal, the process first replaces itself with `exec`, which ends all
+//! its threads, and only then removes the folder.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
@@ -18,12 +19,12 @@ use crate::exit::{Exit, Failure};
 use crate::signals::{self, StopSignals};
 use crate::{output, runtime};
 
-/// The verb that runs [`clean_up`].
+/// The hidden subcommand that runs [`clean_up`].
 pub(crate) const VERB: &str = "clean-up";
 
 pub(super) struct Scratch {
     pub(super) path: PathBuf,
-    /// Ends the thread that waits for a signal.
+    /// Stops the thread that waits for a signal, when dropped.
     _watcher: DropGuard,
 }
 
@@ -31,7 +32,7 @@ impl Scratch {
     pub(super) fn beside(file: &Path) -> Result<Self, Failure> {
         let (mut signals, runtime) = (StopSignals::listen(), runtime::current_thread()?);
         let path = path(file);
-        fs::DirBuilder::new().mode(0o700).create(&path).or_fault("make directory", &path)?;
+        fs::DirBuilder::new().mode(0o700).create(&path).or_fault("create directory", &path)?;
         let (dropped, file) = (CancellationToken::new(), file.to_owned());
         let scratch = Self { path, _watcher: dropped.clone().drop_guard() };
         thread::spawn(move || {
@@ -49,14 +50,14 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes the folder that this process made before it replaced itself.
+/// Removes the folder that this process created before it replaced itself.
 pub(crate) fn clean_up(file: &Path) -> Exit {
     remove(&path(file));
     Exit::Interrupted
 }
 
 fn abort(file: &Path) -> ! {
-    // The mask outlives `exec`, so that a second signal does not end the cleanup.
+    // The signal mask survives `exec`, so a second signal cannot interrupt the cleanup.
     let _best_effort = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]).thread_block();
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
     let error = Command::new(program).args([VERB, "--"]).arg(file).exec();

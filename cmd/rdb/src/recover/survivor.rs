@@ -1,7 +1,8 @@
-//! Survivor: the newest state of each group that the surviving directories can give.
+//! Finds the newest state of each group in the surviving data directories.
 //!
-//! Opening a state or a log changes it, so all work is on copies. A copy is brought to the end
-//! of its log, committed or not: the lost nodes may have acknowledged any entry of it.
+//! Opening a state or a log modifies it, so all work is done on copies. Each log is replayed to its
+//! end, including entries not known to be committed, because the lost nodes may have acknowledged
+//! any of them.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -27,17 +28,17 @@ use crate::exit::Failure;
 use crate::inspect::directory::Directory;
 use crate::{output, runtime};
 
-/// Bytes of entries that are applied at once.
+/// How many bytes of log entries are applied in one batch.
 const REPLAY_BYTES: usize = 4 << 20;
 
-/// One group's state, as far as one survivor has it.
+/// The state of one group, as recovered from one survivor.
 pub(super) struct Replica {
     /// The survivor's name.
     pub(super) node: String,
     pub(super) store: Store,
 }
 
-/// What is left of a cluster.
+/// The names of the survivors, and the newest replica of each group among them.
 pub(super) struct Remains {
     pub(super) names: Vec<String>,
     pub(super) groups: BTreeMap<GroupId, Replica>,
@@ -54,7 +55,7 @@ pub(super) fn newest(directories: &[PathBuf], scratch: &Path) -> Result<Remains,
     let survivors = directories.iter().map(|it| Survivor::at(it)).collect::<Result<Vec<_>, _>>()?;
     if let Some([one, other]) = survivors.array_windows().find(|[a, b]| a.cluster != b.cluster) {
         let [one, other] = [one, other].map(|it| it.directory.display());
-        return Err(Failure::refused(format!("{one} and {other} are of different clusters")));
+        return Err(Failure::refused(format!("{one} and {other} belong to different clusters")));
     }
     let mut groups = BTreeMap::<_, Replica>::new();
     for (number, survivor) in survivors.iter().enumerate() {
@@ -64,7 +65,7 @@ pub(super) fn newest(directories: &[PathBuf], scratch: &Path) -> Result<Remains,
         let found = Directory::find(survivor.directory, None);
         for (gid, folder) in found.iter().flat_map(Directory::groups) {
             let copy = work.join(STATE_FOLDER).join(gid.to_string());
-            // Without room for a copy, nothing can be said of the group.
+            // A failed copy, for example on a full disk, must not be mistaken for a lost group.
             copy_files(&folder, &copy)?;
             match survivor.replay(gid, &copy, log.as_ref()) {
                 Ok(new) if Some(new.last()) > groups.get(&gid).map(Replica::last) => {
@@ -72,7 +73,7 @@ pub(super) fn newest(directories: &[PathBuf], scratch: &Path) -> Result<Remains,
                 }
                 Ok(_) => {}
                 Err(why) => {
-                    output::warning(format_args!("group {gid} of {name} is of no use: {why}"))
+                    output::warning(format_args!("skipping unusable group {gid} of {name}: {why}"))
                 }
             }
         }
@@ -101,19 +102,20 @@ impl<'a> Survivor<'a> {
         let text = disk::sealed::read(&directory.join("identity")).map_err(Failure::refused)?;
         let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
         let Identity { name, incarnation, adopted, .. } =
-            identity.ok_or_else(|| refuse("is no data directory of rdb"))?;
+            identity.ok_or_else(|| refuse("is not an rdb data directory"))?;
         let cluster = adopted.ok_or_else(|| refuse("never belonged to a cluster"))?.cluster_id;
         Ok(Self { directory, name, cluster, incarnation })
     }
 
-    /// `None`: it is lost or damaged, which leaves the states as they are.
+    /// Copies and opens the log. Returns `None` if it is missing or damaged, in which case the
+    /// states are used without replay.
     fn log(&self, work: &Path) -> Result<Option<Inspector>, Failure> {
         let (log, copy) = (self.directory.join(LOG_FOLDER), work.join(LOG_FOLDER));
         if log.exists() {
             copy_files(&log, &copy)?;
         }
         let warn =
-            |why: &_| output::warning(format_args!("the log of {} is lost: {why}", self.name));
+            |why: &_| output::warning(format_args!("cannot read the log of {}: {why}", self.name));
         Ok(Inspector::open(&copy).inspect_err(warn).ok())
     }
 
@@ -147,7 +149,8 @@ impl<'a> Survivor<'a> {
     }
 }
 
-/// Some entries that follow `last`, and whether the log ends or is damaged behind them.
+/// Reads the next batch of entries after `last`. The flag is true if this is the final batch,
+/// because the log ends or is damaged after it.
 fn entries(
     log: &Inspector,
     gid: GroupId,
@@ -174,7 +177,7 @@ fn entries(
 }
 
 fn copy_files(from: &Path, to: &Path) -> Result<(), disk::Fault> {
-    fs::create_dir_all(to).or_fault("make directory", to)?;
+    fs::create_dir_all(to).or_fault("create directory", to)?;
     for entry in fs::read_dir(from).or_fault("list directory", from)? {
         let entry = entry.or_fault("list directory", from)?;
         let (path, copy) = (entry.path(), to.join(entry.file_name()));
@@ -187,7 +190,7 @@ fn copy_files(from: &Path, to: &Path) -> Result<(), disk::Fault> {
     Ok(())
 }
 
-/// The log is only read.
+/// A watermark that never waits, because recovery only reads the log: all of it is already on disk.
 struct Whole;
 
 impl LogWatermark for Whole {

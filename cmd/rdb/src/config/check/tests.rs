@@ -1,4 +1,4 @@
-//! Checks of whole configurations, given as files.
+//! Tests the validation of complete configuration files.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -59,7 +59,7 @@ fn everything_missing_is_reported_at_once() {
     for setting in ["node.name", "https.cert", "https.key", "peer.ca", "peer.cert", "peer.seeds"] {
         assert!(problems.contains(&format!("{setting} is not set")), "{problems}");
     }
-    assert!(problems.contains("--peer-ca or by RDB_PEER_CA"), "{problems}");
+    assert!(problems.contains("--peer-ca or RDB_PEER_CA"), "{problems}");
 }
 
 #[test]
@@ -73,10 +73,11 @@ fn timers_must_fit_each_other() {
 #[test]
 fn limits_stay_in_their_bounds() {
     assert!(
-        refusal("[limits]\nvalue_bytes_max = \"9MiB\"").contains("9MiB is not in 1KiB to 8MiB")
+        refusal("[limits]\nvalue_bytes_max = \"9MiB\"")
+            .contains("9MiB must be between 1KiB and 8MiB")
     );
     assert!(refusal("[limits]\nrequest_timeout = \"11s\"").contains("at most 10s"));
-    assert!(refusal("[cluster]\ngroups = 65").contains("65 is not in 0 to 64"));
+    assert!(refusal("[cluster]\ngroups = 65").contains("65 must be between 0 and 64"));
     assert!(refusal("[storage]\ndisk_reserve = \"64MiB\"").contains("storage.disk_reserve"));
     assert!(refusal("[storage]\nmap_size = \"512MiB\"").contains("storage.snapshot_log_bytes"));
     with("[storage]\nmap_size = \"16MiB\"\nsnapshot_log_bytes = \"1MiB\"").unwrap();
@@ -88,7 +89,7 @@ fn limits_stay_in_their_bounds() {
 fn the_settings_of_a_new_cluster_stay_in_their_bounds() {
     let (config, _) = with("[cluster]\nreplicas = 3\nreplace_after = 'never'").unwrap();
     assert_eq!(config.node.settings, Settings { replicas: Some(3), replace_after_ms: None });
-    assert!(refusal("[cluster]\nreplicas = 10").contains("10 is not in 1 to 9"));
+    assert!(refusal("[cluster]\nreplicas = 10").contains("10 must be between 1 and 9"));
     for wrong in ["999ms", "0s", "soon", ""] {
         assert!(refusal(&format!("[cluster]\nreplace_after = '{wrong}'")).contains("1s or more"));
     }
@@ -146,7 +147,7 @@ fn names_that_no_certificate_can_have_and_words_that_are_no_level_are_refused() 
     for name in ["1", "db.1"] {
         let text = GOOD.replace("\"a\"", &format!("\"{name}\"")).replace("a=", &format!("{name}="));
         let problems = checked(&text).unwrap_err().to_string();
-        assert!(problems.contains("no name that certificates can have"), "{problems}");
+        assert!(problems.contains("must also be valid in a certificate"), "{problems}");
     }
-    assert!(refusal("[log]\nlevel = \"warning\"").contains("`warning` is no level: use warn"));
+    assert!(refusal("[log]\nlevel = \"warning\"").contains("unknown level `warning`; use warn"));
 }

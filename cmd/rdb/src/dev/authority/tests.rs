@@ -1,4 +1,4 @@
-//! What is in the certificates, read back by another library.
+//! Tests the generated certificates by parsing them with an independent library.
 
 use std::os::unix::fs::PermissionsExt;
 
