@@ -14,7 +14,7 @@ pub mod check;
 pub mod example;
 pub mod flags;
 #[cfg(test)]
-mod hostile;
+mod fuzz;
 pub mod merge;
 pub mod seeds;
 pub mod setting;

@@ -6,13 +6,13 @@
 //! * [`plan`] assigns each node its name, ports, files and data directory.
 //! * [`marker`] records what an earlier run created, and wipes only that.
 //! * [`add`] adds a node to the marker, and [`roster`] tracks which nodes were removed.
-//! * [`authority`] generates the certificates, and [`settings`] the nodes' configuration files.
+//! * [`ca`] generates the certificates, and [`settings`] the nodes' configuration files.
 //! * [`supervisor`] starts, watches and stops the nodes.
 //! * [`process`] finds the process that holds a data directory, even if it was started by hand.
 //! * [`status`] polls the nodes until the cluster is up, and [`report`] prints how to reach it.
 
 pub mod add;
-pub mod authority;
+pub mod ca;
 pub mod marker;
 pub mod plan;
 pub mod port;
@@ -139,8 +139,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         settings::too_late(&plan.marker.set, &earlier.set).for_each(output::warning);
     }
     plan.marker.store(&plan.root)?;
-    let certificates =
-        authority::ensure(&plan.certificates(), plan.nodes.iter().map(|it| &*it.name))?;
+    let certificates = ca::ensure(&plan.certificates(), plan.nodes.iter().map(|it| &*it.name))?;
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, &roster, changed)?;
     drop(marker_lock);
@@ -156,7 +155,7 @@ pub fn certs(data_dir: &Path, names: &[String]) -> Result<Exit, Failure> {
     }
     let root = directory(data_dir)?;
     let _one_at_a_time = marker::lock(&root)?;
-    let made = authority::ensure(&root.join("certs"), names.iter().map(String::as_str))?;
+    let made = ca::ensure(&root.join("certs"), names.iter().map(String::as_str))?;
     output::progress(format_args!("certificates: {made}"));
     Ok(Exit::Success)
 }

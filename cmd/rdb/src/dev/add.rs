@@ -25,7 +25,7 @@ use crate::dev::plan::{NodePlan, Plan, node_name};
 use crate::dev::report::{self, NodeReport, Report};
 use crate::dev::roster::Roster;
 use crate::dev::status::{self, StatusClient};
-use crate::dev::{authority, port, process};
+use crate::dev::{ca, port, process};
 use crate::exit::{Exit, Failure};
 use crate::inspect::OutputFormat;
 use crate::output;
@@ -172,7 +172,7 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
     }
     let added = next(&plan, &roster)?;
     let node = plan.add(added).clone();
-    let authority = authority::open(&plan.certificates())?;
+    let authority = ca::open(&plan.certificates())?;
     if dry_run {
         return Ok(Choice { node, resumed: false, _lock: None });
     }
@@ -291,7 +291,7 @@ mod tests {
         // The next client port is the first peer port.
         let marker = Marker { nodes, https_port: 32_300, peer_port: 32_300 + nodes, ..DEFAULT };
         marker.store(dir.path()).unwrap();
-        authority::ensure(&load(dir.path()).unwrap().certificates(), [].into_iter()).unwrap();
+        ca::ensure(&load(dir.path()).unwrap().certificates(), [].into_iter()).unwrap();
         dir
     }
 
