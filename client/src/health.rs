@@ -3,9 +3,10 @@
 //! Every endpoint is asked once. An answer in another format than a node's is an error: a
 //! proxy's error page does not mean "not ready".
 
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 
-use crate::attempt::wrong_status;
+use crate::attempt::{Received, wrong_status};
+use crate::calls::Client;
 use crate::error::Error;
 
 /// What an endpoint is asked.
@@ -42,6 +43,20 @@ pub struct Check {
     pub name: String,
     /// What is wrong with it, if something is.
     pub failure: Option<String>,
+}
+
+impl Client {
+    /// Each endpoint's word on its health, in the order they were given. All are
+    /// asked at once and none twice.
+    pub async fn healths(&self, probe: Probe) -> Vec<Health> {
+        let path = match probe {
+            Probe::Live => "/livez",
+            Probe::Ready => "/readyz?verbose",
+        };
+        let read = |it: Received| Ok(checkup(it.status, &String::from_utf8_lossy(&it.body)));
+        let all = self.shared.ask_path(Method::GET, path, read);
+        all.await.map(|(endpoint, checkup)| Health { endpoint, checkup }).collect()
+    }
 }
 
 /// What an answer says of a node's health.

@@ -41,6 +41,7 @@ pub mod bulk;
 mod calls;
 pub mod cluster;
 mod error;
+mod execute;
 pub mod health;
 #[cfg(test)]
 mod hostile;
