@@ -29,11 +29,11 @@ Examples:
 #[command(name = "rdb", version, after_help = help_tail(), max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run one node until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
   rdb node --config /etc/rdb/node.toml
@@ -53,7 +53,7 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
         #[command(flatten)]
         args: DevArgs,
         #[command(subcommand)]
-        verb: Option<DevVerb>,
+        command: Option<DevCommand>,
     },
     /// Forward a proxy's requests to the nodes, and retry on another node if one fails.
     #[command(after_help = "Example, with `server gateway abns@gateway` in haproxy.cfg:
@@ -74,7 +74,7 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
   rdb config check --config node.toml
   rdb config show --config node.toml --origin"
     )]
-    Config(ConfigVerb),
+    Config(ConfigCommand),
     /// Create a new cluster from a backup, and exit when the restore is complete.
     #[command(
         after_help = "Example, while the other initial members run `rdb node` on empty directories:
@@ -118,13 +118,13 @@ The new cluster is bootstrapped in the same way as with `rdb restore`.")]
     /// Print the version.
     Version,
     /// Wait for a stop signal. A failed node replaces itself with this command.
-    #[command(name = node::down::VERB, hide = true)]
+    #[command(name = node::down::SUBCOMMAND, hide = true)]
     Down {
         /// The exit code of the failed node.
         code: u8,
     },
     /// Remove temporary copies. An interrupted `rdb recover` replaces itself with this command.
-    #[command(name = recover::scratch::VERB, hide = true)]
+    #[command(name = recover::scratch::SUBCOMMAND, hide = true)]
     CleanUp {
         /// The --file argument of `rdb recover`.
         file: PathBuf,
@@ -132,7 +132,7 @@ The new cluster is bootstrapped in the same way as with `rdb restore`.")]
 }
 
 #[derive(Debug, Subcommand)]
-enum DevVerb {
+enum DevCommand {
     /// Add a node to the cluster of a running `rdb dev`, and wait until it has joined.
     #[command(after_help = "Examples:
   rdb dev add-node
@@ -153,7 +153,7 @@ instead of adding another. To remove a node, use `rdbctl node drain` and `rdbctl
 }
 
 #[derive(Debug, Subcommand)]
-enum ConfigVerb {
+enum ConfigCommand {
     /// Validate the configuration and report every error.
     Check(Flags),
     /// Print the effective settings as a configuration file.
@@ -205,51 +205,53 @@ pub fn run() -> Exit {
             return Exit::Success;
         }
     };
-    execute(cli.verb).unwrap_or_else(|failure| {
+    execute(cli.command).unwrap_or_else(|failure| {
         output::error(&failure);
         failure.exit
     })
 }
 
-fn execute(verb: Verb) -> Result<Exit, Failure> {
+fn execute(command: Command) -> Result<Exit, Failure> {
     // The nodes of `rdb dev` must not outlive its terminal.
-    let hangup = matches!(verb, Verb::Dev { verb: None, .. }).then(SignalKind::hangup);
+    let hangup = matches!(command, Command::Dev { command: None, .. }).then(SignalKind::hangup);
     signals::start(hangup.as_slice())?;
-    match verb {
-        Verb::Node(flags) => Ok(node::run(configure(flags)?, None)),
-        Verb::Dev { args, verb: None } => dev::run(&args),
-        Verb::Dev { args, verb: Some(_) } if args.shapes_the_cluster() => {
+    match command {
+        Command::Node(flags) => Ok(node::run(configure(flags)?, None)),
+        Command::Dev { args, command: None } => dev::run(&args),
+        Command::Dev { args, command: Some(_) } if args.has_startup_options() => {
             Err(Failure::usage("--data-dir is the only `rdb dev` option that this command accepts"))
         }
-        Verb::Dev { args, verb: Some(DevVerb::AddNode(add)) } => {
+        Command::Dev { args, command: Some(DevCommand::AddNode(add)) } => {
             dev::add::run(&args.data_dir, &add)
         }
-        Verb::Dev { args, verb: Some(DevVerb::Certs { names }) } => {
+        Command::Dev { args, command: Some(DevCommand::Certs { names }) } => {
             dev::certs(&args.data_dir, &names)
         }
-        Verb::Restore(args) => restore::run(configure(args.flags)?, &args.backup, args.keep_tokens),
-        Verb::Recover { args, flags } => {
-            recover::run(&args, args.founds().then(|| configure(flags)).transpose()?)
+        Command::Restore(args) => {
+            restore::run(configure(args.flags)?, &args.backup, args.keep_tokens)
         }
-        Verb::Gateway(args) => gateway::run(args),
-        Verb::Inspect(args) => Ok(inspect::run(&args)),
-        Verb::Config(ConfigVerb::Check(flags)) => check(flags),
-        Verb::Config(ConfigVerb::Show(args)) => {
-            let (merged, warnings) = config::merged(args.flags).map_err(refuse)?;
+        Command::Recover { args, flags } => {
+            recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)
+        }
+        Command::Gateway(args) => gateway::run(args),
+        Command::Inspect(args) => Ok(inspect::run(&args)),
+        Command::Config(ConfigCommand::Check(flags)) => check(flags),
+        Command::Config(ConfigCommand::Show(args)) => {
+            let (merged, warnings) = config::merged(args.flags).map_err(usage_error)?;
             warnings.iter().for_each(output::warning);
-            Ok(print(&config::example::in_force(&merged, args.origin)))
+            Ok(print(&config::example::effective(&merged, args.origin)))
         }
-        Verb::Config(ConfigVerb::Example) => Ok(print(&config::example::example())),
-        Verb::RebuildState(args) => Ok(rebuild::run(configure(args.flags)?, args.group.into())),
-        Verb::Completion { shell } => {
+        Command::Config(ConfigCommand::Example) => Ok(print(&config::example::example())),
+        Command::RebuildState(args) => Ok(rebuild::run(configure(args.flags)?, args.group.into())),
+        Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "rdb", &mut script);
             Ok(print(&String::from_utf8_lossy(&script)))
         }
-        Verb::Man { dir } => man(dir).map_err(Failure::cannot("write the man pages")),
-        Verb::Down { code } => node::down::wait(code),
-        Verb::CleanUp { file } => Ok(recover::scratch::clean_up(&file)),
-        Verb::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
+        Command::Man { dir } => man(dir).map_err(Failure::cannot("write the man pages")),
+        Command::Down { code } => node::down::wait(code),
+        Command::CleanUp { file } => Ok(recover::scratch::clean_up(&file)),
+        Command::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
     }
 }
 
@@ -270,7 +272,7 @@ fn print(text: &str) -> Exit {
 
 /// Loads the configuration and initializes logging from it.
 fn configure(flags: Flags) -> Result<Config, Failure> {
-    let (config, warnings) = load(flags).map_err(refuse)?;
+    let (config, warnings) = load(flags).map_err(usage_error)?;
     telemetry::start(&config.log);
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -288,7 +290,7 @@ fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
 }
 
 fn check(flags: Flags) -> Result<Exit, Failure> {
-    let (config, warnings) = load(flags).map_err(refuse)?;
+    let (config, warnings) = load(flags).map_err(usage_error)?;
     warnings.iter().for_each(output::warning);
     let errors = node::certificate_errors(&config);
     errors.iter().for_each(output::error);
@@ -299,7 +301,7 @@ fn check(flags: Flags) -> Result<Exit, Failure> {
 }
 
 /// Converts configuration problems to a usage error with one `error:` line per problem.
-fn refuse(Problems(problems): Problems) -> Failure {
+fn usage_error(Problems(problems): Problems) -> Failure {
     let problems = problems.join("\nerror: ");
     Failure::usage(format!("{problems}\nhint: `rdb config example` shows every setting"))
 }
@@ -320,7 +322,7 @@ mod tests {
     #[test]
     fn settings_are_flags_of_a_node() {
         let args = ["rdb", "node", "--https-plain", "--peer-seeds", "a=b:1,c=d:2", "--config", "x"];
-        let Verb::Node(flags) = Cli::try_parse_from(args).unwrap().verb else { panic!() };
+        let Command::Node(flags) = Cli::try_parse_from(args).unwrap().command else { panic!() };
         assert_eq!(flags.file, Some("x".into()));
         assert_eq!(flags.given.get("https-plain").map(String::as_str), Some("true"));
         assert_eq!(flags.given.get("peer-seeds").map(String::as_str), Some("a=b:1,c=d:2"));

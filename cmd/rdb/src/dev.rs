@@ -81,7 +81,7 @@ pub struct DevArgs {
 
 impl DevArgs {
     /// Whether an option was given that only applies when a cluster is started.
-    pub(crate) fn shapes_the_cluster(&self) -> bool {
+    pub(crate) fn has_startup_options(&self) -> bool {
         self.nodes.or(self.https_port).or(self.peer_port).is_some()
             || self.groups.is_some()
             || self.program.is_some()
@@ -113,7 +113,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     let marker_lock = marker::lock(&root)?;
     let mut earlier = Marker::load(&root)?;
     if earlier.is_none() {
-        marker::refuse_foreign(&root)?;
+        marker::reject_foreign(&root)?;
     }
     if let Some(marker) = earlier.take_if(|_| args.fresh) {
         marker.wipe(&root)?;
@@ -126,17 +126,17 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         let message = format!("all nodes in {root} were removed; start over with --fresh");
         return Err(Failure::new(Exit::Removed, message));
     }
-    plan.refuse_other_count(args.nodes, count)?;
+    plan.reject_other_count(args.nodes, count)?;
     let nodes = if count == 1 { "node" } else { "nodes" };
     output::progress(format_args!("cluster of {count} {nodes} in {}", plan.root.display()));
     let changed = earlier.as_ref() != Some(&plan.marker);
     if changed {
-        marker::refuse_running(&plan, "options cannot change while nodes are running")?;
+        marker::reject_running(&plan, "options cannot change while nodes are running")?;
     }
     disk::file::remove_if_present(&plan::report_file(&plan.root))?;
     settings::check(&plan, &roster)?;
-    if let Some(earlier) = earlier.as_ref().filter(|_| roster.is_founded()) {
-        settings::too_late(&plan.marker.set, &earlier.set).for_each(output::warning);
+    if let Some(earlier) = earlier.as_ref().filter(|_| roster.is_bootstrapped()) {
+        settings::ignored_set_warnings(&plan.marker.set, &earlier.set).for_each(output::warning);
     }
     plan.marker.store(&plan.root)?;
     let certificates = ca::ensure(&plan.certificates(), plan.nodes.iter().map(|it| &*it.name))?;

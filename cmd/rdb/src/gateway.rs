@@ -64,7 +64,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let files = Files { chain: cert, key, authorities: Some(ca) };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
     let _limit = descriptors::raise();
-    let threads = threads.map_or_else(half_of_the_processors, usize::from);
+    let threads = threads.map_or_else(half_the_cpus, usize::from);
     runtime::start(threads)?.block_on(async {
         let mut signals = StopSignals::listen();
         let listener = UnixListener::bind(path(&listen));
@@ -107,8 +107,8 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
 }
 
 /// The default number of threads. It leaves the other half to nodes and other local processes.
-fn half_of_the_processors() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+fn half_the_cpus() -> usize {
+    std::thread::available_parallelism().map_or(1, |cpus| cpus.get().div_ceil(2))
 }
 
 fn path(name: &str) -> PathBuf {

@@ -42,12 +42,12 @@ pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
             return error.exit;
         }
     };
-    let stays = config.stay_down;
+    let stay_down = config.stay_down;
     match runtime.block_on(serve(config, restore)) {
         Ok(()) => Exit::Success,
         Err(error) => {
             tracing::error!("{error}");
-            if stays {
+            if stay_down {
                 down::stay(error.exit);
             }
             error.exit
@@ -79,13 +79,13 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let peers = listen(config.peer.listen, "other nodes").await?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
-    let stays = config.stay_down;
+    let stay_down = config.stay_down;
     let world = World {
         transport: Arc::new(TlsTransport::new(peers, Arc::clone(&peer_tls))),
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         disk: Arc::new(MachineStorage),
-        on_fatal: Arc::new(move |fatal| end_the_process(fatal, stays)),
+        on_fatal: Arc::new(move |fatal| exit_on_fatal(fatal, stay_down)),
     };
     let node = raft::Node::open(claim, world)?;
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
@@ -113,10 +113,11 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let seeded = Arc::clone(&node);
     let take = move |seeds| seeded.set_seeds(seeds);
     tokio::spawn(seeds::follow(config.peer.seeds, config.node.seeds, take));
-    let doors = join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
+    let listeners =
+        join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
     let (drained, removed, restored) = tokio::join!(
-        doors,
-        stop_if_removed(&node, &stop, stays),
+        listeners,
+        stop_if_removed(&node, &stop, stay_down),
         stop_after(restore, &control, &stop)
     );
     for drained in drained.iter().filter(|it| it.cut > 0 || it.abandoned > 0) {
@@ -137,7 +138,7 @@ async fn stop_after(
     stop: &CancellationToken,
 ) -> Result<(), Failure> {
     let Some(restore) = restore else { return Ok(()) };
-    let done = stop.run_until_cancelled(Box::pin(restore.carry_out(control))).await;
+    let done = stop.run_until_cancelled(Box::pin(restore.execute(control))).await;
     stop.cancel();
     done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }
@@ -147,11 +148,11 @@ async fn stop_after(
 async fn stop_if_removed(
     node: &Arc<raft::Node>,
     stop: &CancellationToken,
-    stays: bool,
+    stay_down: bool,
 ) -> Option<String> {
     let why = stop.run_until_cancelled(node.removed()).await?;
     node.stop().await;
-    if stays {
+    if stay_down {
         tracing::error!(code = Exit::Removed.code(), "this node stays up, not ready: {why}");
     } else {
         stop.cancel();
@@ -196,7 +197,7 @@ async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
 
 /// Exits with the code that describes the fatal error.
 /// Nothing is closed first, because after a fault it is unknown what closing would write to disk.
-fn end_the_process(fatal: Fatal, stays: bool) {
+fn exit_on_fatal(fatal: Fatal, stay_down: bool) {
     let exit = match &fatal {
         Fatal::Fault(what) => {
             tracing::error!("stopping because of a storage fault: {what}");
@@ -214,7 +215,7 @@ fn end_the_process(fatal: Fatal, stays: bool) {
             Exit::Refused
         }
     };
-    if stays {
+    if stay_down {
         down::stay(exit);
     }
     process::exit(i32::from(exit.code()));

@@ -50,7 +50,7 @@ pub(crate) struct RecoverArgs {
 
 impl RecoverArgs {
     /// Whether this run bootstraps a new cluster, and therefore needs a node's configuration.
-    pub(crate) fn founds(&self) -> bool {
+    pub(crate) fn bootstraps(&self) -> bool {
         !self.dry_run && !self.only_file
     }
 }
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
     let scratch = Scratch::beside(&args.file)?;
     let salvage = Salvage::of(survivor::newest(&args.directories, &scratch.path)?)?;
     // A restore may print a token, which must be the only output on stdout.
-    let show = if args.founds() { output::progress } else { output::data };
+    let show = if args.bootstraps() { output::progress } else { output::data };
     show(salvage.report(args.output));
     if args.dry_run {
         return Ok(Exit::Success);
@@ -96,7 +96,7 @@ fn write(salvage: &Salvage, draft: &Path, file: &Path) -> Result<(), Failure> {
 
 fn confirm(yes: bool, others: &[String]) -> Result<(), Failure> {
     let others = if others.is_empty() { "all old nodes".to_owned() } else { others.join(", ") };
-    let question = format!(
+    let notice = format!(
         "{others} must be permanently gone: if they come back, there will be two clusters with \
          different data"
     );
@@ -104,9 +104,9 @@ fn confirm(yes: bool, others: &[String]) -> Result<(), Failure> {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("{question}\nhint: add --yes to confirm this")));
+        return Err(Failure::usage(format!("{notice}\nhint: add --yes to confirm this")));
     }
-    output::progress(format_args!("{question}. Type `gone` to continue:"));
+    output::progress(format_args!("{notice}. Type `gone` to continue:"));
     match io::stdin().lines().next() {
         Some(Ok(line)) if line.trim() == "gone" => Ok(()),
         _ => Err(Failure::new(Exit::Failure, "cancelled; nothing was changed")),

@@ -45,7 +45,7 @@ pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<
 pub(crate) fn verify(file: &Path) -> Result<Summary, Failure> {
     let mut progress = output::progress_lines();
     let report = |rows| progress.count(|| format!("verified {rows} rows"));
-    backup::verify(open(file)?, report).map_err(|error| refused(file, &error))
+    backup::verify(open(file)?, report).map_err(|error| invalid_backup(file, &error))
 }
 
 fn open(file: &Path) -> Result<BufReader<File>, Failure> {
@@ -59,15 +59,15 @@ fn open(file: &Path) -> Result<BufReader<File>, Failure> {
     opened.map_err(|error| Failure::usage(format!("cannot open {shown}: {error}")))
 }
 
-fn refused(file: &Path, error: &backup::Error) -> Failure {
+fn invalid_backup(file: &Path, error: &backup::Error) -> Failure {
     Failure::refused(format!("cannot restore {}: {error}; use another backup", file.display()))
 }
 
 impl Restore {
     /// Streams the backup into this node's cluster.
-    pub(crate) async fn carry_out(self, control: &Control) -> Result<(), Failure> {
+    pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
         let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
-        let reader = Reader::open(open(&file)?).map_err(|error| refused(&file, &error))?;
+        let reader = Reader::open(open(&file)?).map_err(|error| invalid_backup(&file, &error))?;
         let mut manifest = reader.manifest.clone();
         if manifest.id != id {
             return Err(Failure::refused(format!(

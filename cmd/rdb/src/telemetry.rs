@@ -53,10 +53,10 @@ pub fn start(log: &Log) {
         LogFormat::Text => lines.with_ansi(false).finish().with(QuietStops).init(),
         LogFormat::Json => lines.json().flatten_event(true).finish().with(QuietStops).init(),
     }
-    panic::set_hook(Box::new(end_the_process));
+    panic::set_hook(Box::new(abort_on_panic));
 }
 
-fn end_the_process(panic: &PanicHookInfo<'_>) {
+fn abort_on_panic(panic: &PanicHookInfo<'_>) {
     let place = panic.location().map(ToString::to_string).unwrap_or_default();
     let message = panic.payload_as_str().unwrap_or("no message");
     let thread = std::thread::current();

@@ -37,10 +37,10 @@ fn text(path: &Path) -> &str {
 #[test]
 fn every_verb_has_help_with_an_example() {
     let help = stdout(&["--help"]);
-    for verb in ["node", "dev", "inspect", "config", "rebuild-state", "version"] {
-        assert!(help.contains(&format!("\n  {verb}")), "{verb} in {help}");
-        if verb != "version" {
-            let help = stdout(&[verb, "--help"]);
+    for subcommand in ["node", "dev", "inspect", "config", "rebuild-state", "version"] {
+        assert!(help.contains(&format!("\n  {subcommand}")), "{subcommand} in {help}");
+        if subcommand != "version" {
+            let help = stdout(&[subcommand, "--help"]);
             assert!(help.contains("Example"), "{help}");
         }
     }
@@ -93,8 +93,8 @@ fn a_wrong_configuration_is_a_usage_error_with_all_its_problems() {
     let file = dir.path().join("node.toml");
     fs::write(&file, "[raft]\nhartbeat = \"50ms\"\n[limits]\nconnections_max = \"many\"\n")
         .unwrap();
-    for verb in [&["config", "check"][..], &["config", "show"], &["node"]] {
-        let args = [verb, &["--config", text(&file)]].concat();
+    for subcommand in [&["config", "check"][..], &["config", "show"], &["node"]] {
+        let args = [subcommand, &["--config", text(&file)]].concat();
         assert_eq!(code(&args), Some(2), "{args:?}");
         let problems = stderr(&args);
         assert!(problems.contains("did you mean raft.heartbeat?"), "{problems}");
@@ -137,10 +137,10 @@ fn dev_says_which_port_is_taken_and_by_whom() {
     let first = (port - 1).to_string();
     let args = ["dev", "--data-dir", text(dir.path()), "--https-port", &first];
     assert_eq!(code(&args), Some(22));
-    let refused = stderr(&args);
-    assert!(refused.contains(&format!("port {port} is in use by")), "{refused}");
-    assert!(refused.contains(&format!("pid {}", std::process::id())), "{refused}");
-    assert!(refused.contains("--https-port"), "{refused}");
+    let message = stderr(&args);
+    assert!(message.contains(&format!("port {port} is in use by")), "{message}");
+    assert!(message.contains(&format!("pid {}", std::process::id())), "{message}");
+    assert!(message.contains("--https-port"), "{message}");
 }
 
 #[test]
@@ -160,10 +160,10 @@ fn dev_reports_nodes_that_die_and_gives_up_without_a_majority() {
     let args = ["dev", "--data-dir", root, "--nodes", "3", "--program", "/bin/false"];
     let ports = ["--https-port", "32110", "--peer-port", "32210"];
     let output = rdb(&[&args[..], &ports].concat());
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(5), "{said}");
-    assert!(said.contains("died: exit status: 1"), "{said}");
-    assert!(said.contains("a majority is needed"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(5), "{message}");
+    assert!(message.contains("died: exit status: 1"), "{message}");
+    assert!(message.contains("a majority is needed"), "{message}");
     assert!(!dir.path().join("dev.json").exists());
 }
 
@@ -179,9 +179,9 @@ fn dev_checks_settings_before_anything_starts() {
 fn add_node_needs_a_running_dev_and_makes_nothing_without_one() {
     let dir = tempfile::tempdir().unwrap();
     for root in [dir.path(), &dir.path().join("absent")].map(text) {
-        let said = stderr(&["dev", "add-node", "--data-dir", root]);
-        assert!(said.contains(&format!("no `rdb dev` is running in {root}")), "{said}");
-        assert_eq!(stderr(&["dev", "--data-dir", root, "add-node"]), said);
+        let message = stderr(&["dev", "add-node", "--data-dir", root]);
+        assert!(message.contains(&format!("no `rdb dev` is running in {root}")), "{message}");
+        assert_eq!(stderr(&["dev", "--data-dir", root, "add-node"]), message);
         assert_eq!(code(&["dev", "add-node", "--data-dir", root]), Some(5));
         assert_eq!(code(&["dev", "--fresh", "add-node", "--data-dir", root]), Some(2));
     }

@@ -20,14 +20,14 @@ fn self_signed(folder: &Path) -> Files {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     fs::write(path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
-    for operators in ["admin.crt", "admin.key"] {
-        fs::copy(path, path.with_file_name(operators)).unwrap();
+    for name in ["admin.crt", "admin.key"] {
+        fs::copy(path, path.with_file_name(name)).unwrap();
     }
     Files { chain: path.into(), key: path.into(), authorities: Some(path.into()) }
 }
 
 #[tokio::test]
-async fn only_a_trusted_node_that_answers_gives_a_status() {
+async fn only_a_trusted_node_that_responds_gives_a_status() {
     let dir = tempfile::tempdir().unwrap();
     let [own, foreign] = ["own", "foreign"].map(|name| self_signed(&dir.path().join(name)));
     // Longer than one TLS record.
@@ -44,8 +44,9 @@ async fn only_a_trusted_node_that_answers_gives_a_status() {
     let tls = server::tls::load(own.clone()).unwrap();
     fake::serve(node, Options::new("a"), listener, Some(tls), CancellationToken::new());
 
-    let answers = StatusClient::new(&own.chain).unwrap().ask(ports.into_iter()).await;
-    assert!(answers == [Some(status), None]);
-    let answers = StatusClient::new(&foreign.chain).unwrap().ask(ports.into_iter().take(1)).await;
-    assert!(answers == [None]);
+    let responses = StatusClient::new(&own.chain).unwrap().query(ports.into_iter()).await;
+    assert!(responses == [Some(status), None]);
+    let responses =
+        StatusClient::new(&foreign.chain).unwrap().query(ports.into_iter().take(1)).await;
+    assert!(responses == [None]);
 }

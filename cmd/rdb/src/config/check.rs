@@ -119,7 +119,7 @@ fn name(check: &mut Checker<'_>) -> String {
             "invalid name `{name}`: use 1 to 63 characters from a-z A-Z 0-9 _ . -; the name must \
              also be valid in a certificate, so its last part cannot be a number, as in 1 or db.1"
         );
-        check.refuse(&setting::NODE_NAME, &reason);
+        check.reject(&setting::NODE_NAME, &reason);
     }
     name
 }
@@ -128,7 +128,7 @@ fn drain_notice(check: &mut Checker<'_>) -> Duration {
     let notice = check.duration(&setting::HTTPS_DRAIN_NOTICE);
     if notice > DRAIN_NOTICE_MAX {
         let reason = format!("{notice:?} must be at most {DRAIN_NOTICE_MAX:?}");
-        check.refuse(&setting::HTTPS_DRAIN_NOTICE, &reason);
+        check.reject(&setting::HTTPS_DRAIN_NOTICE, &reason);
     }
     notice
 }
@@ -137,7 +137,7 @@ fn origins(check: &mut Checker<'_>) -> Vec<String> {
     let origins = check.optional(&setting::HTTPS_ALLOWED_ORIGINS, list).unwrap_or_default();
     for origin in origins.iter().filter(|origin| !is_origin(origin)) {
         let reason = format!("invalid origin `{origin}`: expected scheme://host:port or *");
-        check.refuse(&setting::HTTPS_ALLOWED_ORIGINS, &reason);
+        check.reject(&setting::HTTPS_ALLOWED_ORIGINS, &reason);
     }
     origins
 }
@@ -156,7 +156,7 @@ fn https(check: &mut Checker<'_>) -> Https {
 fn advertised(check: &mut Checker<'_>) -> BTreeMap<String, String> {
     let entries = check.optional(&setting::HTTPS_ADVERTISED, list).unwrap_or_default();
     for entry in entries.iter().filter(|entry| named_address(entry).is_none()) {
-        check.refuse(&setting::HTTPS_ADVERTISED, &format!("`{entry}` is not name=host:port"));
+        check.reject(&setting::HTTPS_ADVERTISED, &format!("`{entry}` is not name=host:port"));
     }
     let named = entries.iter().filter_map(|entry| named_address(entry));
     named.map(|(name, address)| (name.to_owned(), address.to_owned())).collect()
@@ -175,7 +175,7 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
     };
     let advertise = check.optional(&setting::PEER_ADVERTISE, text).filter(|it| !it.is_empty());
     if let Some(advertise) = advertise.as_ref().filter(|address| !is_host_and_port(address)) {
-        check.refuse(&setting::PEER_ADVERTISE, &format!("`{advertise}` is not host:port"));
+        check.reject(&setting::PEER_ADVERTISE, &format!("`{advertise}` is not host:port"));
     }
     let seeds = SeedSources {
         name: name.to_owned(),
@@ -208,12 +208,12 @@ fn seeds(check: &mut Checker<'_>, sources: &SeedSources) -> Seeds {
 fn cluster_settings(check: &mut Checker<'_>) -> Settings {
     let replicas = check.within(&setting::CLUSTER_REPLICAS, 1..=limits::NODES_MAX as u64);
     let after = check.optional(&setting::CLUSTER_REPLACE_AFTER, text).unwrap_or_default();
-    let least = Duration::from_millis(limits::REPLACE_AFTER_MIN_MS);
-    let duration = value::duration(&after).ok().filter(|duration| *duration >= least);
+    let min = Duration::from_millis(limits::REPLACE_AFTER_MIN_MS);
+    let duration = value::duration(&after).ok().filter(|duration| *duration >= min);
     if duration.is_none() && after != "never" {
         let reason =
-            format!("`{after}` must be `never` or a duration of {least:?} or more, such as 10m");
-        check.refuse(&setting::CLUSTER_REPLACE_AFTER, &reason);
+            format!("`{after}` must be `never` or a duration of {min:?} or more, such as 10m");
+        check.reject(&setting::CLUSTER_REPLACE_AFTER, &reason);
     }
     Settings {
         replicas: usize::try_from(replicas).ok(),
@@ -226,21 +226,21 @@ fn timers(check: &mut Checker<'_>) -> raft::Timers {
     let min = check.duration(&setting::RAFT_ELECTION_MIN);
     let max = check.duration(&setting::RAFT_ELECTION_MAX);
     if heartbeat < Duration::from_millis(1) {
-        check.refuse(&setting::RAFT_HEARTBEAT, "must be 1ms or more");
+        check.reject(&setting::RAFT_HEARTBEAT, "must be 1ms or more");
     }
     if min < heartbeat.saturating_mul(HEARTBEATS_PER_ELECTION) {
         let reason = format!(
             "{min:?} is less than three heartbeats of {heartbeat:?}: one late heartbeat would \
              trigger an election"
         );
-        check.refuse(&setting::RAFT_ELECTION_MIN, &reason);
+        check.reject(&setting::RAFT_ELECTION_MIN, &reason);
     }
     if max <= min {
         let reason = format!(
             "{max:?} must be greater than raft.election_min ({min:?}), so that followers time out \
              at different times"
         );
-        check.refuse(&setting::RAFT_ELECTION_MAX, &reason);
+        check.reject(&setting::RAFT_ELECTION_MAX, &reason);
     }
     raft::Timers { heartbeat, election_min: min, election_max: max }
 }
@@ -254,24 +254,24 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
             "{scrub_window:?} must be between {min:?} and {max:?}, so that corruption is found \
              before it affects a majority"
         );
-        check.refuse(&setting::STORAGE_SCRUB_WINDOW, &reason);
+        check.reject(&setting::STORAGE_SCRUB_WINDOW, &reason);
     }
     let log_bytes = check.number(&setting::STORAGE_SNAPSHOT_LOG_BYTES);
     // The map holds a log for each data group and one for the meta group.
     let log_bytes_max = map / LOGS_PER_MAP;
     if log_bytes < PAGE_BYTES {
-        check.refuse(&setting::STORAGE_SNAPSHOT_LOG_BYTES, "must be 4KiB or more");
+        check.reject(&setting::STORAGE_SNAPSHOT_LOG_BYTES, "must be 4KiB or more");
     }
     if log_bytes > log_bytes_max / (u64::from(groups) + 1) {
         let reason = format!(
             "{log_bytes} bytes for each of {groups} groups and the meta group exceed a quarter of \
              storage.map_size: the log would fill up before snapshots truncate it"
         );
-        check.refuse(&setting::STORAGE_SNAPSHOT_LOG_BYTES, &reason);
+        check.reject(&setting::STORAGE_SNAPSHOT_LOG_BYTES, &reason);
     }
     let disk_millionths = check.number(&setting::STORAGE_SNAPSHOT_DISK_FRACTION);
     if disk_millionths == 0 {
-        check.refuse(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be greater than 0%");
+        check.reject(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be greater than 0%");
     }
     let storage = raft::StorageOptions {
         map_bytes: usize::try_from(map.next_multiple_of(PAGE_BYTES)).unwrap_or(usize::MAX),
@@ -284,7 +284,7 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     if storage.disk_floor_bytes >= storage.disk_reserve_bytes {
         let reason = "must be greater than storage.disk_floor, so that writes are rejected before \
                       the node has to stop";
-        check.refuse(&setting::STORAGE_DISK_RESERVE, reason);
+        check.reject(&setting::STORAGE_DISK_RESERVE, reason);
     }
     storage
 }
@@ -295,9 +295,9 @@ fn request_limits(check: &mut Checker<'_>, name: &str) -> server::Options {
     let connections = check.within(&setting::LIMITS_CONNECTIONS_MAX, 1..=CONNECTIONS_MAX);
     let request_timeout = check.duration(&setting::LIMITS_REQUEST_TIMEOUT);
     if request_timeout.is_zero() || request_timeout > limits::REQUEST_TIMEOUT_MAX {
-        let most = limits::REQUEST_TIMEOUT_MAX;
-        let reason = format!("{request_timeout:?} must be positive and at most {most:?}");
-        check.refuse(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
+        let max = limits::REQUEST_TIMEOUT_MAX;
+        let reason = format!("{request_timeout:?} must be positive and at most {max:?}");
+        check.reject(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
     }
     server::Options {
         value_bytes_max: usize::try_from(value).unwrap_or(limits::VALUE_BYTES_DEFAULT),
@@ -320,10 +320,10 @@ fn log(check: &mut Checker<'_>) -> Log {
     // The filter would treat a misspelled level as a module name, and log nothing else.
     let words = level.split(',').map(str::trim);
     for (word, meant) in words.filter_map(|word| Some((word, suggestion::near_level(word)?))) {
-        check.refuse(&setting::LOG_LEVEL, &format!("unknown level `{word}`; use {meant}"));
+        check.reject(&setting::LOG_LEVEL, &format!("unknown level `{word}`; use {meant}"));
     }
     if let Err(error) = EnvFilter::builder().parse(&level) {
-        check.refuse(&setting::LOG_LEVEL, &format!("`{level}`: {error}"));
+        check.reject(&setting::LOG_LEVEL, &format!("`{level}`: {error}"));
     }
     let format = match check.optional(&setting::LOG_FORMAT, text).as_deref() {
         Some("json") => LogFormat::Json,
@@ -388,7 +388,7 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    fn refuse(&mut self, setting: &Setting, reason: &str) {
+    fn reject(&mut self, setting: &Setting, reason: &str) {
         self.problems.push(format!("{}: {reason}", setting.name()));
     }
 
@@ -440,8 +440,8 @@ impl Checker<'_> {
                 Some(Value::Size(_)) => Value::Size(number).to_string().replace('"', ""),
                 _ => number.to_string(),
             };
-            let [given, least, most] = [number, *range.start(), *range.end()].map(written);
-            self.refuse(setting, &format!("{given} must be between {least} and {most}"));
+            let [given, min, max] = [number, *range.start(), *range.end()].map(written);
+            self.reject(setting, &format!("{given} must be between {min} and {max}"));
         }
         number
     }

@@ -33,7 +33,7 @@ pub fn example() -> String {
 
 /// Returns the effective settings as a configuration file, with their sources if `origin` is set.
 #[must_use]
-pub fn in_force(merged: &Merged, origin: bool) -> String {
+pub fn effective(merged: &Merged, origin: bool) -> String {
     tables(|setting| {
         Some(match (merged.value(setting), merged.origin(setting).filter(|_| origin)) {
             (Some(value), Some(origin)) => format!("{} = {value} # {origin}", setting.key),
@@ -105,11 +105,11 @@ mod tests {
     #[test]
     fn values_in_force_are_a_file_that_gives_them_again() {
         let merged = from_file("[peer]\nseeds = [\"a=b:1\", \"c=d:2\"]".to_owned());
-        let again = from_file(in_force(&merged, true));
+        let again = from_file(effective(&merged, true));
         for setting in setting::ALL {
             assert_eq!(merged.value(setting), again.value(setting), "{}", setting.name());
         }
-        assert!(in_force(&merged, true).contains("heartbeat = \"100ms\" # default"));
-        assert!(!in_force(&merged, false).contains("# default"));
+        assert!(effective(&merged, true).contains("heartbeat = \"100ms\" # default"));
+        assert!(!effective(&merged, false).contains("# default"));
     }
 }

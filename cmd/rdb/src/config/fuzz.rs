@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use fuzz::{Taken, Target};
 
 use crate::config::check;
-use crate::config::example::in_force;
+use crate::config::example::effective;
 use crate::config::merge::{Merged, Sources};
 use crate::config::setting;
 use crate::config::value::Value;
@@ -80,7 +80,7 @@ fn fuzz_configuration_files() {
             return Taken::Refused;
         };
         // Printing the effective settings and parsing them again must give the same result.
-        let again = merged(&in_force(&read, false)).unwrap();
+        let again = merged(&effective(&read, false)).unwrap();
         for setting in setting::ALL {
             assert_eq!(again.value(setting), read.value(setting), "{}", setting.name());
         }

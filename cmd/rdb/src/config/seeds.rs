@@ -158,8 +158,11 @@ mod tests {
             ("b=h:2", "`a` is not in"),
             (&ten.join("\n"), "10 nodes exceed the limit of 9"),
         ] {
-            let said = node_a().merge(&[], text).unwrap_err().to_string();
-            assert!(said.contains(fault) && said.contains("peer.seeds_file /seeds"), "{said}");
+            let message = node_a().merge(&[], text).unwrap_err().to_string();
+            assert!(
+                message.contains(fault) && message.contains("peer.seeds_file /seeds"),
+                "{message}"
+            );
         }
     }
 }

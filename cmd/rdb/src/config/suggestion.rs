@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn words_for_levels_are_told_from_modules() {
+    fn misspelled_levels_are_distinguished_from_module_names() {
         for (word, level) in [("warning", "warn"), ("err", "error"), ("inf", "info")] {
             assert_eq!(near_level(word), Some(level));
         }

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn toml_values_of_another_type_are_refused() {
+    fn toml_values_of_another_type_are_rejected() {
         let number = toml::Value::Integer(5);
         assert!(Value::from_toml(Kind::Duration, &number).unwrap_err().contains("in quotes"));
         assert!(Value::from_toml(Kind::Count, &toml::Value::Integer(-1)).is_err());

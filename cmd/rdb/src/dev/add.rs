@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 // Longer than `POLL_INTERVAL`, because each status request costs a node a TLS handshake.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 // Nodes gossip once a second, so a status that persists for this long is not merely stale.
-const NEWS_TIMEOUT: Duration = Duration::from_secs(5);
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `rdb dev add-node`.
 #[derive(Clone, Debug, Args)]
@@ -89,7 +89,7 @@ async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
     }
     let plan = load(root)?;
     let client = StatusClient::new(&plan.ca())?;
-    refuse_old_nodes(&plan, &client).await?;
+    reject_old_nodes(&plan, &client).await?;
     let choice = choose(root, args.dry_run)?;
     let node = &choice.node;
     if args.dry_run {
@@ -137,10 +137,10 @@ async fn report(root: &Path) -> Result<Report, Failure> {
 
 async fn statuses(plan: &Plan, client: &StatusClient) -> Vec<Status> {
     let running = plan.nodes.iter().filter(|node| process::holder(&node.data).is_some());
-    client.ask(running.map(|node| node.https_port)).await.into_iter().flatten().collect()
+    client.query(running.map(|node| node.https_port)).await.into_iter().flatten().collect()
 }
 
-async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
+async fn reject_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
     let (start, mut progress) = (Instant::now(), output::progress_lines());
     loop {
         let statuses = statuses(plan, client).await;
@@ -151,7 +151,7 @@ async fn refuse_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Fail
             None if old.is_empty() => return Ok(()),
             None => format!("upgrade {} from release 0.1.0 first", old.join(", ")),
         };
-        if !old.is_empty() || start.elapsed() > NEWS_TIMEOUT {
+        if !old.is_empty() || start.elapsed() > GOSSIP_TIMEOUT {
             return Err(Failure::new(Exit::Unavailable, format!("no node can join: {why}")));
         }
         progress.update(&format!("waiting: {why}"));
@@ -172,11 +172,11 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
     }
     let added = next(&plan, &roster)?;
     let node = plan.add(added).clone();
-    let authority = ca::open(&plan.certificates())?;
+    let ca = ca::open(&plan.certificates())?;
     if dry_run {
         return Ok(Choice { node, resumed: false, _lock: None });
     }
-    authority.certify_node(&node.name)?;
+    ca.certify_node(&node.name)?;
     let held = lock(File::create(node.adding()).or_fault("create file", &node.adding())?);
     plan.marker.store(root)?;
     Ok(Choice { node, resumed: false, _lock: held })
@@ -242,7 +242,7 @@ async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<N
             }
             Ok(member) if member.node_id != listed.node_id => {}
             // The user's next command may go to any node, so give the others time to catch up.
-            Ok(member) if status::agree(&statuses) || last_busy.elapsed() > NEWS_TIMEOUT => {
+            Ok(member) if status::agree(&statuses) || last_busy.elapsed() > GOSSIP_TIMEOUT => {
                 let single_voter = status::warning(&statuses, WarningCode::SingleVoter);
                 single_voter.into_iter().for_each(output::warning);
                 return Ok(member.clone());
@@ -318,13 +318,13 @@ mod tests {
     }
 
     #[test]
-    fn without_its_key_the_authority_stays_and_nothing_is_recorded() {
+    fn without_its_key_the_ca_is_kept_and_nothing_is_recorded() {
         let dir = folder(1);
         let plan = load(dir.path()).unwrap();
         let trusted = fs::read(plan.ca()).unwrap();
         fs::remove_file(plan.certificates().join("ca.key")).unwrap();
-        let refused = choose(dir.path(), false).err().unwrap().to_string();
-        assert!(refused.contains("ca.key") && refused.contains("restart `rdb dev`"), "{refused}");
+        let error = choose(dir.path(), false).err().unwrap().to_string();
+        assert!(error.contains("ca.key") && error.contains("restart `rdb dev`"), "{error}");
         assert_eq!(fs::read(plan.ca()).unwrap(), trusted);
         assert_eq!(load(dir.path()).unwrap(), plan);
     }

@@ -25,25 +25,25 @@ use rustls::pki_types::pem::PemObject;
 use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const AUTHORITY_DAYS: u32 = 3_650;
+const CA_DAYS: u32 = 3_650;
 // Some TLS clients reject server certificates with a longer lifetime.
 const LEAF_DAYS: u32 = 820;
 const RENEW_DAYS: u32 = 30;
 // Clocks of containers and their host may differ a little.
 const BACKDATED: Duration = DAY;
 
-const AUTHORITY: &str = "ca";
+const CA_FILE_STEM: &str = "ca";
 // Must not change: new certificates name it as their issuer, also under an existing CA.
-const AUTHORITY_NAME: &str = "rdb dev authority";
+const CA_NAME: &str = "rdb dev authority";
 const NODE_ROLE: &str = "node";
 
 /// A CA whose key is loaded, ready to sign certificates.
-pub struct Authority {
+pub struct Ca {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl Ca {
     /// Generates a key and a certificate for the node.
     pub fn certify_node(&self, name: &str) -> Result<(), Failure> {
         self.certify(name, NODE_ROLE)
@@ -59,8 +59,8 @@ impl Authority {
 /// How many certificates [`ensure`] created and reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ensured {
-    made: usize,
-    kept: usize,
+    created: usize,
+    reused: usize,
 }
 
 /// Generates the certificates that these nodes need, if they are missing or expire soon.
@@ -70,29 +70,29 @@ pub fn ensure<'a>(
 ) -> Result<Ensured, Failure> {
     fs::create_dir_all(directory).or_fault("create directory", directory)?;
     // A new CA invalidates all existing certificates.
-    let fresh = !is_good(directory, AUTHORITY, LEAF_DAYS);
+    let fresh = !is_valid(directory, CA_FILE_STEM, LEAF_DAYS);
     if fresh {
         let key = KeyPair::generate()?;
         let certificate = root()?.self_signed(&key)?;
-        store(directory, AUTHORITY, &key.serialize_pem(), &certificate.pem())?;
+        store(directory, CA_FILE_STEM, &key.serialize_pem(), &certificate.pem())?;
     }
-    let authority = open(directory)?;
+    let ca = open(directory)?;
     let nodes = nodes.map(|name| (name, NODE_ROLE));
-    let mut ensured = Ensured { made: 0, kept: 0 };
+    let mut ensured = Ensured { created: 0, reused: 0 };
     for (name, role) in nodes.chain([("client", ROLE_CLIENT), ("admin", ROLE_ADMIN)]) {
-        if !fresh && is_good(directory, name, RENEW_DAYS) {
-            ensured.kept += 1;
+        if !fresh && is_valid(directory, name, RENEW_DAYS) {
+            ensured.reused += 1;
             continue;
         }
-        authority.certify(name, role)?;
-        ensured.made += 1;
+        ca.certify(name, role)?;
+        ensured.created += 1;
     }
     Ok(ensured)
 }
 
 /// Loads the existing CA. It never creates a new one, which running nodes would not trust.
-pub fn open(directory: &Path) -> Result<Authority, Failure> {
-    let path = directory.join(format!("{AUTHORITY}.key"));
+pub fn open(directory: &Path) -> Result<Ca, Failure> {
+    let path = directory.join(format!("{CA_FILE_STEM}.key"));
     let pem = fs::read_to_string(&path).map_err(|error| error.to_string());
     let key = pem.and_then(|pem| KeyPair::from_pem(&pem).map_err(|error| error.to_string()));
     let hint = "restore the file, or restart `rdb dev` without it to generate a new CA and new \
@@ -100,16 +100,16 @@ pub fn open(directory: &Path) -> Result<Authority, Failure> {
     let key = key.map_err(|error| format!("{error}\nhint: {hint}"));
     let key = key.map_err(Failure::cannot(format!("read the CA key {}", path.display())))?;
     // Signing needs only the issuer's name and key, so the CA certificate is not read.
-    Ok(Authority { directory: directory.to_owned(), issuer: Issuer::new(root()?, key) })
+    Ok(Ca { directory: directory.to_owned(), issuer: Issuer::new(root()?, key) })
 }
 
 fn root() -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name.push(DnType::CommonName, AUTHORITY_NAME);
+    params.distinguished_name.push(DnType::CommonName, CA_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.not_before = (SystemTime::now() - BACKDATED).into();
-    params.not_after = (SystemTime::now() + DAY * AUTHORITY_DAYS).into();
+    params.not_after = (SystemTime::now() + DAY * CA_DAYS).into();
     Ok(params)
 }
 
@@ -133,7 +133,7 @@ fn leaf(name: &str, role: &str) -> Result<CertificateParams, rcgen::Error> {
 }
 
 /// Whether the certificate and its key exist, and the certificate is valid for `days` more days.
-fn is_good(directory: &Path, name: &str, days: u32) -> bool {
+fn is_valid(directory: &Path, name: &str, days: u32) -> bool {
     let certificate = CertificateDer::from_pem_file(directory.join(format!("{name}.crt")));
     let Ok(certificate) = certificate else { return false };
     let Ok(expiry) = Expiry::of(&certificate) else { return false };
@@ -164,10 +164,10 @@ fn store_key(path: &Path, key: &str) -> Result<(), Fault> {
 
 impl fmt::Display for Ensured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.made, self.kept) {
-            (made, 0) => write!(f, "{made} created"),
-            (0, kept) => write!(f, "{kept} reused"),
-            (made, kept) => write!(f, "{made} created, {kept} reused"),
+        match (self.created, self.reused) {
+            (created, 0) => write!(f, "{created} created"),
+            (0, reused) => write!(f, "{reused} reused"),
+            (created, reused) => write!(f, "{created} created, {reused} reused"),
         }
     }
 }

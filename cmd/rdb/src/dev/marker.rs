@@ -88,7 +88,7 @@ impl Marker {
     pub fn wipe(&self, root: &Path) -> Result<(), Failure> {
         let nodes = Plan::new(root.to_owned(), self.clone(), String::new()).nodes;
         let running = nodes.iter().filter_map(|node| process::holder(&node.data));
-        refuse(running, root, "--fresh cannot wipe data that is in use")?;
+        fail_if_running(running, root, "--fresh cannot wipe data that is in use")?;
         disk::file::remove_if_present(&plan::report_file(root))?;
         for node in &nodes {
             match fs::remove_dir_all(&node.data) {
@@ -113,7 +113,7 @@ pub fn lock(root: &Path) -> Result<Flock<File>, Failure> {
 }
 
 /// Rejects a directory that appears to contain nodes. Call this only if there is no marker.
-pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
+pub fn reject_foreign(root: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(root).or_fault("list directory", root)?;
     for entry in entries {
         let name = entry.or_fault("list directory", root)?.file_name();
@@ -130,11 +130,16 @@ pub fn refuse_foreign(root: &Path) -> Result<(), Failure> {
 }
 
 /// Fails with `reason` if any of the plan's nodes is running.
-pub fn refuse_running(plan: &Plan, reason: &str) -> Result<(), Failure> {
-    refuse(plan.nodes.iter().filter_map(|node| process::holder(&node.data)), &plan.root, reason)
+pub fn reject_running(plan: &Plan, reason: &str) -> Result<(), Failure> {
+    let running = plan.nodes.iter().filter_map(|node| process::holder(&node.data));
+    fail_if_running(running, &plan.root, reason)
 }
 
-fn refuse(running: impl Iterator<Item = u32>, root: &Path, reason: &str) -> Result<(), Failure> {
+fn fail_if_running(
+    running: impl Iterator<Item = u32>,
+    root: &Path,
+    reason: &str,
+) -> Result<(), Failure> {
     let pids: Vec<_> = running.map(|pid| pid.to_string()).collect();
     if pids.is_empty() {
         return Ok(());
@@ -177,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn data_that_dev_did_not_make_is_refused() {
+    fn data_that_dev_did_not_create_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("notes"), "").unwrap();
-        refuse_foreign(dir.path()).unwrap();
+        reject_foreign(dir.path()).unwrap();
         fs::create_dir(dir.path().join("rdb_replica_0")).unwrap();
-        let refused = refuse_foreign(dir.path()).unwrap_err().to_string();
-        assert!(refused.contains("rdb_replica_0"), "{refused}");
+        let error = reject_foreign(dir.path()).unwrap_err().to_string();
+        assert!(error.contains("rdb_replica_0"), "{error}");
     }
 
     #[test]
@@ -192,8 +197,8 @@ mod tests {
         let data = dir.path().join("rdb_replica_1");
         fs::create_dir(&data).unwrap();
         let _held = disk::DirectoryLock::take(&data).unwrap();
-        let refused = made().wipe(dir.path()).unwrap_err().to_string();
-        assert!(refused.contains(&std::process::id().to_string()), "{refused}");
+        let error = made().wipe(dir.path()).unwrap_err().to_string();
+        assert!(error.contains(&std::process::id().to_string()), "{error}");
         assert!(data.exists());
     }
 }

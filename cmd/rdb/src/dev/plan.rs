@@ -59,10 +59,10 @@ impl Plan {
         earlier: Option<&Marker>,
     ) -> Result<Self, Failure> {
         if let Some(earlier) = earlier {
-            refuse_other(&root, "peer-port", args.peer_port, earlier.peer_port)?;
-            refuse_other(&root, "groups", args.groups, earlier.groups).map_err(|refused| {
+            reject_changed(&root, "peer-port", args.peer_port, earlier.peer_port)?;
+            reject_changed(&root, "groups", args.groups, earlier.groups).map_err(|error| {
                 let hint = "use `rdbctl group` to add or remove groups in a running cluster";
-                Failure::usage(format!("{refused}\nhint: {hint}"))
+                Failure::usage(format!("{error}\nhint: {hint}"))
             })?;
         }
         let first = Marker { nodes: args.nodes.unwrap_or(DEFAULT.nodes), ..DEFAULT };
@@ -87,12 +87,12 @@ impl Plan {
     /// Builds the plan of the cluster that the marker records. `program` runs the nodes.
     #[must_use]
     pub fn new(root: PathBuf, marker: Marker, program: String) -> Self {
-        let founders = (0..marker.nodes).map(|number| Added {
+        let initial = (0..marker.nodes).map(|number| Added {
             number,
             https_port: marker.https_port.saturating_add(number),
             peer_port: marker.peer_port.saturating_add(number),
         });
-        let all = founders.chain(marker.added.iter().copied());
+        let all = initial.chain(marker.added.iter().copied());
         let nodes = all.map(|node| NodePlan::new(&root, node, &program)).collect();
         Self { root, nodes, marker, program }
     }
@@ -106,11 +106,11 @@ impl Plan {
     }
 
     /// Rejects a `--nodes` that matches neither the number of initial members nor `present`.
-    pub fn refuse_other_count(&self, given: Option<u16>, present: usize) -> Result<(), Failure> {
+    pub fn reject_other_count(&self, given: Option<u16>, present: usize) -> Result<(), Failure> {
         let given = given.filter(|given| usize::from(*given) != present);
-        refuse_other(&self.root, "nodes", given, self.marker.nodes).map_err(|refused| {
+        reject_changed(&self.root, "nodes", given, self.marker.nodes).map_err(|error| {
             Failure::usage(format!(
-                "{refused}\nhint: use `rdb dev add-node` to grow a running cluster"
+                "{error}\nhint: use `rdb dev add-node` to grow a running cluster"
             ))
         })
     }
@@ -180,7 +180,7 @@ pub fn report_file(root: &Path) -> PathBuf {
     root.join("dev.json")
 }
 
-fn refuse_other<T>(root: &Path, option: &str, given: Option<T>, made: T) -> Result<(), Failure>
+fn reject_changed<T>(root: &Path, option: &str, given: Option<T>, made: T) -> Result<(), Failure>
 where
     T: PartialEq + std::fmt::Display,
 {
@@ -261,8 +261,8 @@ mod tests {
         assert_eq!(again, first);
 
         let other = DevArgs { groups: Some(3), ..args() };
-        let refused = Plan::resolve("/dev".into(), &other, Some(&first.marker)).unwrap_err();
-        assert!(refused.to_string().contains("was created with --groups 2"), "{refused}");
+        let error = Plan::resolve("/dev".into(), &other, Some(&first.marker)).unwrap_err();
+        assert!(error.to_string().contains("was created with --groups 2"), "{error}");
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
         let mut grown = Plan::resolve("/dev".into(), &one, None).unwrap();
         grown.add(Added { number: 1, https_port: 9000, peer_port: 9001 });
         assert_eq!(Plan::resolve("/dev".into(), &one, Some(&grown.marker)).unwrap(), grown);
-        let accepted = [1, 2, 3].map(|nodes| grown.refuse_other_count(Some(nodes), 2).is_ok());
+        let accepted = [1, 2, 3].map(|nodes| grown.reject_other_count(Some(nodes), 2).is_ok());
         assert_eq!(accepted, [true, true, false]);
         let onto_it = DevArgs { https_port: Some(9001), ..args() };
         assert!(Plan::resolve("/dev".into(), &onto_it, Some(&grown.marker)).is_err());

@@ -50,16 +50,16 @@ impl Roster {
         self.identities = read.collect();
         // Prefer the cluster that most directories belong to, in case one is from another cluster.
         let all = || self.identities.values();
-        let fellows = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
+        let cluster_size = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
         let version = |of: &Adopted| of.topology.as_ref().map(|topology| topology.version);
-        if let Some(newest) = all().max_by_key(|it| (fellows(it), version(it))) {
+        if let Some(newest) = all().max_by_key(|it| (cluster_size(it), version(it))) {
             (self.cluster, self.newest) = (Some(newest.cluster_id), newest.topology());
         }
     }
 
     /// Whether any node has belonged to a cluster.
     #[must_use]
-    pub fn is_founded(&self) -> bool {
+    pub fn is_bootstrapped(&self) -> bool {
         self.cluster.is_some()
     }
 

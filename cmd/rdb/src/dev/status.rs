@@ -16,8 +16,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::exit::Failure;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 // The body of an HTTP/1.0 response is never chunked and ends with the connection. Reading it
 // therefore needs no HTTP client library, which would add much to the build time.
@@ -27,11 +27,11 @@ const REQUEST: &[u8] = b"GET /v1/status HTTP/1.0\r\nhost: localhost\r\n\r\n";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
     /// Every running node is ready and every group has a leader.
-    pub whole: bool,
+    pub all_ready: bool,
     /// A majority is ready and every group has a leader.
     pub serving: bool,
     /// Every running node responds, but none belongs to a cluster yet.
-    pub unfounded: bool,
+    pub no_cluster: bool,
     /// A human-readable description of what is still missing.
     pub text: String,
 }
@@ -49,9 +49,9 @@ impl StatusClient {
     }
 
     /// Queries all ports concurrently. A node that fails or does not respond in time yields `None`.
-    pub async fn ask(&self, ports: impl Iterator<Item = u16>) -> Vec<Option<Status>> {
-        let answers = join_all(ports.map(|port| timeout(ANSWER_TIMEOUT, self.get(port)))).await;
-        answers.into_iter().map(|answer| answer.ok()?).collect()
+    pub async fn query(&self, ports: impl Iterator<Item = u16>) -> Vec<Option<Status>> {
+        let responses = join_all(ports.map(|port| timeout(RESPONSE_TIMEOUT, self.get(port)))).await;
+        responses.into_iter().map(|response| response.ok()?).collect()
     }
 
     async fn get(&self, port: u16) -> Option<Status> {
@@ -59,25 +59,25 @@ impl StatusClient {
         let mut tls = self.0.connect("localhost".try_into().ok()?, tcp).await.ok()?;
         tls.write_all(REQUEST).await.ok()?;
         tls.flush().await.ok()?;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // How the connection ends does not matter: a truncated body is not valid JSON.
-        let _ended = tls.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-        let (_head, body) = str::from_utf8(&answer).ok()?.split_once("\r\n\r\n")?;
+        let _ended = tls.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
+        let (_head, body) = str::from_utf8(&response).ok()?.split_once("\r\n\r\n")?;
         serde_json::from_str(body).ok()
     }
 }
 
 /// Computes the cluster's readiness from which nodes are running and from their responses.
 #[must_use]
-pub fn judge(running: &[bool], answers: &[Option<Status>]) -> Readiness {
-    let statuses: Vec<_> = answers.iter().flatten().collect();
+pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
+    let statuses: Vec<_> = responses.iter().flatten().collect();
     let led = |gid| {
         let leads = |group: &GroupStatus| group.gid == gid && group.leader.is_some();
         // A group may have all its replicas on nodes that were started by hand.
         let elsewhere = statuses.iter().filter(|status| status.group(gid).is_none());
-        let mut heard = elsewhere.flat_map(|status| &status.cluster).flat_map(|it| &it.groups);
+        let mut reported = elsewhere.flat_map(|status| &status.cluster).flat_map(|it| &it.groups);
         statuses.iter().any(|status| status.groups.iter().any(leads))
-            || heard.any(|group| group.gid == gid && group.leader.is_some())
+            || reported.any(|group| group.gid == gid && group.leader.is_some())
     };
     let groups = groups(&statuses);
     let leaderless: Vec<_> = groups.iter().copied().filter(|gid| !led(*gid)).collect();
@@ -85,14 +85,15 @@ pub fn judge(running: &[bool], answers: &[Option<Status>]) -> Readiness {
         status.groups.iter().all(|group| group.leader.is_some() || !groups.contains(&group.gid))
     };
     let ready = statuses.iter().filter(|status| status.ready).count();
-    let serving = leaderless.is_empty() && ready >= api::majority::of(answers.len());
+    let serving = leaderless.is_empty() && ready >= api::majority::of(responses.len());
     let good =
         |status: &Option<Status>| status.as_ref().is_some_and(|s| s.ready && knows_leaders(s));
-    let whole = serving && running.iter().zip(answers).all(|(runs, status)| !runs || good(status));
-    let all_answer = running.iter().zip(answers).all(|(runs, status)| !runs || status.is_some());
-    let unfounded = all_answer && statuses.iter().all(|status| status.cluster_id.is_empty());
-    let text = describe(answers.len(), &statuses, ready, &leaderless);
-    Readiness { whole, serving, unfounded, text }
+    let all_ready =
+        serving && running.iter().zip(responses).all(|(runs, status)| !runs || good(status));
+    let all_respond = running.iter().zip(responses).all(|(runs, status)| !runs || status.is_some());
+    let no_cluster = all_respond && statuses.iter().all(|status| status.cluster_id.is_empty());
+    let text = describe(responses.len(), &statuses, ready, &leaderless);
+    Readiness { all_ready, serving, no_cluster, text }
 }
 
 /// Returns the groups that need a leader, according to the newest topology. A group that is still
@@ -108,8 +109,8 @@ fn groups(statuses: &[&Status]) -> BTreeSet<u32> {
 
 /// Returns the node if its status shows that it has joined and no replica changes are pending.
 /// Otherwise, the error describes what is still missing.
-pub fn joined(answer: Option<&Status>) -> Result<&Node, String> {
-    let status = answer.ok_or("the node is not responding yet")?;
+pub fn joined(response: Option<&Status>) -> Result<&Node, String> {
+    let status = response.ok_or("the node is not responding yet")?;
     let reason = || status.reason.clone().unwrap_or_else(|| "the node is joining".to_owned());
     let overview = status.cluster.as_ref().ok_or_else(reason)?;
     // Prefer to report a copy step, because copies run first and take longest.
@@ -171,27 +172,27 @@ mod tests {
     #[test]
     fn the_cluster_is_whole_when_all_running_nodes_are_ready_and_see_leaders() {
         let good = status(true, &[Some("a"), Some("b")]);
-        let readiness = judge(&[true; 3], &[good.clone(), good.clone(), good.clone()]);
-        assert!(readiness.whole && readiness.serving);
+        let readiness = assess(&[true; 3], &[good.clone(), good.clone(), good.clone()]);
+        assert!(readiness.all_ready && readiness.serving);
 
         let blind = status(true, &[Some("a"), None]);
-        let readiness = judge(&[true; 3], &[good.clone(), good.clone(), blind]);
-        assert!(!readiness.whole && readiness.serving);
+        let readiness = assess(&[true; 3], &[good.clone(), good.clone(), blind]);
+        assert!(!readiness.all_ready && readiness.serving);
 
-        let readiness = judge(&[true, true, false], &[good.clone(), good.clone(), None]);
-        assert!(readiness.whole);
-        let readiness = judge(&[true; 3], &[good.clone(), good, None]);
-        assert!(!readiness.whole && readiness.serving);
+        let readiness = assess(&[true, true, false], &[good.clone(), good.clone(), None]);
+        assert!(readiness.all_ready);
+        let readiness = assess(&[true; 3], &[good.clone(), good, None]);
+        assert!(!readiness.all_ready && readiness.serving);
     }
 
     #[test]
-    fn a_group_without_leader_or_a_minority_serves_nobody() {
+    fn a_leaderless_group_or_a_minority_is_not_serving() {
         let led = status(true, &[Some("a"), Some("b")]);
         let leaderless = status(true, &[Some("a"), None]);
-        let readiness = judge(&[true; 2], &[leaderless.clone(), leaderless]);
+        let readiness = assess(&[true; 2], &[leaderless.clone(), leaderless]);
         assert!(!readiness.serving);
         assert_eq!(readiness.text, "2 of 2 nodes responding, 2 ready, no leader yet in group 1");
-        assert!(!judge(&[true, false, false], &[led, None, None]).serving);
+        assert!(!assess(&[true, false, false], &[led, None, None]).serving);
     }
 
     #[test]
@@ -201,19 +202,19 @@ mod tests {
             let cluster = Some(Overview { version, groups: vec![group], ..Overview::default() });
             status(true, &[Some("a"), None]).map(|status| Status { cluster, ..status })
         };
-        let with = |newer| judge(&[true; 2], &[newer, knows(1, 1, GroupState::Active)]);
-        assert!(with(knows(2, 0, GroupState::Active)).whole);
-        assert!(with(knows(2, 7, GroupState::Forming)).whole);
+        let with = |newer| assess(&[true; 2], &[newer, knows(1, 1, GroupState::Active)]);
+        assert!(with(knows(2, 0, GroupState::Active)).all_ready);
+        assert!(with(knows(2, 7, GroupState::Forming)).all_ready);
         assert!(with(knows(2, 7, GroupState::Leaving)).text.ends_with("no leader yet in group 7"));
     }
 
     #[test]
-    fn a_cluster_nobody_knows_of_is_unfounded() {
+    fn there_is_no_cluster_if_no_node_reports_one() {
         let reason = Some("waiting for rdb_replica_1".to_owned());
         let waiting = Some(Status { reason, ..Status::default() });
-        let readiness = judge(&[true, false], &[waiting, None]);
-        assert!(readiness.unfounded);
+        let readiness = assess(&[true, false], &[waiting, None]);
+        assert!(readiness.no_cluster);
         assert!(readiness.text.contains("(waiting for rdb_replica_1)"), "{}", readiness.text);
-        assert!(!judge(&[true; 2], &[status(false, &[]), None]).unfounded);
+        assert!(!assess(&[true; 2], &[status(false, &[]), None]).no_cluster);
     }
 }

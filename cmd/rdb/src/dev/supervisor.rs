@@ -113,7 +113,7 @@ impl Supervisor {
         let mut ports = Vec::new();
         for node in &mut self.nodes {
             match node.adopt() {
-                Some(pid) => node.say(&format!("already running, pid {pid}")),
+                Some(pid) => node.print(&format!("already running, pid {pid}")),
                 None if self.roster.is_removed(&node.plan.name) => {}
                 None => ports.extend(node.plan.ports()),
             }
@@ -128,10 +128,10 @@ impl Supervisor {
     /// Starts the nodes that are not running. The first one restores the backup, if there is one.
     fn start(&mut self, is_new: bool, mut restore: Option<Restore<'_>>) -> Result<(), Failure> {
         let delay = setting::CLUSTER_FOUNDING_DELAY.name();
-        let founds = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
+        let bootstraps = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
         for node in &mut self.nodes {
             if !node.runs() && !self.roster.is_removed(&node.plan.name) {
-                node.start(founds, restore.take())?;
+                node.start(bootstraps, restore.take())?;
             }
         }
         Ok(())
@@ -168,13 +168,13 @@ impl Supervisor {
         let mut progress = output::progress_lines();
         loop {
             self.report_changes();
-            let answers = client.ask(self.present().map(|node| node.plan.https_port)).await;
-            if let Some(status) = answers.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
+            let responses = client.query(self.present().map(|node| node.plan.https_port)).await;
+            if let Some(status) = responses.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
                 self.cluster_id.clone_from(&status.cluster_id);
             }
             let running: Vec<_> = self.present().map(Node::runs).collect();
-            let readiness = status::judge(&running, &answers);
-            if readiness.whole {
+            let readiness = status::assess(&running, &responses);
+            if readiness.all_ready {
                 output::progress(format_args!("cluster is up after {:.1?}", start.elapsed()));
                 return Ok(());
             }
@@ -183,25 +183,25 @@ impl Supervisor {
                 output::warning(format_args!("the cluster is only partly up: {}", readiness.text));
                 return Ok(());
             }
-            self.give_up_if_hopeless(&readiness, &running, start.elapsed() > timeout)?;
+            self.check_startup(&readiness, &running, start.elapsed() > timeout)?;
             progress.update(&format!("waiting: {}", readiness.text));
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn give_up_if_hopeless(
+    fn check_startup(
         &self,
         readiness: &Readiness,
         running: &[bool],
-        late: bool,
+        timed_out: bool,
     ) -> Result<(), Failure> {
         let alive = running.iter().filter(|runs| **runs).count();
         let all = running.len();
         let reason = if alive < api::majority::of(all) {
             format!("only {alive} of {all} nodes are still running, but a majority is needed")
-        } else if alive < all && readiness.unfounded {
+        } else if alive < all && readiness.no_cluster {
             format!("only {alive} of {all} nodes are still running, but bootstrapping needs all")
-        } else if late {
+        } else if timed_out {
             format!("timed out waiting for the cluster: {}", readiness.text)
         } else {
             return Ok(());
@@ -249,7 +249,7 @@ impl Supervisor {
             settings::create(&self.plan, &self.roster, &node.plan)
                 .and_then(|()| settings::update_seeds(&self.plan, &self.roster))
                 .and_then(|()| node.start(false, None))
-                .unwrap_or_else(|failure| node.say(&failure.to_string()));
+                .unwrap_or_else(|failure| node.print(&failure.to_string()));
             self.nodes.push(node);
         }
     }
@@ -259,29 +259,29 @@ impl Supervisor {
     async fn stop(&mut self, signals: &mut StopSignals) {
         output::progress("stopping the nodes");
         let start = Instant::now();
-        let mut impatient = false;
-        let (mut asked, mut killed) = (BTreeSet::new(), BTreeSet::new());
+        let mut force = false;
+        let (mut terminated, mut killed) = (BTreeSet::new(), BTreeSet::new());
         let mut idle_polls = 0;
         // Require two idle polls in a row, so that a node that is still starting is not missed.
         while idle_polls < 2 {
             idle_polls += 1;
-            impatient |= start.elapsed() > STOP_TIMEOUT;
+            force |= start.elapsed() > STOP_TIMEOUT;
             for node in &mut self.nodes {
                 if let Some(Some(status)) = node.reap()
                     && !status.success()
                     && status.code() != Some(Exit::Removed.code().into())
                 {
-                    node.say(&format!("pid {} exited: {}", node.pid, describe(Some(status))));
+                    node.print(&format!("pid {} exited: {}", node.pid, describe(Some(status))));
                 }
                 if !node.runs() && node.adopt().is_none() {
                     continue;
                 }
                 idle_polls = 0;
                 let (name, pid) = (&node.plan.name, node.pid);
-                if asked.insert(pid) {
+                if terminated.insert(pid) {
                     process::send(pid, Signal::SIGTERM);
                 }
-                if impatient && killed.insert(pid) {
+                if force && killed.insert(pid) {
                     output::warning(format_args!("{name} (pid {pid}) did not stop; killing it"));
                     process::send(pid, Signal::SIGKILL);
                 }
@@ -291,7 +291,7 @@ impl Supervisor {
                 return;
             }
             tokio::select! {
-                () = signals.recv() => impatient = true,
+                () = signals.recv() => force = true,
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
@@ -311,11 +311,11 @@ impl Supervisor {
             node.id = self.roster.id(name).unwrap_or(node.id);
             let removed = self.roster.is_removed(name);
             if removed && before.contains_key(name) {
-                node.say(&format!("was removed; you can delete {}", node.plan.data.display()));
+                node.print(&format!("was removed; you can delete {}", node.plan.data.display()));
             }
             match end {
                 Some(end) if removed => {
-                    node.say(&format!("pid {} exited: {}", node.pid, describe(end)));
+                    node.print(&format!("pid {} exited: {}", node.pid, describe(end)));
                 }
                 Some(end) => node.report_death(end),
                 None => {}
@@ -323,7 +323,7 @@ impl Supervisor {
             if !node.runs()
                 && let Some(pid) = node.adopt()
             {
-                node.say(&format!("is back, pid {pid}"));
+                node.print(&format!("is back, pid {pid}"));
             }
         }
     }
@@ -343,16 +343,16 @@ impl Node {
         Self { plan, process: Process::None, pid: 0, id: 0 }
     }
 
-    fn start(&mut self, founds: bool, restore: Option<Restore<'_>>) -> Result<(), Failure> {
-        let child = spawn(&self.plan, founds, restore)?;
+    fn start(&mut self, bootstraps: bool, restore: Option<Restore<'_>>) -> Result<(), Failure> {
+        let child = spawn(&self.plan, bootstraps, restore)?;
         self.pid = child.id();
         self.process = Process::Child(child);
-        self.say(&format!("started, pid {}", self.pid));
+        self.print(&format!("started, pid {}", self.pid));
         Ok(())
     }
 
     fn report_death(&self, status: Option<ExitStatus>) {
-        self.say(&format!("pid {} died: {}", self.pid, describe(status)));
+        self.print(&format!("pid {} died: {}", self.pid, describe(status)));
         for line in log_tail(&self.plan.log) {
             output::progress(format_args!("  | {line}"));
         }
@@ -383,14 +383,18 @@ impl Node {
         Some(self.pid)
     }
 
-    fn say(&self, what: &str) {
+    fn print(&self, what: &str) {
         output::progress(format_args!("{}: {what}", self.plan.name));
     }
 }
 
 /// Starts a node in its own process group, so that Ctrl-C reaches only the supervisor. Settings are
 /// removed from the node's environment, so that they do not override its configuration file.
-fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<Child, Failure> {
+fn spawn(
+    plan: &NodePlan,
+    bootstraps: bool,
+    restore: Option<Restore<'_>>,
+) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)
         .create(true)
@@ -412,7 +416,7 @@ fn spawn(plan: &NodePlan, founds: bool, restore: Option<Restore<'_>>) -> Result<
     for setting in setting::ALL {
         command.env_remove(setting.variable());
     }
-    if founds {
+    if bootstraps {
         // A new cluster has no existing member to wait for. The delay is overridden here and not
         // in the file, because later starts must wait.
         command.env(setting::CLUSTER_FOUNDING_DELAY.variable(), "0s");

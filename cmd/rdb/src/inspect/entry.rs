@@ -70,11 +70,11 @@ fn learners(membership: &peer::Membership) -> String {
 fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malformed> {
     let (time_ms, content) = payload.decode()?;
     let (kind, commands, detail) = match content {
-        Content::Commands(forms) => {
+        Content::Commands(batch) => {
             let shown: Result<Vec<_>, _> =
-                forms.iter().take(COMMANDS_SHOWN).map(|format| command(group, format)).collect();
-            let more = if forms.len() > COMMANDS_SHOWN { "; ..." } else { "" };
-            ("commands", forms.len(), format!("{}{more}", shown?.join("; ")))
+                batch.iter().take(COMMANDS_SHOWN).map(|encoded| command(group, encoded)).collect();
+            let more = if batch.len() > COMMANDS_SHOWN { "; ..." } else { "" };
+            ("commands", batch.len(), format!("{}{more}", shown?.join("; ")))
         }
         Content::Assign { epoch, shards } => {
             let (first, last) = (shards.first(), shards.last());
@@ -98,9 +98,9 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
     Ok(Described { time_ms: Some(time_ms), kind, commands, detail, ..Described::default() })
 }
 
-fn command(group: GroupId, format: &Bytes) -> Result<String, Malformed> {
+fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
     if group == GroupId::META {
-        let command = MetaCommand::decode(format.clone())?;
+        let command = MetaCommand::decode(encoded.clone())?;
         return Ok(match command.operation {
             MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
@@ -127,7 +127,7 @@ fn command(group: GroupId, format: &Bytes) -> Result<String, Malformed> {
             }
         });
     }
-    let Command { header, operation } = Command::decode(format.clone())?;
+    let Command { header, operation } = Command::decode(encoded.clone())?;
     let (verb, key) = (operation.name(), operation.key().escape_ascii());
     let value = operation.value().map(|value| format!(" {} bytes", value.len()));
     let (value, shard, collection) = (value.unwrap_or_default(), header.shard, header.collection);
@@ -159,8 +159,8 @@ mod tests {
         };
         let (key, value) = (Bytes::from_static(b"k\xff"), Bytes::from_static(b"secret"));
         let operation = Operation::Put { key, value, condition: Condition::Always };
-        let format = Command { header, operation }.encode();
-        let payload = Payload::encode(50, &Content::Commands(vec![format; 5]));
+        let encoded = Command { header, operation }.encode();
+        let payload = Payload::encode(50, &Content::Commands(vec![encoded; 5]));
         let body = body(peer::entry::Content::Payload(payload.0));
         let described = describe(GroupId(1), &body).unwrap();
         assert_eq!(

@@ -140,15 +140,15 @@ fn open(directory: &Directory, findings: &mut Findings) -> Option<Inspector> {
     Inspector::open(&folder).map_err(|fault| findings.problem(PART, None, fault)).ok()
 }
 
-/// Opens the log and calls `look` for each selected group. A process can have an LMDB environment
+/// Opens the log and calls `visit` for each selected group. A process can have an LMDB environment
 /// open only once at a time, so all groups share one inspector.
 fn with_log(
     directory: &Directory,
     findings: &mut Findings,
-    look: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
+    visit: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
 ) {
     if let Some(log) = open(directory, findings) {
-        each(&log, directory, findings, look);
+        each(&log, directory, findings, visit);
     }
 }
 
@@ -156,14 +156,14 @@ fn each(
     log: &Inspector,
     directory: &Directory,
     findings: &mut Findings,
-    mut look: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
+    mut visit: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
 ) {
     let gids = log.gids().unwrap_or_else(|fault| {
         findings.problem(PART, None, fault);
         Vec::new()
     });
     for gid in gids.into_iter().filter(|gid| directory.selects(*gid)) {
-        if let Err(fault) = look(log, gid, findings) {
+        if let Err(fault) = visit(log, gid, findings) {
             findings.problem(PART, Some(gid.0), fault);
         }
     }

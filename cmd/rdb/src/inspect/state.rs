@@ -102,9 +102,9 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         for described in &scrub.described {
             findings.problem(PART, Some(gid.0), described);
         }
-        let silent = scrub.problems.saturating_sub(scrub.described.len() as u64);
-        if silent > 0 {
-            findings.problem(PART, Some(gid.0), format!("{silent} more problems are not listed"));
+        let unlisted = scrub.problems.saturating_sub(scrub.described.len() as u64);
+        if unlisted > 0 {
+            findings.problem(PART, Some(gid.0), format!("{unlisted} more problems are not listed"));
         }
         table.add([
             gid.0.into(),

@@ -10,11 +10,11 @@ use crate::exit::Failure;
 
 /// Descriptors reserved for the node itself: the log, the states, snapshot transfers, peer
 /// connections and listeners.
-const OWN: u64 = 256;
+const RESERVED: u64 = 256;
 
 /// Descriptors reserved for the states of groups that are added while the node runs. Under a low
 /// limit, groups get half of the spare descriptors instead.
-const GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
+const RESERVED_FOR_GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
 
 /// The node does not start unless it can accept at least this many client connections.
 const CONNECTIONS_MIN: u64 = 16;
@@ -42,14 +42,14 @@ pub(crate) fn raise() -> Option<u64> {
 }
 
 fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {
-    match limit.saturating_sub(OWN) {
+    match limit.saturating_sub(RESERVED) {
         available if available < CONNECTIONS_MIN => Err(Failure::usage(format!(
-            "the open file limit of {limit} is too low: a node needs {OWN} file descriptors for \
-             itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, or \
+            "the open file limit of {limit} is too low: a node needs {RESERVED} file descriptors \
+             for itself and {CONNECTIONS_MIN} for clients; raise the limit (`ulimit -Hn`, or \
              LimitNOFILE= in systemd)"
         ))),
         available => {
-            let groups = GROUPS.min((available - CONNECTIONS_MIN) / 2);
+            let groups = RESERVED_FOR_GROUPS.min((available - CONNECTIONS_MIN) / 2);
             Ok(usize::try_from(available - groups).unwrap_or(usize::MAX).min(wanted))
         }
     }
@@ -61,10 +61,10 @@ mod tests {
 
     #[test]
     fn clients_get_what_the_node_does_not_need() {
-        assert_eq!(clients(OWN + 5000, 4096).unwrap(), 4096);
+        assert_eq!(clients(RESERVED + 5000, 4096).unwrap(), 4096);
         assert_eq!(clients(1024, 4096).unwrap(), 576);
-        assert_eq!(clients(OWN + 36, 4096).unwrap(), 26);
-        assert_eq!(clients(OWN + CONNECTIONS_MIN, 4096).unwrap(), 16);
+        assert_eq!(clients(RESERVED + 36, 4096).unwrap(), 26);
+        assert_eq!(clients(RESERVED + CONNECTIONS_MIN, 4096).unwrap(), 16);
         assert_eq!(clients(u64::MAX, 7).unwrap(), 7);
         let why = clients(64, 4096).unwrap_err().to_string();
         assert!(why.contains("64") && why.contains("ulimit"), "{why}");

@@ -13,7 +13,7 @@ use crate::runtime;
 use crate::signals::StopSignals;
 
 /// The hidden subcommand that runs [`wait`].
-pub(crate) const VERB: &str = "down";
+pub(crate) const SUBCOMMAND: &str = "down";
 
 /// Replaces the process with `rdb down`. Returns if `exit` needs no operator, or if `exec` fails.
 pub(crate) fn stay(exit: Exit) {
@@ -26,7 +26,7 @@ pub(crate) fn stay(exit: Exit) {
         exit::find(exit.code().into()).unwrap_or_default().1
     );
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
-    let error = Command::new(program).args([VERB, &exit.code().to_string()]).exec();
+    let error = Command::new(program).args([SUBCOMMAND, &exit.code().to_string()]).exec();
     tracing::error!(%error, "cannot execute `rdb down`; exiting instead");
 }
 

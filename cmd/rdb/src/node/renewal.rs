@@ -42,7 +42,7 @@ pub(super) async fn follow(
 
 /// The certificate of one listener.
 struct Watched<T> {
-    door: &'static str,
+    listener: &'static str,
     role: Role,
     files: Arc<Reloading<T>>,
     expiries: Arc<Expiries>,
@@ -54,13 +54,14 @@ struct Watched<T> {
 
 impl<T> Watched<T> {
     fn new(
-        door: &'static str,
+        listener: &'static str,
         role: Role,
         files: Arc<Reloading<T>>,
         expiries: Arc<Expiries>,
     ) -> Self {
-        let mut new = Self { door, role, files, expiries, logged: String::new(), expired: None };
-        new.note_expiry();
+        let mut new =
+            Self { listener, role, files, expiries, logged: String::new(), expired: None };
+        new.record_expiry();
         new
     }
 
@@ -71,14 +72,14 @@ impl<T> Watched<T> {
             Ok(true) => {
                 self.logged.clear();
                 let files = self.files.files().paths();
-                tracing::info!(door = self.door, ?files, "new certificates are in use");
+                tracing::info!(listener = self.listener, ?files, "new certificates are in use");
             }
             Err(error) => {
                 let error = error.to_string();
                 if self.logged != error {
-                    let door = self.door;
+                    let listener = self.listener;
                     tracing::warn!(
-                        door,
+                        listener,
                         error,
                         "cannot load the new certificates; keeping the old ones"
                     );
@@ -86,16 +87,16 @@ impl<T> Watched<T> {
                 }
             }
         }
-        self.note_expiry();
+        self.record_expiry();
     }
 
-    fn note_expiry(&mut self) {
+    fn record_expiry(&mut self) {
         let expiry = self.files.expiry();
         self.expiries.note(self.role, expiry);
         if expiry.has_passed(SystemTime::now()) && self.expired != Some(expiry) {
             self.expired = Some(expiry);
             tracing::error!(
-                door = self.door,
+                listener = self.listener,
                 file = %self.files.files().chain.display(),
                 expired = expiry.to_string(),
                 "this node's certificate has expired and will be rejected: renew it"

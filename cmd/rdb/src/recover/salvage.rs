@@ -26,7 +26,7 @@ pub(super) struct Salvage {
     remains: Remains,
     meta: MetaView,
     manifest: Manifest,
-    groups: Vec<Found>,
+    groups: Vec<GroupReport>,
     /// Collections that are being dropped, or that any group has fenced even though the catalogue
     /// still lists them.
     dropped: BTreeSet<CollectionId>,
@@ -39,7 +39,7 @@ pub(super) struct Salvage {
 
 /// How recent the surviving state of one group is, and which shards are taken from it.
 #[derive(Serialize)]
-struct Found {
+struct GroupReport {
     group: GroupId,
     node: String,
     term: u64,
@@ -88,7 +88,7 @@ impl Salvage {
             nameless_rows += sizes.map(|it| it.1.rows).sum::<u64>();
             let (term, index) = last.map_or((0, 0), |last| (last.leader_id.term, last.index));
             let (node, time) = (replica.node.clone(), time_text(view.group_time_ms()?));
-            groups.push(Found { group, node, term, index, time, shards });
+            groups.push(GroupReport { group, node, term, index, time, shards });
         }
         Ok(Self { remains, meta, manifest, groups, dropped, lost, nameless_rows })
     }
@@ -109,7 +109,7 @@ impl Salvage {
             });
             return report.to_string();
         }
-        let rows = groups.iter().map(|Found { group, node, term, index, time, shards }| {
+        let rows = groups.iter().map(|GroupReport { group, node, term, index, time, shards }| {
             let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
             cells.map(|cell| cell.to_string())
         });

@@ -20,7 +20,7 @@ use crate::signals::{self, StopSignals};
 use crate::{output, runtime};
 
 /// The hidden subcommand that runs [`clean_up`].
-pub(crate) const VERB: &str = "clean-up";
+pub(crate) const SUBCOMMAND: &str = "clean-up";
 
 pub(super) struct Scratch {
     pub(super) path: PathBuf,
@@ -60,7 +60,7 @@ fn abort(file: &Path) -> ! {
     // The signal mask survives `exec`, so a second signal cannot interrupt the cleanup.
     let _best_effort = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]).thread_block();
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
-    let error = Command::new(program).args([VERB, "--"]).arg(file).exec();
+    let error = Command::new(program).args([SUBCOMMAND, "--"]).arg(file).exec();
     output::warning(format_args!("cannot remove {}: {error}", path(file).display()));
     signals::exit()
 }

@@ -95,15 +95,15 @@ impl Drop for Replica {
 
 impl<'a> Survivor<'a> {
     fn at(directory: &'a Path) -> Result<Self, Failure> {
-        let refuse = |why: &str| Failure::refused(format!("{} {why}", directory.display()));
+        let reject = |why: &str| Failure::refused(format!("{} {why}", directory.display()));
         if let Some(pid) = process::holder(directory) {
-            return Err(refuse(&format!("is in use by pid {pid}; stop its node first")));
+            return Err(reject(&format!("is in use by pid {pid}; stop its node first")));
         }
         let text = disk::sealed::read(&directory.join("identity")).map_err(Failure::refused)?;
         let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
         let Identity { name, incarnation, adopted, .. } =
-            identity.ok_or_else(|| refuse("is not an rdb data directory"))?;
-        let cluster = adopted.ok_or_else(|| refuse("never belonged to a cluster"))?.cluster_id;
+            identity.ok_or_else(|| reject("is not an rdb data directory"))?;
+        let cluster = adopted.ok_or_else(|| reject("never belonged to a cluster"))?.cluster_id;
         Ok(Self { directory, name, cluster, incarnation })
     }
 
@@ -127,7 +127,7 @@ impl<'a> Survivor<'a> {
     ) -> Result<Replica, Box<dyn Error>> {
         let boot_id = disk::machine::boot_id()?;
         let mut options =
-            OpenOptions::new(self.cluster, gid, self.incarnation, boot_id, Arc::new(Whole));
+            OpenOptions::new(self.cluster, gid, self.incarnation, boot_id, Arc::new(AlwaysFlushed));
         options.on_fault = Arc::new(|_| {});
         let stored = fs::read_dir(folder)?.flatten().filter_map(|it| it.metadata().ok());
         let stored = usize::try_from(stored.map(|it| it.len()).sum::<u64>())?;
@@ -191,9 +191,9 @@ fn copy_files(from: &Path, to: &Path) -> Result<(), disk::Fault> {
 }
 
 /// A watermark that never waits, because recovery only reads the log: all of it is already on disk.
-struct Whole;
+struct AlwaysFlushed;
 
-impl LogWatermark for Whole {
+impl LogWatermark for AlwaysFlushed {
     fn wait_until(&self, _: u64, _: Duration) -> bool {
         true
     }

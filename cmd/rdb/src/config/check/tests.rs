@@ -28,7 +28,7 @@ fn with(lines: &str) -> Result<(Config, Vec<String>), Problems> {
     checked(&format!("{GOOD}{lines}"))
 }
 
-fn refusal(lines: &str) -> String {
+fn error_for(lines: &str) -> String {
     with(lines).unwrap_err().to_string()
 }
 
@@ -64,24 +64,24 @@ fn everything_missing_is_reported_at_once() {
 
 #[test]
 fn timers_must_fit_each_other() {
-    assert!(refusal("[raft]\nheartbeat = \"200ms\"").contains("raft.election_min: 400ms"));
-    assert!(refusal("[raft]\nelection_max = \"400ms\"").contains("raft.election_max: 400ms"));
-    assert!(refusal("[raft]\nheartbeat = \"0ms\"").contains("raft.heartbeat"));
+    assert!(error_for("[raft]\nheartbeat = \"200ms\"").contains("raft.election_min: 400ms"));
+    assert!(error_for("[raft]\nelection_max = \"400ms\"").contains("raft.election_max: 400ms"));
+    assert!(error_for("[raft]\nheartbeat = \"0ms\"").contains("raft.heartbeat"));
     with("[raft]\nheartbeat = \"20ms\"\nelection_min = \"60ms\"\nelection_max = \"61ms\"").unwrap();
 }
 
 #[test]
 fn limits_stay_in_their_bounds() {
     assert!(
-        refusal("[limits]\nvalue_bytes_max = \"9MiB\"")
+        error_for("[limits]\nvalue_bytes_max = \"9MiB\"")
             .contains("9MiB must be between 1KiB and 8MiB")
     );
-    assert!(refusal("[limits]\nrequest_timeout = \"11s\"").contains("at most 10s"));
-    assert!(refusal("[cluster]\ngroups = 65").contains("65 must be between 0 and 64"));
-    assert!(refusal("[storage]\ndisk_reserve = \"64MiB\"").contains("storage.disk_reserve"));
-    assert!(refusal("[storage]\nmap_size = \"512MiB\"").contains("storage.snapshot_log_bytes"));
+    assert!(error_for("[limits]\nrequest_timeout = \"11s\"").contains("at most 10s"));
+    assert!(error_for("[cluster]\ngroups = 65").contains("65 must be between 0 and 64"));
+    assert!(error_for("[storage]\ndisk_reserve = \"64MiB\"").contains("storage.disk_reserve"));
+    assert!(error_for("[storage]\nmap_size = \"512MiB\"").contains("storage.snapshot_log_bytes"));
     with("[storage]\nmap_size = \"16MiB\"\nsnapshot_log_bytes = \"1MiB\"").unwrap();
-    assert!(refusal("[log]\nlevel = \"a=b=c\"").contains("log.level"));
+    assert!(error_for("[log]\nlevel = \"a=b=c\"").contains("log.level"));
     with("[storage]\nsnapshot_log_bytes = \"4KiB\"\nlog_keep_entries = 0").unwrap();
 }
 
@@ -89,9 +89,9 @@ fn limits_stay_in_their_bounds() {
 fn the_settings_of_a_new_cluster_stay_in_their_bounds() {
     let (config, _) = with("[cluster]\nreplicas = 3\nreplace_after = 'never'").unwrap();
     assert_eq!(config.node.settings, Settings { replicas: Some(3), replace_after_ms: None });
-    assert!(refusal("[cluster]\nreplicas = 10").contains("10 must be between 1 and 9"));
+    assert!(error_for("[cluster]\nreplicas = 10").contains("10 must be between 1 and 9"));
     for wrong in ["999ms", "0s", "soon", ""] {
-        assert!(refusal(&format!("[cluster]\nreplace_after = '{wrong}'")).contains("1s or more"));
+        assert!(error_for(&format!("[cluster]\nreplace_after = '{wrong}'")).contains("1s or more"));
     }
 }
 
@@ -117,7 +117,7 @@ fn likely_mistakes_are_warnings() {
 }
 
 #[test]
-fn keys_that_everyone_can_read_are_refused() {
+fn world_readable_keys_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["a.crt", "a.key", "ca.crt"] {
         fs::write(dir.path().join(name), "").unwrap();
@@ -143,11 +143,11 @@ fn keys_that_everyone_can_read_are_refused() {
 }
 
 #[test]
-fn names_that_no_certificate_can_have_and_words_that_are_no_level_are_refused() {
+fn invalid_node_names_and_unknown_log_levels_are_rejected() {
     for name in ["1", "db.1"] {
         let text = GOOD.replace("\"a\"", &format!("\"{name}\"")).replace("a=", &format!("{name}="));
         let problems = checked(&text).unwrap_err().to_string();
         assert!(problems.contains("must also be valid in a certificate"), "{problems}");
     }
-    assert!(refusal("[log]\nlevel = \"warning\"").contains("unknown level `warning`; use warn"));
+    assert!(error_for("[log]\nlevel = \"warning\"").contains("unknown level `warning`; use warn"));
 }

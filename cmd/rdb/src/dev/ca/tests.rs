@@ -18,10 +18,10 @@ fn plan(root: &Path, nodes: u16) -> Plan {
     Plan::new(root.to_owned(), Marker { nodes, ..crate::dev::plan::DEFAULT }, String::new())
 }
 
-fn with_certificate(plan: &Plan, name: &str, look: impl FnOnce(&X509Certificate<'_>)) {
+fn with_certificate(plan: &Plan, name: &str, check: impl FnOnce(&X509Certificate<'_>)) {
     let pem = fs::read(plan.certificates().join(format!("{name}.crt"))).unwrap();
     let (_, pem) = parse_x509_pem(&pem).unwrap();
-    look(&pem.parse_x509().unwrap());
+    check(&pem.parse_x509().unwrap());
 }
 
 fn subject(certificate: &X509Certificate<'_>) -> (String, String) {
@@ -35,7 +35,7 @@ fn subject(certificate: &X509Certificate<'_>) -> (String, String) {
 fn a_node_has_its_name_its_role_and_both_uses() {
     let dir = tempfile::tempdir().unwrap();
     let plan = plan(dir.path(), 1);
-    assert_eq!(ensure(&plan).unwrap(), Ensured { made: 3, kept: 0 });
+    assert_eq!(ensure(&plan).unwrap(), Ensured { created: 3, reused: 0 });
     with_certificate(&plan, "rdb_replica_0", |certificate| {
         assert_eq!(subject(certificate), ("rdb_replica_0".to_owned(), "node".to_owned()));
         let uses = certificate.extended_key_usage().unwrap().unwrap().value;
@@ -62,7 +62,7 @@ fn a_node_has_its_name_its_role_and_both_uses() {
 }
 
 #[test]
-fn keys_are_private_and_the_authority_signs() {
+fn keys_are_private_and_the_ca_signs() {
     let dir = tempfile::tempdir().unwrap();
     let plan = plan(dir.path(), 1);
     ensure(&plan).unwrap();
@@ -71,9 +71,9 @@ fn keys_are_private_and_the_authority_signs() {
         let mode = fs::metadata(key).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
-    with_certificate(&plan, "ca", |authority| {
-        assert!(authority.is_ca());
-        with_certificate(&plan, "client", |leaf| assert_eq!(leaf.issuer(), authority.subject()));
+    with_certificate(&plan, "ca", |ca| {
+        assert!(ca.is_ca());
+        with_certificate(&plan, "client", |leaf| assert_eq!(leaf.issuer(), ca.subject()));
     });
 }
 
@@ -84,17 +84,17 @@ fn what_is_good_is_kept_and_what_is_missing_made() {
     let old = fs::read(plan(dir.path(), 1).ca()).unwrap();
 
     let plan = plan(dir.path(), 2);
-    assert_eq!(ensure(&plan).unwrap(), Ensured { made: 1, kept: 3 });
+    assert_eq!(ensure(&plan).unwrap(), Ensured { created: 1, reused: 3 });
     assert_eq!(fs::read(plan.ca()).unwrap(), old);
 
     fs::write(plan.certificates().join("client.crt"), "not a certificate").unwrap();
-    assert_eq!(ensure(&plan).unwrap(), Ensured { made: 1, kept: 3 });
+    assert_eq!(ensure(&plan).unwrap(), Ensured { created: 1, reused: 3 });
     fs::remove_file(plan.certificates().join("ca.key")).unwrap();
-    assert_eq!(ensure(&plan).unwrap(), Ensured { made: 4, kept: 0 });
+    assert_eq!(ensure(&plan).unwrap(), Ensured { created: 4, reused: 0 });
 }
 
 #[test]
-fn certificates_of_a_kept_authority_verify_against_it() {
+fn new_certificates_verify_against_a_reused_ca() {
     use rustls::client::danger::ServerCertVerifier;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
