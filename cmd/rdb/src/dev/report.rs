@@ -1,8 +1,8 @@
 //! Describes the running dev cluster: a table and example commands for the user, and `dev.json`
 //! for programs.
 
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
 use serde::{Deserialize, Serialize};
 
@@ -107,13 +107,21 @@ pub fn curl(report: &Report) -> String {
 /// Returns an `rdbctl status` command, with flags for whatever `rdbctl` cannot discover itself.
 #[must_use]
 pub fn rdbctl(root: &Path, report: &Report) -> String {
+    let rdbctl = rdbctl_beside(&env::current_exe().unwrap_or_default());
     if fs::canonicalize("rdb-dev").is_ok_and(|found| found == root) {
-        return "rdbctl status\nIn this directory, rdbctl finds the nodes and the CA automatically."
-            .into();
+        let note = "In this directory, rdbctl finds the nodes and the CA automatically.";
+        return format!("{rdbctl} status\n{note}");
     }
     let urls: Vec<_> = report.nodes.iter().map(|node| node.https.as_str()).collect();
     let ca = quoted(&report.ca);
-    format!("rdbctl status --cacert {ca} -e {}", urls.join(","))
+    format!("{rdbctl} status --cacert {ca} -e {}", urls.join(","))
+}
+
+/// Returns the path of the `rdbctl` next to the `rdb` binary, because a build directory is not on
+/// the user's `PATH`. Falls back to the bare name if there is none.
+fn rdbctl_beside(rdb: &Path) -> String {
+    let path = rdb.with_file_name("rdbctl");
+    if path.is_file() { quoted(&path.display().to_string()) } else { "rdbctl".to_owned() }
 }
 
 /// Joins the words into a shell command, quoting them where necessary.
@@ -136,6 +144,15 @@ pub fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rdbctl_is_named_by_its_path_if_it_is_next_to_rdb() {
+        let dir = tempfile::tempdir().unwrap();
+        let [rdb, rdbctl] = ["rdb", "rdbctl"].map(|name| dir.path().join(name));
+        assert_eq!(rdbctl_beside(&rdb), "rdbctl");
+        fs::write(&rdbctl, "").unwrap();
+        assert_eq!(rdbctl_beside(&rdb), quoted(rdbctl.to_str().unwrap()));
+    }
 
     #[test]
     fn paths_with_blanks_and_quotes_are_one_word() {
