@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use crate::units;
 
-/// The units in milliseconds.
+/// Unit names and their lengths in milliseconds.
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
-/// These are parsed but never printed, because nodes of older releases reject them in settings.
+/// Units that are parsed but never printed, because older releases reject them in settings.
 const INPUT_ONLY_UNITS: [(&str, u64); 2] = [("min", 60_000), ("d", 86_400_000)];
 
 /// Parses a whole number followed by `ms`, `s`, `m`, `min`, `h` or `d`. Zero is valid.

@@ -2,9 +2,9 @@
 //!
 //! * [`duration`] and [`size`] parse and format values such as `250ms` and `64MiB`.
 //! * [`table`] aligns columns.
-//! * [`progress`] reports how far a long operation is.
+//! * [`progress`] reports the progress of a long operation.
 //!
-//! This crate does no I/O. Each program checks its own bounds and words its own errors.
+//! This crate does no I/O. Each program checks its own bounds and has its own error messages.
 
 pub mod duration;
 pub mod progress;

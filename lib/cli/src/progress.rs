@@ -18,7 +18,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 pub enum Mode {
     /// Nothing is printed.
     Quiet,
-    /// Each update replaces the previous one, and the last is erased. It needs a terminal.
+    /// Each update replaces the previous one, and the last is erased. Requires a terminal.
     Overwrite,
     /// Each update is a new line.
     Lines,
@@ -55,8 +55,8 @@ impl Progress {
         }
     }
 
-    /// Shows a counter that changes all the time. It calls `line` at most once a second, and not
-    /// during the first second.
+    /// Shows a rapidly changing counter. Calls `line` at most once a second, and not during the
+    /// first second.
     pub fn count(&mut self, line: impl FnOnce() -> String) {
         if self.counted_at.elapsed() >= COUNT_INTERVAL {
             self.counted_at = Instant::now();
