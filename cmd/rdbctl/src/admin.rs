@@ -1,8 +1,8 @@
-//! Submits a change of the cluster and follows it until it is done.
+//! Submits an admin operation and follows it until the cluster has completed it.
 //!
-//! A command implements [`AdminCommand`] and calls [`execute`], which handles `--dry-run`, waiting and
-//! signals. Two changes need care here: `group add` is not safe to repeat, and a node that accepts
-//! its own removal exits.
+//! A command implements [`AdminCommand`] and calls [`execute`], which handles `--dry-run`, waiting
+//! and signals. Two operations need care here: `group add` is not safe to repeat, and a node that
+//! accepts its own removal exits.
 
 mod plan;
 pub(crate) mod progress;
@@ -30,38 +30,38 @@ use plan::render;
 pub(crate) use plan::{Description, Work};
 use progress::{obstacles, steps_left};
 
-/// How long a wait goes on while no endpoint answers: enough for a node to restart.
+/// How long a wait continues while no endpoint responds. It is long enough for a node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// How long `rdb dev` may take to notice a removal.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long an interrupted `group add` still listens for the number of its group.
+/// How long an interrupted `group add` still waits for the response with the new group's id.
 const NEW_GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The flags of every change.
+/// The flags that all admin operations share.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeFlags {
-    /// Say what would be done, and change nothing.
+    /// Show what would be done, without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Return as soon as the cluster has accepted the change.
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait; then exit code 8, and the work goes on [default: until it is done].
+    /// Stop waiting after this long, with exit code 8; the change continues [default: no limit].
     #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
     max_wait: Option<Duration>,
 }
 
-/// A change of the cluster, as one command submits, checks and describes it.
+/// A command that submits an admin operation. It describes the operation and checks its result.
 pub(crate) trait AdminCommand {
     /// What the cluster moves to complete the change.
     const WORK: Work;
 
-    /// The request to submit.
+    /// The operation to submit.
     fn order(&self) -> AdminOp;
 
-    /// The words for the output.
+    /// Describes the change for the command's output.
     fn describe(&self, plan: &Plan) -> Description;
 
     /// Returns an error if a later change has undone this one, so that waiting is pointless.
@@ -70,18 +70,18 @@ pub(crate) trait AdminCommand {
         None
     }
 
-    /// Checks what the overview cannot show, once it says that the change is done.
+    /// Checks what the overview cannot show. Called once the overview reports the change as done.
     async fn verify(&self, _client: &Client, _overview: &Overview) -> Result<bool, CommandError> {
         Ok(true)
     }
 
-    /// Tells how far the change is when the command does not wait for it.
+    /// Returns the state of the change for a command that does not wait for it.
     async fn outcome_now(&self, _client: &Client, plan: &Plan) -> Outcome {
         Outcome { is_done: Self::WORK.table(plan).is_empty(), note: None }
     }
 }
 
-/// How far a change is when its command returns.
+/// The state of a change when its command returns.
 pub(crate) struct Outcome {
     pub(crate) is_done: bool,
     pub(crate) note: Option<String>,
@@ -118,7 +118,7 @@ pub(crate) async fn execute(
         accepted = &mut submit => accepted?,
     };
     if let Some(gid) = plan.group.filter(|_| is_new_group && !flags.dry_run) {
-        output::progress(connection.verbosity).note(&format!("made group {gid}"));
+        output::progress(connection.verbosity).note(&format!("created group {gid}"));
     }
     let outcome = async {
         if !waits || *order == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
@@ -150,7 +150,8 @@ pub(crate) async fn list(
     Ok(Output { note, ..render(&overview, connection.format()).into() })
 }
 
-/// Or the next command would take a removed node from dev.json, and miss its answer.
+/// Waits until `rdb dev` has dropped a removed node from `dev.json`. Otherwise the next command
+/// would use that node as an endpoint, and report that it does not respond.
 async fn until_unlisted(connection: &Connection, order: &AdminOp) {
     let (AdminOp::Remove(name), true) = (order, connection.is_dev) else { return };
     let until = Instant::now() + UNLIST_TIMEOUT;
@@ -159,7 +160,7 @@ async fn until_unlisted(connection: &Connection, order: &AdminOp) {
     }
 }
 
-/// Whether the order removes the only node that answers, which exits when it is removed.
+/// Whether the operation removes the only node that responds. That node exits when it is removed.
 async fn removes_only_endpoint(connection: &Connection, order: &AdminOp) -> bool {
     let AdminOp::Remove(name) = order else { return false };
     let seen = connection.client.statuses().await;
@@ -167,7 +168,7 @@ async fn removes_only_endpoint(connection: &Connection, order: &AdminOp) -> bool
     names.collect::<BTreeSet<_>>() == BTreeSet::from([name])
 }
 
-/// Shows progress until the order is carried out. Returns a note for the user, if there is one.
+/// Shows progress until the operation is complete. Returns a note for the user, if there is one.
 async fn follow<Op: AdminCommand>(
     connection: &Connection,
     op: &Op,
@@ -184,7 +185,7 @@ async fn follow<Op: AdminCommand>(
             overview = client.overview() => overview,
             () = exited(connection), if is_own_removal => {
                 let note = "note: the node accepted its own removal and has exited; \
-                            `rdbctl node list` at another node confirms it";
+                            run `rdbctl node list` against another node to confirm";
                 return Ok(Some(note.to_owned()));
             }
         };
@@ -208,7 +209,7 @@ async fn follow<Op: AdminCommand>(
                 progress.update(&escape_field(left));
             }
             Err(error) => {
-                let what = escape_field(&format!("no endpoint answers: {}", error_reason(&error)));
+                let what = escape_field(&format!("no endpoint responds: {}", error_reason(&error)));
                 if heard.elapsed() > SILENCE_MAX {
                     return Err(unfinished(&what));
                 }
@@ -219,7 +220,7 @@ async fn follow<Op: AdminCommand>(
     }
 }
 
-/// Returns when no endpoint takes a connection.
+/// Returns once no endpoint accepts connections.
 async fn exited(connection: &Connection) {
     let is_closed = |seen: &Seen| match &seen.status {
         Err(Error::NotApplied { code, .. }) => code == "unreachable",
@@ -230,12 +231,12 @@ async fn exited(connection: &Connection) {
     }
 }
 
-/// The error of a change of nodes or settings that a later one has undone.
+/// The error for a change of nodes or settings that a later change has undone.
 pub(crate) fn reverted() -> CommandError {
     CommandError {
         exit: Exit::Conflict,
-        message: "the change was taken back by a later one".to_owned(),
-        hint: "`rdbctl node list` and `rdbctl cluster show` say what holds".to_owned(),
+        message: "the change was reverted by a later one".to_owned(),
+        hint: "check the current state with `rdbctl node list` or `rdbctl cluster show`".to_owned(),
     }
 }
 
@@ -243,12 +244,13 @@ pub(crate) fn reverted() -> CommandError {
 pub(crate) fn unfinished(why: &str) -> CommandError {
     CommandError {
         exit: Exit::Unknown,
-        message: format!("{why}; the cluster goes on with what it has accepted"),
-        hint: "the same command waits again; `rdbctl status` shows what is left".to_owned(),
+        message: format!("{why}; an accepted change continues in the background"),
+        hint: "repeat the command to wait again; `rdbctl status` shows what is left".to_owned(),
     }
 }
 
-/// Adds the number of a new group to an unfinished wait, and prints it for programs.
+/// Adds the id of a new group to the error of an unfinished wait. In the JSON formats, it also
+/// prints the plan, so that programs get the id.
 fn with_new_group(
     error: CommandError,
     op: &impl AdminCommand,
@@ -263,8 +265,8 @@ fn with_new_group(
         let _also_in_the_message = output::text(&render(op, plan, false, format));
     }
     CommandError {
-        message: format!("{}: it has made group {gid}", error.message),
-        hint: "`rdbctl wait` waits for its shards; the same command adds one more group".to_owned(),
+        message: format!("{}; group {gid} was created", error.message),
+        hint: "`rdbctl wait` waits for its shards; repeating `group add` adds another".to_owned(),
         ..error
     }
 }

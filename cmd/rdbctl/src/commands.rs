@@ -41,30 +41,30 @@ use crate::runtime::block_on;
 
 const EXAMPLES: &str = "\
 Examples:
-  rdbctl put users alice 1                 writes a row
-  rdbctl get users alice                   prints its value
-  rdbctl scan users --prefix a             lists rows by key
-  rdbctl status                            how the cluster is, on one screen
-  rdbctl node drain db3                    moves its replicas to other nodes
-  rdbctl group add                         one more group, which takes its share of the shards
-  rdbctl auth token create --role app      a token, to be given as RDBCTL_TOKEN
-  rdbctl backup night.backup               the whole cluster in one file
+  rdbctl put users alice 1                 write a row
+  rdbctl get users alice                   print its value
+  rdbctl scan users --prefix a             list rows by key
+  rdbctl status                            show the state of the cluster
+  rdbctl node drain db3                    move a node's replicas to other nodes
+  rdbctl group add                         add a group, which takes its share of the shards
+  rdbctl auth token create --role app      create a token to use as RDBCTL_TOKEN
+  rdbctl backup night.backup               back up the whole cluster to one file
   rdbctl status -e db1:8080 --cacert ca.crt
 
-Run beside the rdb-dev folder of `rdb dev`, it finds nodes and authority in rdb-dev/dev.json,
-unless flags or environment give --cacert, --insecure-skip-verify or an endpoint that is not one
-of those nodes. `rdbctl config` shows what is used.
+If `rdb dev` runs in the working directory, rdbctl reads the endpoints and the CA from
+rdb-dev/dev.json. The file is ignored if a flag or an environment variable sets --cacert,
+--insecure-skip-verify or an endpoint outside that cluster. `rdbctl config` shows what is used.
 
-A value given as `-` is read from stdin. Data goes to stdout, everything else to stderr.";
+A value of `-` is read from stdin. Data goes to stdout, everything else to stderr.";
 
-/// Reads and writes rows of an rdb cluster, and shows and changes its nodes, groups and rights.
+/// Read and write rows in an rdb cluster, and manage its nodes, groups and access control.
 #[derive(Debug, Parser)]
 #[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
 pub struct Cli {
-    /// Whom to ask, and how to answer.
+    /// The flags that apply to every command.
     #[command(flatten)]
     pub global: GlobalFlags,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     command: Command,
 }

@@ -1,4 +1,4 @@
-//! Asks for confirmation before data is destroyed.
+//! Prompts for confirmation before data is destroyed.
 
 use std::io::{self, IsTerminal};
 
@@ -6,12 +6,12 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output;
 
-/// Goes on if the user agrees to lose `name`.
+/// Succeeds if `yes` is set or the user confirms by typing `name`. `what` describes the action.
 pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
     confirm_with(yes, what, name, io::stdin().is_terminal().then_some(ask))
 }
 
-/// Asks whoever sits at the terminal. What cannot be read is an empty answer.
+/// Prompts on the terminal and reads one line. A read error counts as an empty line.
 fn ask(question: &str) -> String {
     output::prompt(question);
     let mut line = String::new();
@@ -19,8 +19,8 @@ fn ask(question: &str) -> String {
     line
 }
 
-/// Succeeds if `--yes` was given, or if the user answers `ask` with the `name` of what is to be
-/// destroyed. `ask` is `None` without a terminal, and silence is no consent.
+/// Succeeds if `--yes` was given, or if `ask` returns the `name` of what is to be destroyed.
+/// Without a terminal, `ask` is `None` and only `--yes` confirms.
 fn confirm_with(
     yes: bool,
     what: &str,
@@ -32,17 +32,17 @@ fn confirm_with(
     }
     let ask = ask.ok_or_else(|| CommandError {
         exit: Exit::Usage,
-        message: format!("{what} cannot be undone and nobody is there to ask"),
-        hint: "add --yes if that is what you want".to_owned(),
+        message: format!("{what} cannot be undone, and there is no terminal to confirm it on"),
+        hint: "add --yes to confirm".to_owned(),
     })?;
-    let line = ask(&format!("{what} cannot be undone. Type its name to go on: "));
+    let line = ask(&format!("{what} cannot be undone. Type its name to confirm: "));
     if line.trim_end_matches(['\r', '\n']) == name {
         return Ok(());
     }
     Err(CommandError {
         exit: Exit::Failure,
-        message: "nothing was done: that is not its name".to_owned(),
-        hint: "--yes goes on without asking".to_owned(),
+        message: "the name does not match; nothing changed".to_owned(),
+        hint: "--yes skips the confirmation".to_owned(),
     })
 }
 

@@ -11,41 +11,43 @@ use crate::flags::{GlobalFlags, Verbosity};
 use crate::output;
 use crate::table::escape_field;
 
-/// Has the token. It is no flag, since anybody on the machine can read those.
+/// The environment variable with the token. There is no flag for it, because every user of the
+/// machine can read command lines.
 pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 
-/// A client for what the flags name.
+/// Builds a client for the endpoints and credentials in the flags.
 pub(crate) fn connect(global: &GlobalFlags) -> Result<Client, CommandError> {
     builder(global)?.build().map_err(unbuilt)
 }
 
-/// A stream to the same. Needs a runtime.
+/// Builds a stream for the endpoints and credentials in the flags. Must be called on a runtime.
 pub(crate) fn stream(global: &GlobalFlags) -> Result<Stream, CommandError> {
     builder(global)?.stream().map_err(unbuilt)
 }
 
 fn unbuilt(error: BuildError) -> CommandError {
-    usage(error.to_string(), "`rdbctl --help` shows how to name nodes and certificates")
+    usage(error.to_string(), "`rdbctl --help` shows how to set endpoints and certificates")
 }
 
 fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
     let mut builder = Client::builder().endpoints(&global.endpoints).timeout(global.timeout);
     if let Some(path) = &global.cacert {
-        let hint = "--cacert or RDBCTL_CACERT names a file with the cluster's authority";
+        let hint = "set --cacert or RDBCTL_CACERT to the cluster's CA certificate";
         builder = builder.ca_pem(read(path, hint)?);
     }
     if let (Some(cert), Some(key)) = (&global.cert, &global.key) {
-        let hint = "--cert and --key, or RDBCTL_CERT and RDBCTL_KEY, name your own certificate";
+        let hint = "set --cert and --key, or RDBCTL_CERT and RDBCTL_KEY, to your client \
+                    certificate and its private key";
         builder = builder.identity_pem(read(cert, hint)?, read(key, hint)?);
     }
     if let Some(path) = &global.token_file {
         builder =
-            builder.token(&secret(path, "--token-file names a file with nothing but a token")?);
+            builder.token(&secret(path, "set --token-file to a file that contains only a token")?);
     } else if let Some(token) = token_of_environment() {
         builder = builder.token(&token);
     }
     if global.insecure_skip_verify {
-        output::note("warning: nobody's certificate is verified; do not send secrets");
+        output::note("warning: server certificates are not verified; do not send secrets");
         builder = builder.insecure_skip_verify();
     }
     if global.verbosity() == Verbosity::Verbose {
@@ -54,30 +56,30 @@ fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
     Ok(builder)
 }
 
-/// An empty variable is like none.
+/// Returns the token in [`TOKEN_VARIABLE`]. A blank variable counts as unset.
 pub(crate) fn token_of_environment() -> Option<String> {
     let token = env::var_os(TOKEN_VARIABLE)?.to_string_lossy().into_owned();
     Some(token).filter(|token| !token.trim().is_empty())
 }
 
-/// The one word in a file, without the byte order mark and the line end that editors add.
+/// Reads a file that contains one word, without the byte order mark and newline that editors add.
 pub(crate) fn secret(path: &Path, hint: &str) -> Result<String, CommandError> {
     let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
     let word = text.trim_start_matches('\u{feff}').trim();
     if word.is_empty() || !word.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(usage(format!("{} does not hold one word in UTF-8", path.display()), hint));
+        return Err(usage(format!("{} must contain exactly one ASCII word", path.display()), hint));
     }
     Ok(word.to_owned())
 }
 
 fn trace_line(step: Step<'_>) -> String {
     match step {
-        Step::Asked { endpoint, what } => format!("ask {endpoint}: {what}"),
+        Step::Asked { endpoint, what } => format!("request {endpoint}: {what}"),
         Step::Failed { endpoint, code, message, again } => {
             let next = match again {
-                None => "no further attempt".to_owned(),
-                Some(pause) if pause.is_zero() => "try again at once".to_owned(),
-                Some(pause) => format!("try again in {} ms", pause.as_millis()),
+                None => "not retrying".to_owned(),
+                Some(pause) if pause.is_zero() => "retrying immediately".to_owned(),
+                Some(pause) => format!("retrying in {} ms", pause.as_millis()),
             };
             format!("failed {endpoint}: {code}: {message}; {next}")
         }
@@ -85,7 +87,7 @@ fn trace_line(step: Step<'_>) -> String {
 }
 
 fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
-    fs::read(path).map_err(|error| usage(format!("read {}: {error}", path.display()), hint))
+    fs::read(path).map_err(|error| usage(format!("cannot read {}: {error}", path.display()), hint))
 }
 
 #[cfg(test)]
@@ -97,12 +99,12 @@ mod tests {
     #[test]
     fn a_step_is_a_line() {
         let endpoint = "https://a:1";
-        assert_eq!(trace_line(Step::Asked { endpoint, what: "put" }), "ask https://a:1: put");
+        assert_eq!(trace_line(Step::Asked { endpoint, what: "put" }), "request https://a:1: put");
         let failed = |again| {
             trace_line(Step::Failed { endpoint, code: "no_leader", message: "elects", again })
         };
-        assert_eq!(failed(None), "failed https://a:1: no_leader: elects; no further attempt");
-        assert!(failed(Some(Duration::ZERO)).ends_with("; try again at once"));
-        assert!(failed(Some(Duration::from_millis(25))).ends_with("; try again in 25 ms"));
+        assert_eq!(failed(None), "failed https://a:1: no_leader: elects; not retrying");
+        assert!(failed(Some(Duration::ZERO)).ends_with("; retrying immediately"));
+        assert!(failed(Some(Duration::from_millis(25))).ends_with("; retrying in 25 ms"));
     }
 }

@@ -1,4 +1,4 @@
-//! What a command starts from: the global flags, and the connection that they describe.
+//! The context of a command: the global flags, and the connection that they describe.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::dev;
 use crate::error::CommandError;
 use crate::flags::{GlobalFlags, OutputFormat, Verbosity};
 
-/// Between two looks at a cluster that is waited for: a fraction of an election.
+/// The time between two polls while a command waits. It is a fraction of an election's duration.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The global part of the command line. A command that needs no cluster never connects.
 pub(crate) struct Context {
     pub(crate) global: GlobalFlags,
-    /// Tells whether a flag came from the command line, the environment or its default.
+    /// Records whether each flag came from the command line, the environment or its default.
     pub(crate) matches: ArgMatches,
 }
 

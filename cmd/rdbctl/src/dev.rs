@@ -1,8 +1,8 @@
-//! Dev: finds the cluster of `rdb dev` in the working directory.
+//! Discovers the cluster of `rdb dev` in the working directory.
 //!
-//! Anyone may have left an `rdb-dev` folder there, so its file counts only if all its nodes are on
-//! localhost, and its authority is trusted for those nodes alone. A file that cannot be used is
-//! ignored, so that it never breaks a command for another cluster.
+//! Anyone may have left an `rdb-dev` folder there, so its file is used only if all its nodes are on
+//! localhost, and its CA is trusted only for those nodes. An unusable file is ignored, so that it
+//! never breaks a command for another cluster.
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,8 +28,8 @@ struct Node {
     https: String,
 }
 
-/// Fills in the dev cluster's authority, and its nodes unless `endpoints_given`. Does nothing if
-/// the user chose whom to trust, or named an endpoint that is not one of those nodes.
+/// Fills in the dev cluster's CA, and its endpoints unless `endpoints_given`. Does nothing if the
+/// user configured certificate verification, or gave an endpoint outside that cluster.
 pub(crate) fn discover(global: &mut GlobalFlags, endpoints_given: bool) {
     if global.cacert.is_some() || global.insecure_skip_verify {
         return;
@@ -48,7 +48,7 @@ pub(crate) fn discover(global: &mut GlobalFlags, endpoints_given: bool) {
     }
 }
 
-/// Whether the file lists a node of this name.
+/// Whether [`FILE`] lists a node with this name.
 pub(crate) fn lists(name: &str) -> bool {
     read().is_some_and(|it| it.nodes.iter().any(|node| node.name.as_deref() == Some(name)))
 }
@@ -60,7 +60,7 @@ fn read() -> Option<Cluster> {
     (is_local && !cluster.nodes.is_empty() && cluster.ca.is_file()).then_some(cluster)
 }
 
-/// The port, if the URL is nothing but HTTPS to a port of this machine.
+/// Returns the port if `url` is exactly an HTTPS URL of a port on localhost.
 fn local_port(url: &str) -> Option<u16> {
     let (host, port) = url.strip_prefix("https://")?.trim_end_matches('/').rsplit_once(':')?;
     port.parse().ok().filter(|_| matches!(host, "localhost" | "127.0.0.1"))

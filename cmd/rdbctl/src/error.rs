@@ -1,5 +1,4 @@
-//! Turns errors into what the user reads and a script sees: a message, a hint what to do next, and
-//! an exit code.
+//! Converts errors into a message, a hint about what to do next, and an exit code.
 
 use api::limits::CLIENT_ID_TTL;
 use client::Error;
@@ -7,14 +6,14 @@ use client::Error;
 use crate::exit::Exit;
 
 const STATUS: &str = "`rdbctl status` shows what is wrong";
-pub(crate) const ADD_A_GROUP: &str = "`rdbctl group add` makes one, which starts empty";
-pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards wait for";
+pub(crate) const ADD_A_GROUP: &str = "create a group with `rdbctl group add`; it starts empty";
+pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards are waiting for";
 
-/// Why a verb did not do what it was asked.
+/// The error of a failed command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error: {message}\nhint: {hint}")]
 pub(crate) struct CommandError {
-    /// What the script sees.
+    /// The exit code of the process.
     pub(crate) exit: Exit,
     /// What happened.
     pub(crate) message: String,
@@ -22,32 +21,33 @@ pub(crate) struct CommandError {
     pub(crate) hint: String,
 }
 
-/// What was asked when it failed: it decides what a failure means.
+/// The kind of request that failed. It determines whether and how the user can retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind<'a> {
-    /// Nothing that could change a row.
+    /// A request that changes nothing.
     Read,
-    /// A change, under this idempotency key.
+    /// A write with this idempotency key.
     Write(&'a str),
-    /// A change of the cluster, which may be repeated as it is.
+    /// An admin operation that is safe to repeat.
     Admin,
-    /// One more group, every time.
+    /// `group add`, which adds another group each time it is repeated.
     NewGroup,
 }
 
 impl CommandError {
-    /// There is no such row.
+    /// The error for a row that does not exist.
     #[must_use]
     pub(crate) fn not_found() -> Self {
         Self {
             exit: Exit::NotFound,
-            message: "there is no such row".to_owned(),
-            hint: "`rdbctl scan <COLLECTION>` lists rows, `rdbctl collections` collections"
+            message: "row not found".to_owned(),
+            hint: "`rdbctl scan <COLLECTION>` lists rows, and `rdbctl collections list` lists \
+                   collections"
                 .to_owned(),
         }
     }
 
-    /// What an error of the client library means to the user.
+    /// Converts an error of the client library.
     #[must_use]
     pub(crate) fn from_client(error: &Error, kind: RequestKind<'_>) -> Self {
         let (exit, hint) = match error {
@@ -64,7 +64,7 @@ impl CommandError {
                 }
                 RequestKind::Read => (
                     Exit::Failure,
-                    "is every endpoint a node, or a proxy that asks one?".to_owned(),
+                    "check that every endpoint is an rdb node or a proxy for one".to_owned(),
                 ),
             },
         };
@@ -72,7 +72,7 @@ impl CommandError {
     }
 }
 
-/// The error of a read.
+/// Converts the error of a read.
 pub(crate) fn read_error(error: Error) -> CommandError {
     CommandError::from_client(&error, RequestKind::Read)
 }
@@ -82,12 +82,13 @@ pub(crate) fn usage(message: String, hint: &str) -> CommandError {
     CommandError { exit: Exit::Usage, message, hint: hint.to_owned() }
 }
 
-/// An error without an exit code of its own.
+/// An error that has no specific exit code.
 pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
     CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
 }
 
-/// The failure if every endpoint failed. The first error decides code and hint.
+/// Returns an error that lists each endpoint's failure, or `None` if any endpoint succeeded. The
+/// first failure determines the exit code and the hint.
 pub(crate) fn all_failed<'s>(
     said: impl Iterator<Item = (&'s str, Option<&'s Error>)>,
     what: &str,
@@ -104,7 +105,7 @@ pub(crate) fn all_failed<'s>(
 fn message(error: &Error) -> String {
     match error {
         Error::Conflict { .. } => format!("{error}; nothing changed"),
-        // The node's own words say it already.
+        // The node's message is complete without the status and the code.
         Error::Rejected { message, .. } => message.clone(),
         Error::NotApplied { code, message } if code == "unreachable" => {
             format!("cannot connect: {}", cause(message))
@@ -115,12 +116,12 @@ fn message(error: &Error) -> String {
     }
 }
 
-/// The end of a chain of causes: what goes before says only that a connection failed.
+/// Returns the end of a chain of causes. The part before it only says that a connection failed.
 fn cause(message: &str) -> &str {
     message.rsplit_once("client error (Connect): ").map_or(message, |(_, cause)| cause)
 }
 
-/// Why an endpoint did not answer a read, without the "not applied" that only writes need.
+/// Describes why a read from an endpoint failed, without the "not applied" that only writes need.
 #[must_use]
 pub(crate) fn error_reason(error: &Error) -> String {
     match error {
@@ -131,50 +132,56 @@ pub(crate) fn error_reason(error: &Error) -> String {
 
 fn conflict_hint(version: Option<u64>) -> String {
     match version {
-        None | Some(0) => "there is no row now; `cas --if-absent` writes the first".to_owned(),
+        None | Some(0) => "the row does not exist; `cas --if-absent` creates it".to_owned(),
         Some(version) => {
-            format!("the row has version {version} now; read it, decide, then --if-version")
+            format!("the row is now at version {version}; read it again, then use --if-version")
         }
     }
 }
 
 fn rejected(status: u16, code: &str) -> (Exit, String) {
     let (exit, hint) = match code {
-        "too_large" => (Exit::Limit, "/v1/limits of a node lists the limits in force"),
-        "too_many_collections" => (Exit::Limit, "`rdbctl collections drop` one that nobody needs"),
-        "map_full" => {
-            (Exit::Limit, "raise storage.map_size on every node; reads and deletes go on")
+        "too_large" => (Exit::Limit, "GET /v1/limits on a node lists the current limits"),
+        "too_many_collections" => {
+            (Exit::Limit, "drop an unused collection with `rdbctl collections drop`")
         }
-        "disk_full" => (Exit::Limit, "make room on the nodes' disks; reads and deletes go on"),
+        "map_full" => {
+            (Exit::Limit, "raise storage.map_size on every node; reads and deletes still work")
+        }
+        "disk_full" => (Exit::Limit, "free disk space on the nodes; reads and deletes still work"),
         "value_key_conflict" => {
-            (Exit::Conflict, "somebody wrote other bytes under that key: delete it by key first")
+            (Exit::Conflict, "this value's key holds other data; delete that row by key first")
         }
         "no_such_node" => (Exit::NotFound, "`rdbctl node list` shows the nodes"),
         "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl status` shows the cluster"),
         "no_such_group" => (Exit::NotFound, "`rdbctl group list` shows the groups"),
-        "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest"),
-        "backup_failed" => (Exit::Unavailable, "the cluster goes on; take another backup"),
+        "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest map"),
+        "backup_failed" => (Exit::Unavailable, "the cluster is unaffected; take another backup"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
-        "upgrade_pending" => (Exit::Conflict, "nothing changed; ask again after the upgrade"),
+        "upgrade_pending" => (Exit::Conflict, "nothing changed; retry once every node is upgraded"),
         "unauthenticated" | "unknown_token" | "token_expired" | "too_many_guesses" => (
             Exit::Denied,
-            "RDBCTL_TOKEN or --token-file gives a token, --cert and --key a certificate",
+            "pass a token with RDBCTL_TOKEN or --token-file, or a certificate with --cert and \
+             --key",
         ),
-        "wrong_code" => (Exit::Denied, "--endpoints must have the node whose code it is"),
-        "forbidden" => (Exit::Denied, "an administrator gives rights with `rdbctl auth role put`"),
-        "rights_off" => (Exit::Conflict, "`rdbctl auth enable --help` has examples"),
-        "not_found" => {
-            (Exit::NotFound, "`rdbctl auth role list`, `token list` and `cert list` help")
+        "wrong_code" => (Exit::Denied, "--endpoints must include the node that issued the code"),
+        "forbidden" => {
+            (Exit::Denied, "an administrator can grant permissions with `rdbctl auth role put`")
         }
+        "rights_off" => (Exit::Conflict, "`rdbctl auth enable --help` has examples"),
+        "not_found" => (
+            Exit::NotFound,
+            "`rdbctl auth role list`, `token list` and `cert list` show what exists",
+        ),
         "not_a_number" | "overflow" => {
             (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")
         }
-        "not_text" => (Exit::Failure, "read it by the interface that wrote it"),
+        "not_text" => (Exit::Failure, "read the row through the API that wrote it"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor"),
         "idempotency_key_reused" => {
-            (Exit::Usage, "repeat the very same request, or choose a fresh key")
+            (Exit::Usage, "repeat exactly the same request, or use a new idempotency key")
         }
-        _ if (400..500).contains(&status) => (Exit::Usage, "--help of the verb has examples"),
+        _ if (400..500).contains(&status) => (Exit::Usage, "the command's --help has examples"),
         _ => (Exit::Failure, STATUS),
     };
     (exit, hint.to_owned())
@@ -184,47 +191,47 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
     let (exit, hint) = match code {
         "unreachable" if is_certificate_error(message) => (
             Exit::Unreachable,
-            "--cacert or RDBCTL_CACERT names the cluster's authority; \
-             `rdb dev` keeps its in rdb-dev/certs/ca.crt",
+            "set --cacert or RDBCTL_CACERT to the cluster's CA certificate; \
+             for `rdb dev`, that is rdb-dev/certs/ca.crt",
         ),
         "unreachable" => (
             Exit::Unreachable,
-            "does a node run there? --endpoints or RDBCTL_ENDPOINTS lists the nodes",
+            "check that a node is running there, or set --endpoints or RDBCTL_ENDPOINTS",
         ),
-        "busy" => (Exit::Limit, "the cluster has all it can do: try again later"),
+        "busy" => (Exit::Limit, "the cluster is overloaded; retry later"),
         "rate_limited" | "over_share" => (Exit::Limit, "`rdbctl auth role get` shows the limits"),
         "shard_moving" => (Exit::Unavailable, SEE_MOVES),
-        "indexing" => (Exit::Unavailable, "the work goes on: try again later"),
+        "indexing" => (Exit::Unavailable, "the index is still being built; retry later"),
         "no_answer" if message.contains("CertificateRequired") => {
-            (Exit::Unreachable, "it asks for a certificate of yours: --cert and --key name it")
+            (Exit::Unreachable, "the server requires a client certificate; set --cert and --key")
         }
         "no_answer" => (
             Exit::Unavailable,
-            "give more time with --timeout; is it a node, and https or http as given?",
+            "raise --timeout; check that the endpoint is a node, and its scheme (https or http)",
         ),
         _ => (Exit::Unavailable, STATUS),
     };
     (exit, hint.to_owned())
 }
 
-/// Whether a connection failed on a certificate; only the text of the error tells.
+/// Whether a connection failed because of a certificate. Only the error's text reveals that.
 fn is_certificate_error(message: &str) -> bool {
     ["certificate", "UnknownIssuer"].iter().any(|word| message.contains(word))
 }
 
-/// What to do when the outcome is unknown.
+/// The hint for a request whose outcome is unknown.
 pub(crate) fn retry_hint(kind: RequestKind<'_>) -> String {
     match kind {
         RequestKind::Read => STATUS.to_owned(),
         RequestKind::Admin => format!("the same command is safe to repeat; {STATUS}"),
         RequestKind::NewGroup => {
-            "look at `rdbctl group list` first: a group may have been made, and \
-                            the same command adds one more"
+            "check `rdbctl group list` first: a group may have been created, and \
+             repeating the command adds another"
                 .to_owned()
         }
         RequestKind::Write(key) => format!(
-            "the same command with --idempotency-key {key} within {} minutes \
-             takes effect at most once",
+            "repeat the command with --idempotency-key {key} within {} minutes, \
+             and it is applied at most once",
             CLIENT_ID_TTL.as_secs() / 60,
         ),
     }
@@ -255,11 +262,11 @@ mod tests {
         assert_eq!(
             of(Error::Conflict { present: Some(present) }).to_string(),
             "error: the condition does not hold; nothing changed\n\
-             hint: the row has version 7 now; read it, decide, then --if-version"
+             hint: the row is now at version 7; read it again, then use --if-version"
         );
         assert_eq!(
             of(Error::Conflict { present: None }).hint,
-            "there is no row now; `cas --if-absent` writes the first"
+            "the row does not exist; `cas --if-absent` creates it"
         );
     }
 
@@ -270,8 +277,8 @@ mod tests {
         assert_eq!(
             of(unknown).to_string(),
             "error: outcome unknown (no_answer): timed out\n\
-             hint: the same command with --idempotency-key k1 within 10 minutes \
-             takes effect at most once"
+             hint: repeat the command with --idempotency-key k1 within 10 minutes, \
+             and it is applied at most once"
         );
         let garbled = Error::Garbled { message: "no JSON".to_owned() };
         assert_eq!(of(garbled.clone()).exit, Exit::Unknown);

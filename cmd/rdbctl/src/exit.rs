@@ -1,19 +1,19 @@
-//! Exit: which exit codes does `rdbctl` use?
+//! The exit codes of `rdbctl`.
 
 pub use api::exit::Exit;
 
-/// The codes that this program ends with, and their meanings for `--help`.
+/// Every exit code of this program, with its description for `--help`.
 pub const CODES: [(Exit, &str); 12] = [
     (Exit::Success, "success"),
     (Exit::Failure, "unexpected failure"),
-    (Exit::Usage, "wrong command line or request"),
+    (Exit::Usage, "invalid command line or request"),
     (Exit::NotFound, "not found"),
-    (Exit::Unreachable, "cannot connect, or TLS"),
-    (Exit::Unavailable, "cluster not available, certainly not applied"),
-    (Exit::Conflict, "conflict: the condition does not hold, or the cluster refuses the change"),
-    (Exit::Denied, "no valid token or certificate, or it lacks the right"),
-    (Exit::Unknown, "outcome unknown: the write may have taken effect, or the change goes on"),
-    (Exit::Limit, "over a limit, certainly not applied"),
+    (Exit::Unreachable, "connection or TLS failure"),
+    (Exit::Unavailable, "cluster unavailable; the request was not applied"),
+    (Exit::Conflict, "conflict: the condition failed, or the cluster rejected the change"),
+    (Exit::Denied, "no valid token or certificate, or permission denied"),
+    (Exit::Unknown, "outcome unknown: a write may have been applied, or a change is in progress"),
+    (Exit::Limit, "limit exceeded; the request was not applied"),
     (Exit::Unhealthy, "unhealthy (health, status --check, bench)"),
     (Exit::Interrupted, "interrupted"),
 ];

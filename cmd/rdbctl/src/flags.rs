@@ -10,11 +10,12 @@ use crate::value::{duration, endpoint};
 /// The first node of `rdb dev` with its default ports.
 pub(crate) const ENDPOINT_DEFAULT: &str = "https://localhost:8443";
 
-/// The flags of every verb.
+/// The flags that apply to every command.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every verb")]
+#[command(next_help_heading = "Global options")]
 pub struct GlobalFlags {
-    /// Nodes, or the proxy, to ask; any one will do, more survive a loss. https if nothing is said.
+    /// Comma-separated addresses of nodes or the proxy. One is enough; more allow failover. The
+    /// default scheme is https.
     #[arg(
         short,
         long,
@@ -26,10 +27,11 @@ pub struct GlobalFlags {
         default_value = ENDPOINT_DEFAULT
     )]
     pub endpoints: Vec<String>,
-    /// The certificates to trust, as PEM [default: rdb-dev's for its nodes, else the system's].
+    /// CA certificates to trust, in PEM [default: the CA of `rdb dev` for its nodes, otherwise the
+    /// system's].
     #[arg(long, global = true, env = "RDBCTL_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
-    /// The certificate to introduce oneself with, as PEM.
+    /// Client certificate to authenticate with, in PEM.
     #[arg(
         id = "client_cert",
         long = "cert",
@@ -39,7 +41,7 @@ pub struct GlobalFlags {
         requires = "client_key"
     )]
     pub cert: Option<PathBuf>,
-    /// The private key of --cert, as PEM.
+    /// Private key of --cert, in PEM.
     #[arg(
         id = "client_key",
         long = "key",
@@ -49,13 +51,14 @@ pub struct GlobalFlags {
         requires = "client_cert"
     )]
     pub key: Option<PathBuf>,
-    /// A file with the token to show [default: the token in RDBCTL_TOKEN].
+    /// File with the token to authenticate with [default: the token in RDBCTL_TOKEN].
     #[arg(long, global = true, env = "RDBCTL_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Trust whoever answers; anybody on the way can read and change everything.
+    /// Do not verify the server's certificate. Anyone on the network path can then read and modify
+    /// the traffic.
     #[arg(long, global = true)]
     pub insecure_skip_verify: bool,
-    /// How long a call may take, with all its retries.
+    /// Timeout for one request, including its retries.
     #[arg(
         long,
         global = true,
@@ -65,46 +68,47 @@ pub struct GlobalFlags {
         default_value = "10s"
     )]
     pub timeout: Duration,
-    /// How to answer [default: plain for `get` and `del`, table for the rest].
+    /// Output format [default: plain for `get`, `del` and `increment`, ndjson for `auth audit`,
+    /// otherwise table].
     #[arg(short, long, global = true, value_enum)]
     pub output: Option<OutputFormat>,
-    /// Say only what was asked for and what failed: no notes, no progress.
+    /// Print only results and errors, without notes or progress.
     #[arg(short, long, global = true, conflicts_with = "verbose")]
     pub quiet: bool,
-    /// Say on stderr which endpoints are asked, what fails there and what is tried again.
+    /// Log each request, failure and retry to stderr.
     #[arg(short, long, global = true)]
     pub verbose: bool,
-    /// Whether the authority, and endpoints that were not given, come from `rdb-dev/dev.json`.
+    /// Whether the CA, and the endpoints unless the user gave any, come from `rdb-dev/dev.json`.
     #[arg(skip)]
     pub is_dev: bool,
 }
 
-/// How to answer.
+/// The format of the data on stdout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// For people: aligned, with a heading; long cells are cut.
+    /// Aligned columns with a header; long cells are truncated.
     Table,
-    /// For pipes: a line per row, its fields separated by tabs.
+    /// One line per row, with tab-separated fields.
     Plain,
-    /// For programs: one JSON value.
+    /// One JSON value.
     Json,
-    /// For programs that read line by line: a JSON object per line.
+    /// One JSON object per line.
     Ndjson,
 }
 
 /// How much is written to stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verbosity {
-    /// Nothing but failures.
+    /// Errors only.
     Quiet,
-    /// Notes and progress.
+    /// Errors, notes and progress.
     Normal,
-    /// Also every step of every call.
+    /// Errors, notes, progress, and every attempt of every request.
     Verbose,
 }
 
 impl GlobalFlags {
-    /// The level that `--quiet` and `--verbose` select.
+    /// The verbosity that `--quiet` and `--verbose` select.
     #[must_use]
     pub fn verbosity(&self) -> Verbosity {
         match (self.quiet, self.verbose) {

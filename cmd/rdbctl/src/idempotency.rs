@@ -1,4 +1,4 @@
-//! The flag `--idempotency-key`, and the client for a write that the user can safely repeat.
+//! The `--idempotency-key` flag, and a client for a write that the user can safely repeat.
 
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use clap::Args;
@@ -6,16 +6,16 @@ use client::{Client, Error};
 
 use crate::error::{CommandError, RequestKind};
 
-/// What makes a change safe to repeat.
+/// The flag that makes a write safe to repeat.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct IdempotencyFlags {
-    /// Names the change: repeated under the same key within ten minutes, it takes effect once.
+    /// Identify the write, so that it is applied only once if it is repeated within ten minutes.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
 }
 
-/// A client for one change, whose idempotency key is known beforehand: if the
-/// outcome is not, the user can settle it with that key.
+/// A client for one write. Its idempotency key is chosen up front, so that the user can retry with
+/// that key if the outcome is unknown.
 pub(crate) struct Writer {
     pub(crate) client: Client,
     key: String,
@@ -39,7 +39,7 @@ fn idempotency_key(text: &str) -> Result<String, String> {
     if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(text.to_owned());
     }
-    Err(format!("it is not 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"))
+    Err(format!("expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"))
 }
 
 #[cfg(test)]

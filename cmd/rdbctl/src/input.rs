@@ -1,11 +1,7 @@
-//! Input: reads a value from stdin, and opens files that may be stdin.
+//! Reads a value from stdin, and opens input files that may be stdin.
 //!
-//! A value given as `-` is all of stdin, byte for byte: what `get -n` writes,
-//! `put` reads back as it was.
-//!
-//! # Limits
-//!
-//! One value of the hard maximum; no cluster takes more.
+//! A value of `-` stands for all of stdin, byte for byte, so `put` reads back exactly what `get -n`
+//! wrote. A value is limited to [`VALUE_BYTES_HARD_MAX`], because no cluster accepts more.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,10 +12,10 @@ use api::limits::VALUE_BYTES_HARD_MAX;
 use crate::error::CommandError;
 use crate::exit::Exit;
 
-/// What stands for stdin.
+/// The argument that stands for stdin.
 pub(crate) const STDIN: &str = "-";
 
-/// The file, or stdin for `-`.
+/// Opens the file, or stdin for `-`.
 pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
     if path == Path::new(STDIN) {
         return Ok(Box::new(io::stdin()));
@@ -27,20 +23,20 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
     let file = File::open(path).map_err(|error| CommandError {
         exit: Exit::Usage,
         message: format!("cannot open {}: {error}", path.display()),
-        hint: "name a file, or `-` for stdin".to_owned(),
+        hint: "give the path of a file, or `-` for stdin".to_owned(),
     })?;
     Ok(Box::new(file))
 }
 
-/// Replaces the one value that is `-` by what `stdin` has.
+/// Replaces the value that is `-` with the contents of `stdin`. At most one value may be `-`.
 pub(crate) fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), CommandError> {
     let mut wanted = values.into_iter().filter(|value| *value == STDIN);
     let Some(value) = wanted.next() else { return Ok(()) };
     if wanted.next().is_some() {
         return Err(CommandError {
             exit: Exit::Usage,
-            message: "two values cannot both be read from stdin".to_owned(),
-            hint: "give `-` for one of them only".to_owned(),
+            message: "only one value can be read from stdin".to_owned(),
+            hint: "pass the other value on the command line".to_owned(),
         });
     }
     *value = read(stdin)?;
@@ -52,26 +48,26 @@ fn read(stdin: &mut impl Read) -> Result<String, CommandError> {
     let mut bytes = Vec::new();
     stdin.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|error| CommandError {
         exit: Exit::Failure,
-        message: format!("read stdin: {error}"),
-        hint: "give the value on the command line".to_owned(),
+        message: format!("cannot read stdin: {error}"),
+        hint: "pass the value on the command line".to_owned(),
     })?;
     if bytes.len() > most {
         return Err(CommandError {
             exit: Exit::Limit,
-            message: format!("stdin has more than {most} bytes: no value may be longer"),
-            hint: "keep it in an object store and its address here".to_owned(),
+            message: format!("stdin exceeds the maximum value size of {most} bytes"),
+            hint: "put the data in an object store, and store its address in rdb".to_owned(),
         });
     }
     if bytes.is_empty() {
         return Err(CommandError {
             exit: Exit::Usage,
-            message: "stdin is empty, and an empty value is none".to_owned(),
-            hint: "did the command before the pipe fail?".to_owned(),
+            message: "stdin is empty, but the value must not be".to_owned(),
+            hint: "check whether the command before the pipe failed".to_owned(),
         });
     }
     String::from_utf8(bytes).map_err(|error| CommandError {
         exit: Exit::Usage,
-        message: format!("stdin is no text in UTF-8: {}", error.utf8_error()),
+        message: format!("stdin is not valid UTF-8: {}", error.utf8_error()),
         hint: "encode it first, for example with `base64`".to_owned(),
     })
 }

@@ -1,8 +1,8 @@
-//! `rdbctl`, the command-line client of a cluster. It is a thin layer over the `client` crate,
-//! which handles retries and knows whether a failed write took effect.
+//! `rdbctl`, the command-line client of rdb. It is a thin layer over the `client` crate, which
+//! handles retries and knows whether a failed write took effect.
 //!
 //! Each module in `commands` holds the arguments, execution and output of one command or family of
-//! subcommands. The other modules are what commands share:
+//! subcommands. The other modules are shared by the commands:
 //!
 //! | subject | modules |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | output | `output`, `table`, `size`, `error` |
-//! | files of rows | [`records`] |
+//! | import and export files | [`records`] |
 
 mod admin;
 mod commands;

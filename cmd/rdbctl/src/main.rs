@@ -1,4 +1,4 @@
-//! The `rdbctl` process, and nothing else. See the library beside it.
+//! The `rdbctl` binary. All logic is in the library of the same name.
 
 use std::process::ExitCode;
 

@@ -16,7 +16,7 @@ use crate::flags::{OutputFormat, Verbosity};
 /// Moves the cursor to the upper left corner and clears what is below it.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
-/// What a verb that worked has to say.
+/// The result of a command that completed: its data, a note for stderr, and its exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Output {
     pub(crate) text: String,
@@ -33,7 +33,7 @@ impl From<String> for Output {
 }
 
 impl Output {
-    /// Text whose plain form is a bare value or file name.
+    /// Creates the output for a text that is a bare value or file name in the plain format.
     pub(crate) fn raw_if_plain(text: String, format: OutputFormat) -> Self {
         Self { is_raw: format == OutputFormat::Plain, ..text.into() }
     }
@@ -49,7 +49,7 @@ impl Output {
 }
 
 /// Stdout for data that a pipe or file must get byte for byte. A terminal gets it escaped, so
-/// each write must have whole characters.
+/// each write must consist of whole characters.
 #[derive(Debug)]
 pub(crate) struct RawStdout;
 
@@ -69,19 +69,20 @@ impl Write for RawStdout {
     }
 }
 
-/// Prints text to stdout. `Break`: nobody reads any more
-/// (`rdbctl scan c | head`), which is the reader's choice. Any other error
-/// loses data, so the caller must report it.
+/// Prints text to stdout. Returns `Break` if the reader has closed the pipe, as in
+/// `rdbctl scan c | head`, which is not an error. Any other failure loses data, so the caller must
+/// report it.
 pub(crate) fn text(text: &str) -> Result<ControlFlow<()>, CommandError> {
     print(io::stdout(), &escaped(text)).map_err(stdout_error)
 }
 
-/// The same for a value or file name that scripts read.
+/// Like [`text`], but escapes only on a terminal. Used for values and file names that scripts read.
 fn raw(text: &str) -> Result<ControlFlow<()>, CommandError> {
     print(RawStdout, text).map_err(stdout_error)
 }
 
-/// Prints text in place of what the terminal shows; without a terminal, after an empty line.
+/// Replaces the terminal's contents with `shown`. Without a terminal, an empty line separates it
+/// from the previous screen.
 pub(crate) fn screen(shown: &str, first: bool) -> Result<ControlFlow<()>, CommandError> {
     let before = match (io::stdout().is_terminal(), first) {
         (true, _) => CLEAR_SCREEN,
@@ -91,12 +92,12 @@ pub(crate) fn screen(shown: &str, first: bool) -> Result<ControlFlow<()>, Comman
     print(io::stdout(), &format!("{before}{}", escaped(shown))).map_err(stdout_error)
 }
 
-/// Says on stderr what there is to know beside the data.
+/// Prints a line to stderr.
 pub(crate) fn note(line: impl Display) {
     prompt(format_args!("{line}\n"));
 }
 
-/// Asks on stderr, without a line's end.
+/// Prints text to stderr without adding a newline.
 pub(crate) fn prompt(question: impl Display) {
     let _closed = print(io::stderr(), &escaped(question));
 }
@@ -106,7 +107,7 @@ pub(crate) fn progress(verbosity: Verbosity) -> Progress {
     let mode = match verbosity {
         Verbosity::Quiet => Mode::Quiet,
         Verbosity::Normal if io::stderr().is_terminal() => Mode::Overwrite,
-        // The steps in between would be written over a line that is to be replaced.
+        // With --verbose, trace lines would be mixed into a line that is being overwritten.
         Verbosity::Normal | Verbosity::Verbose => Mode::Lines,
     };
     Progress::new(mode, |text| {
@@ -129,7 +130,7 @@ fn print(mut to: impl Write, text: &str) -> io::Result<ControlFlow<()>> {
 fn stdout_error(error: io::Error) -> CommandError {
     CommandError {
         exit: Exit::Failure,
-        message: format!("it was done, but stdout does not take the answer: {error}"),
-        hint: "is the disk behind it full?".to_owned(),
+        message: format!("the operation succeeded, but writing to stdout failed: {error}"),
+        hint: "if stdout is redirected to a file, check that its disk is not full".to_owned(),
     }
 }

@@ -23,30 +23,30 @@ use clap::ValueEnum;
 pub use options::{CsvOptions, InputFormat, Options};
 use text::Sample;
 
-/// The longest row in a file, without JSON escapes: the largest value in base64, and some room.
+/// The longest row in a file, without JSON escapes: the largest value in base64, plus a margin.
 const ROW_BYTES_MAX: usize = VALUE_BYTES_HARD_MAX / 2 * 3;
 
 /// The longest row with JSON escapes, which take up to six bytes for one.
 const ESCAPED_ROW_BYTES_MAX: usize = ROW_BYTES_MAX + 5 * VALUE_BYTES_HARD_MAX;
 
-/// Further notes about one input are dropped.
+/// The maximum number of notes about one input. Further notes are dropped.
 const NOTES_MAX: usize = 12;
 
 const NOT_UTF8: &str =
-    "the text is not UTF-8: name its character set, as in --charset windows-1252";
+    "the text is not UTF-8: specify its character set, as in --charset windows-1252";
 
-/// One row.
+/// One row that was read from an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The collection that it goes into.
+    /// The collection that the row goes into.
     pub collection: String,
-    /// Its key.
+    /// The row's key.
     pub key: Bytes,
-    /// Its value.
+    /// The row's value.
     pub value: Bytes,
-    /// The line of the input on which it starts.
+    /// The line of the input on which the row starts.
     pub line: u64,
-    /// Whether the input names a collection for it.
+    /// Whether the input names a collection for the row.
     pub names_collection: bool,
 }
 
@@ -73,7 +73,7 @@ pub struct Sink<'s> {
 }
 
 impl<'s> Sink<'s> {
-    /// `take` receives each row. An error from it ends the reading.
+    /// Creates a sink that passes each row to `take`. An error from `take` stops the reading.
     pub fn new(
         options: &'s Options,
         take: &'s mut dyn FnMut(Record) -> Result<(), String>,
@@ -115,7 +115,7 @@ impl<'s> Sink<'s> {
             .or(names_collection.then_some(named))
             .or(collection.as_deref())
             .or(self.format.and_then(InputFormat::default_collection))
-            .ok_or("the row names no collection: give one with --collection")?;
+            .ok_or("the row names no collection: set one with --collection")?;
         for (what, bytes, allowed) in [
             ("collection name", collection.len(), 1..=COLLECTION_NAME_BYTES_MAX),
             ("key", key.len(), 1..=KEY_BYTES_MAX),
@@ -123,7 +123,9 @@ impl<'s> Sink<'s> {
         ] {
             if !allowed.contains(&bytes) {
                 let (least, most) = allowed.into_inner();
-                return Err(format!("the {what} has {bytes} bytes, not {least} to {most}"));
+                return Err(format!(
+                    "the {what} has {bytes} bytes, but must have {least} to {most}"
+                ));
             }
         }
         let collection = collection.to_owned();
@@ -165,7 +167,7 @@ fn at_line(line: u64, cause: impl std::fmt::Display) -> String {
 }
 
 impl Format {
-    /// What a file begins with.
+    /// The text that a file in this format begins with.
     #[must_use]
     pub fn header(self) -> &'static str {
         match self {
@@ -190,7 +192,7 @@ impl Format {
 
     /// Reads an interrupted export. Returns the length of its complete rows, and the last one.
     pub fn last(self, mut from: impl BufRead) -> io::Result<(u64, Option<Record>)> {
-        let foreign = || io::Error::other("it is not an export in this format");
+        let foreign = || io::Error::other("the file is not an export in this format");
         let start = if self == Self::Csv { table::HEADER } else { json::START };
         if !from.fill_buf()?.iter().zip(start.as_bytes()).all(|(byte, its)| byte == its) {
             return Err(foreign());

@@ -1,4 +1,4 @@
-//! The flag `--watch`, which shows the output of a command again and again.
+//! The `--watch` flag, which reruns a command periodically and shows its latest output.
 
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -12,13 +12,13 @@ use crate::output::{self, Output};
 use crate::signals;
 use crate::value::duration;
 
-/// The flags of a screen that can be watched.
+/// The flags of a command whose output can be watched.
 #[derive(Debug, Args)]
 pub(crate) struct RefreshFlags {
-    /// Show it again and again, until Ctrl-C.
+    /// Refresh the output until Ctrl-C.
     #[arg(long)]
     pub(crate) watch: bool,
-    /// How long to pause between two screens.
+    /// Time between refreshes.
     #[arg(
         long,
         value_name = "TIME",
@@ -29,8 +29,8 @@ pub(crate) struct RefreshFlags {
     interval: Duration,
 }
 
-/// Shows a screen until a signal, or until nobody looks. Silence is shown as
-/// well: whoever watches wants to see the cluster come back.
+/// Shows the result of `render` repeatedly, until a signal arrives or stdout is closed. `render`
+/// returns errors as text too, because a user who watches wants to see the cluster come back.
 pub(crate) async fn repeat(
     flags: &RefreshFlags,
     render: impl AsyncFn() -> String,

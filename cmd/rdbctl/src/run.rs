@@ -6,7 +6,7 @@ use crate::commands::Cli;
 use crate::exit::Exit;
 use crate::{output, signals};
 
-/// Reads the command line of this process and does what it says.
+/// Runs the command on this process's command line, and returns the exit code.
 #[must_use]
 pub fn run() -> Exit {
     signals::init();
@@ -21,7 +21,7 @@ pub fn run() -> Exit {
                 return Exit::Success;
             }
             output::prompt(error.render());
-            output::note("hint: `rdbctl --help`, and --help of every verb, has examples");
+            output::note("hint: see `rdbctl --help` or `rdbctl <COMMAND> --help` for examples");
             return Exit::Usage;
         }
     };

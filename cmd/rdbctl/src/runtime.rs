@@ -1,4 +1,4 @@
-//! Runs the async part of a command, and blocking I/O beside it.
+//! Runs the async part of a command, and its blocking I/O on other threads.
 
 use std::io;
 
@@ -8,18 +8,18 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::Output;
 
-/// Runs `work` on a runtime of its own, and abandons the blocking tasks that it leaves.
+/// Runs `work` on a new runtime. Blocking tasks that are still running afterwards are abandoned.
 pub(crate) fn block_on(
     work: impl Future<Output = Result<Output, CommandError>>,
 ) -> Result<Output, CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CommandError {
         exit: Exit::Failure,
-        message: format!("start a runtime: {error}"),
+        message: format!("cannot start the async runtime: {error}"),
         hint: "the system may be out of file descriptors".to_owned(),
     })?;
     let done = runtime.block_on(work);
-    // A blocking task may wait for a pipe that nobody reads.
+    // A blocking task may be stuck on a stalled pipe.
     runtime.shutdown_background();
     done
 }

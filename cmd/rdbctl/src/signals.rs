@@ -1,8 +1,8 @@
-//! Signals: ends a command promptly on SIGINT or SIGTERM.
+//! Ends a command promptly on SIGINT or SIGTERM.
 //!
-//! Most commands have nothing to clean up, and leave both signals their default action. The others
-//! call [`catch`] or [`interrupt`]. A thread then tells them of a signal, and ends the process if
-//! they are blocked, as on a pipe that nobody reads, or take too long.
+//! Most commands have nothing to clean up, and keep the default action of both signals. The others
+//! call [`catch`] or [`interrupt`]. A dedicated thread then notifies the command of a signal, and
+//! exits the process if the command is blocked, for example on a stalled pipe, or takes too long.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -18,10 +18,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
 
-/// After a signal, how long the command's thread may be blocked.
+/// How long the command's thread may be blocked after a signal before the process exits.
 const BLOCKED_MAX: Duration = Duration::from_secs(2);
 
-/// After a signal, how long the command may take to clean up.
+/// How long the command may clean up after a signal before the process exits.
 const CLEANUP_MAX: Duration = Duration::from_secs(10);
 
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
@@ -31,20 +31,20 @@ static COMMAND: OnceLock<Handle> = OnceLock::new();
 
 static TEMPORARY_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Signals have no default action on the first process of a container, so that one catches them.
+/// Catches signals if this is PID 1, as in a container, where signals have no default action.
 pub(crate) fn init() {
     if process::id() == 1 {
         start();
     }
 }
 
-/// From now on the command handles signals itself. Needs its runtime.
+/// Lets the command handle signals itself from now on. Must be called on the command's runtime.
 pub(crate) fn catch() {
     COMMAND.get_or_init(Handle::current);
     start();
 }
 
-/// Catches signals, and returns once there has been one.
+/// Starts catching signals, and returns once one has arrived.
 pub(crate) async fn interrupt() {
     catch();
     let _sender_is_static = INTERRUPTED.subscribe().wait_for(|it| *it).await.is_ok();
@@ -55,12 +55,13 @@ pub(crate) fn is_interrupted() -> bool {
     *INTERRUPTED.borrow()
 }
 
-/// Has the command's one temporary file removed if the process is ended by force.
+/// Registers the command's only temporary file, which is removed if the process is forced to exit.
 pub(crate) fn remove_if_forced(file: PathBuf) {
     TEMPORARY_FILE.get_or_init(|| file);
 }
 
-/// Returns when the signals are caught. If they cannot be, they keep their default action.
+/// Starts the signal thread and waits until its handlers are installed. If that fails, the signals
+/// keep their default action.
 fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
@@ -81,7 +82,7 @@ async fn supervise(ready: SyncSender<()>) -> io::Result<()> {
         _ = terminate.recv() => {}
     }
     INTERRUPTED.send_replace(true);
-    // A second signal does not shorten this: `timeout` always sends two.
+    // A second signal does not shorten the cleanup, because timeout(1) always sends two.
     if let Some(command) = COMMAND.get() {
         let _late = timeout(CLEANUP_MAX, blocked(command)).await;
     }

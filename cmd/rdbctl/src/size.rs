@@ -2,7 +2,7 @@
 
 use crate::flags::OutputFormat;
 
-/// The bytes as that form shows them: short for people, exact for programs.
+/// Formats `bytes` with a unit in a table, and as an exact number in the other formats.
 #[must_use]
 pub(crate) fn shown(bytes: u64, format: OutputFormat) -> String {
     match format {

@@ -1,17 +1,17 @@
 //! Formats rows under named columns as aligned text, tab-separated fields or JSON.
 //!
-//! Cells come from clients' data, so whatever would break a line or move a
-//! terminal's cursor is shown as an escape.
+//! Cells contain user data, so characters that would break a line or move a terminal's cursor are
+//! escaped.
 
 use api::terminal::{Text, escape};
 use serde_json::Value;
 
 use crate::flags::OutputFormat;
 
-/// The longest cell of a table for people; the other forms are whole.
+/// The longest cell in an aligned table. The other formats never truncate.
 const CELL_CHARS_MAX: usize = 80;
 
-/// What ends a cell that was cut.
+/// The suffix of a truncated cell.
 const CUT: &str = "...";
 
 /// Rows under named columns.
@@ -22,26 +22,26 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// No rows yet.
+    /// Creates a table without rows.
     #[must_use]
     pub(crate) fn new(columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { columns: columns.into_iter().map(Into::into).collect(), rows: Vec::new() }
     }
 
-    /// Adds a row: a cell per column.
+    /// Adds a row, which must have one cell per column.
     pub(crate) fn add(&mut self, row: impl IntoIterator<Item = String>) {
         let row: Vec<_> = row.into_iter().collect();
         debug_assert_eq!(row.len(), self.columns.len(), "a row has a cell per column");
         self.rows.push(row);
     }
 
-    /// Whether it has no rows.
+    /// Whether the table has no rows.
     #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// The rows in the form asked for; `objects` are the same rows for programs.
+    /// Formats the table. For the JSON formats, `objects` returns the same rows as JSON values.
     #[must_use]
     pub(crate) fn render(
         &self,
@@ -56,21 +56,21 @@ impl Table {
         }
     }
 
-    /// The rows under a heading, in columns as wide as their widest cell.
+    /// Formats the rows under a header, in columns as wide as their widest cell.
     #[must_use]
     pub(crate) fn aligned(&self) -> String {
         let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(escape_field(cell))));
         cli::table::align(&self.columns, rows, 0)
     }
 
-    /// A line per row, its fields separated by tabs, without a heading.
+    /// Formats each row as a line of tab-separated fields, without a header.
     #[must_use]
     pub(crate) fn plain(&self) -> String {
         self.rows.iter().map(|row| plain_line(row)).collect()
     }
 }
 
-/// The fields on one line, separated by tabs.
+/// Formats the fields as one tab-separated line.
 pub(crate) fn plain_line(fields: &[String]) -> String {
     fields.iter().map(|field| escape_field(field)).collect::<Vec<_>>().join("\t") + "\n"
 }
@@ -85,7 +85,7 @@ pub(crate) fn comma_list(items: impl Iterator<Item = impl ToString>) -> String {
     or_dash(items.map(|item| item.to_string()).reduce(|all, item| format!("{all},{item}")))
 }
 
-/// The text on one line: backslashes and control characters as escapes.
+/// Escapes backslashes and control characters, so that the text stays on one line.
 #[must_use]
 pub(crate) fn escape_field(text: &str) -> String {
     escape(text, Text::Field)

@@ -1,4 +1,4 @@
-//! Parsers for the values of flags that several commands have.
+//! Parsers for flag values that several commands share.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ pub(crate) fn name(choice: impl clap::ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// An address with its scheme; https unless it says otherwise.
+/// Parses an address, and adds `https://` if it has no scheme.
 pub(crate) fn endpoint(text: &str) -> Result<String, String> {
     match text.trim() {
-        "" => Err("an address is empty: give host:port".to_owned()),
+        "" => Err("address must not be empty; expected host:port".to_owned()),
         text if text.contains("://") => Ok(text.to_owned()),
         text => Ok(format!("https://{text}")),
     }
@@ -18,9 +18,9 @@ pub(crate) fn endpoint(text: &str) -> Result<String, String> {
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match cli::duration::parse(text) {
-        Some(Duration::ZERO) => Err("no time at all is too little".to_owned()),
+        Some(Duration::ZERO) => Err("duration must be positive".to_owned()),
         Some(duration) => Ok(duration),
-        None => Err("it is not a duration such as 250ms, 5s, 2m, 1h or 30d".to_owned()),
+        None => Err("expected a duration such as 250ms, 5s, 2m, 1h or 30d".to_owned()),
     }
 }
 

@@ -92,7 +92,7 @@ impl Work {
             }
             Self::Leaders => {
                 let Handover { gid, from, to } = overview.handovers.first()?;
-                Some(format!("waiting for {from} to hand group {gid} to {to}"))
+                Some(format!("waiting for {from} to transfer leadership of group {gid} to {to}"))
             }
         }
     }
@@ -106,7 +106,7 @@ impl Work {
     }
 }
 
-/// What was done, is being done or would be done.
+/// Formats what was done, is being done, or would be done.
 pub(super) fn render<Op: AdminCommand>(
     op: &Op,
     plan: &Plan,

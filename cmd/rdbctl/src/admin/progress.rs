@@ -6,10 +6,10 @@ use client::cluster::{
 
 use crate::table::escape_field;
 
-/// The steps that are left, on one line; `None` if there are none.
+/// Summarizes the remaining replica steps on one line. Returns `None` if there are none.
 #[must_use]
 pub(crate) fn steps_left(steps: &[Step]) -> Option<String> {
-    // The other steps of a group wait for its copies.
+    // Show a copy first, because the other steps of a group wait for its copies.
     let copy = steps.iter().find(|step| step.action == Action::Copy);
     let Step { gid, node, action, .. } = copy.or(steps.first())?;
     let what = match action {
@@ -23,7 +23,8 @@ pub(crate) fn steps_left(steps: &[Step]) -> Option<String> {
     })
 }
 
-/// What groups and shards have left to do, on one line; `None` if they are at rest.
+/// Summarizes the pending group changes and shard moves on one line. Returns `None` if there are
+/// none.
 #[must_use]
 pub(crate) fn resharding_left(
     groups: impl Iterator<Item = (u32, GroupState)>,
@@ -34,7 +35,7 @@ pub(crate) fn resharding_left(
     let open = transfers.iter().filter(|it| it.stage != Stage::Clearing);
     let shards = open.fold(ShardSet::default(), |all, it| all | it.shards);
     parts.extend(transfers.first().map(|first| match shards.is_empty() {
-        true => format!("group {} deletes the rows that have moved", first.from),
+        true => format!("group {} is deleting the rows that have moved", first.from),
         false => format!("{} left to move", shard_count(shards)),
     }));
     let obstacle = transfers.iter().find_map(|it| it.obstacle.as_ref());
@@ -42,7 +43,7 @@ pub(crate) fn resharding_left(
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-/// The number of shards, with its noun.
+/// Formats the number of shards, as in "1 shard" or "24 shards".
 pub(crate) fn shard_count(shards: ShardSet) -> String {
     match shards.len() {
         1 => "1 shard".to_owned(),
@@ -50,7 +51,8 @@ pub(crate) fn shard_count(shards: ShardSet) -> String {
     }
 }
 
-/// What may hold the work up: the cluster's warnings, and silent nodes that are to take data.
+/// Lists what may delay a change: the cluster's warnings, and unreachable nodes that are due to
+/// receive replicas.
 #[must_use]
 pub(crate) fn obstacles(overview: &Overview) -> Vec<String> {
     let is_coming = |replica: &Replica| matches!(replica.role, Role::Waiting | Role::Copying);
@@ -58,7 +60,7 @@ pub(crate) fn obstacles(overview: &Overview) -> Vec<String> {
         .nodes
         .iter()
         .filter(|node| !node.reachable && node.replicas.iter().any(is_coming))
-        .map(|node| format!("{} is to take replicas and does not answer: start it", node.name));
+        .map(|node| format!("{} must receive replicas but is unreachable: start it", node.name));
     let all = overview.warnings.iter().map(|warning| warning.message.clone()).chain(silent);
     all.map(|message| format!("warning: {}", escape_field(&message))).collect()
 }

@@ -21,27 +21,28 @@ use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::escape_field;
 
-/// Say who may do what: roles, tokens and certificates.
+/// Manage access control: roles, tokens and certificates.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
   export RDBCTL_TOKEN=$(rdbctl auth enable --closed --cert admin.crt --key admin.key)
   rdbctl auth role put app --on users --allow read,write
   rdbctl auth token create --role app --ttl 30d")]
 pub(super) enum AuthCommand {
-    /// Switch rights on, and print an administrator's token. Only the operator can.
+    /// Enable access control and print an administrator token. Requires the operator's certificate
+    /// or a node's admin code.
     #[command(after_help = "Examples:
   rdbctl auth enable --closed --cert admin.crt --key admin.key
   rdbctl auth enable -e http://localhost:8080 --code-file rdb-data/admin-code
 
-Without --closed nothing stops: requests without a token may do what they could before, until
-`rdbctl auth role put anonymous --allow none`. Running it again makes one more token, so it also
-replaces a lost one.")]
+Without --closed, requests without a token keep their access until you run
+`rdbctl auth role put anonymous --allow none`. Running `auth enable` again creates another
+token, which is how to replace a lost one.")]
     Enable {
-        /// Also take every right from requests without a token.
+        /// Also remove all permissions from requests without a token.
         #[arg(long)]
         closed: bool,
-        /// In place of a certificate: the file admin-code in the data directory of an endpoint
-        /// that verifies no certificates.
+        /// Authenticate with the admin-code file from an endpoint's data directory, for a node that
+        /// does not verify client certificates.
         #[arg(long, value_name = "FILE")]
         code_file: Option<PathBuf>,
     },
@@ -61,13 +62,13 @@ pub(super) async fn run(
     let (client, format) = (&connection.client, connection.format());
     match command {
         AuthCommand::Enable { closed, code_file } => {
-            let hint = "--code-file names admin-code in the data directory of an endpoint";
+            let hint = "set --code-file to the admin-code file in an endpoint's data directory";
             let code = code_file.as_deref().map(|path| secret(path, hint)).transpose()?;
             let made = client.enable_auth(*closed, code.as_deref()).await.map_err(change_error)?;
-            let open = "\nrequests without a token keep the rights of the role anonymous; \
-                        `rdbctl auth role put anonymous --allow none` takes them";
+            let open = "\nrequests without a token keep the permissions of the role anonymous; \
+                        `rdbctl auth role put anonymous --allow none` removes them";
             let (text, note) = new_token(&made, format);
-            let note = format!("rights are on; {note}{}", if *closed { "" } else { open });
+            let note = format!("auth is enabled; {note}{}", if *closed { "" } else { open });
             Ok(Output { text, note: Some(note), ..Output::default() })
         }
         AuthCommand::Role(command) => role::run(client, command, format).await.map(Output::from),
@@ -83,7 +84,7 @@ fn change_error(error: Error) -> CommandError {
     CommandError::from_client(&error, RequestKind::Admin)
 }
 
-/// What goes to stdout, which is the secret alone unless JSON is asked for, and a note.
+/// Returns the text for stdout and a note for stderr. Except in JSON, the text is only the secret.
 fn new_token(NewToken { id, token, changed }: &NewToken, format: OutputFormat) -> (String, String) {
     let text = match format {
         OutputFormat::Table | OutputFormat::Plain => token.clone(),
@@ -91,10 +92,10 @@ fn new_token(NewToken { id, token, changed }: &NewToken, format: OutputFormat) -
             json!({"id": id, "token": token, "unconfirmed": changed.unconfirmed}).to_string()
         }
     };
-    (text + "\n", format!("keep token {id}: it cannot be shown again{}", unconfirmed(changed)))
+    (text + "\n", format!("save token {id} now: it cannot be shown again{}", unconfirmed(changed)))
 }
 
-/// That `what` was done, and which nodes may not know it.
+/// Formats the message `what`, followed by the nodes that have not confirmed the change.
 fn render_change(what: &str, changed: &Changed, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table | OutputFormat::Plain => {
@@ -109,7 +110,10 @@ fn unconfirmed(Changed { unconfirmed, .. }: &Changed) -> String {
         return String::new();
     }
     let names = escape_field(&unconfirmed.join(", "));
-    format!("\nnot confirmed by {names}: there the old rights hold until the meta group is heard")
+    format!(
+        "\nnot confirmed by {names}: the old permissions apply there until the change arrives \
+         from the meta group"
+    )
 }
 
 fn objects(all: &[impl Serialize]) -> Vec<Value> {

@@ -32,13 +32,13 @@ use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::signals::interrupt;
 
-/// How long to wait for a release, and after a signal for the id of the cut to release.
+/// How long to wait for a cut to be released, and after a signal for the id of the cut to release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Well within [`api::backup::ABANDONED_AFTER`].
+/// The time between keepalives. It is well below [`api::backup::ABANDONED_AFTER`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Save the whole cluster as of one instant, while it serves.
+/// Take a consistent backup of the whole cluster while it keeps serving requests.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl backup night.backup
@@ -46,36 +46,38 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
   rdbctl backup - | ssh vault 'cat > night.backup'
   rdbctl backup verify night.backup
 
-It has every row, and the rights: keep it private. `rdb restore` founds a cluster from it.")]
+A backup contains every row and the access control data, so keep it private. `rdb restore`
+bootstraps a cluster from it.")]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub(super) struct BackupArgs {
-    /// A file, a folder for a file that is named by the time, or `-` for stdout.
+    /// Output file, a directory for a file named after the current time, or `-` for stdout.
     #[arg(value_name = "FILE", required = true)]
     to: Option<PathBuf>,
-    /// Something else than taking one.
+    /// The subcommand to run instead of taking a backup.
     #[command(subcommand)]
     command: Option<BackupCommand>,
 }
 
-/// What can be done with a backup.
+/// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Read a backup to its end, and say what it holds or what is wrong with it.
+    /// Check a whole backup file, and print a summary of it or the error.
     #[command(after_help = "Examples:\n  rdbctl backup verify night.backup -o json")]
     Verify {
-        /// The file, or `-` for stdin.
+        /// Backup file, or `-` for stdin.
         file: PathBuf,
     },
 }
 
-/// Frames, and where to report whether they end their spool and how many rows are written.
+/// Frames for the writer, and a channel for its reply: whether the frames end their spool, and the
+/// total number of rows written.
 type Chunk = (Bytes, oneshot::Sender<(bool, u64)>);
 
-/// The spools of one backup, while they are read.
+/// The state of downloading the spools of one backup.
 struct Download<'a> {
     client: &'a Client,
     id: BackupId,
-    /// The unfinished ones with their offsets, the next to read first.
+    /// The unfinished spools with their offsets. The first is read next.
     open: RefCell<VecDeque<(Spool, u64)>>,
     written_at: Cell<Instant>,
 }
@@ -117,7 +119,7 @@ async fn interruptible<T>(
 ) -> Result<T, CommandError> {
     tokio::select! {
         biased;
-        () = interrupt() => Err(failed("interrupted: there is no backup", "take another one")),
+        () = interrupt() => Err(failed("interrupted: no backup was saved", "take another backup")),
         done = work => done,
     }
 }
@@ -187,7 +189,7 @@ impl Download<'_> {
     }
 
     /// Keeps the backup's slot while its output is slow, by reading past the end of one spool on
-    /// each node. An output that takes nothing for [`BACKUP_IDLE_MAX`] does not keep it.
+    /// each node. It stops doing so while the output has been stalled for [`BACKUP_IDLE_MAX`].
     async fn keep_alive(&self) -> Infallible {
         loop {
             sleep(KEEPALIVE_INTERVAL).await;
@@ -219,7 +221,7 @@ fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
         }
         OutputFormat::Plain => format!("{}\n", file.display()),
         OutputFormat::Table => format!(
-            "{}: {rows} rows ({}) in {collections} collections, rights {}\n\
+            "{}: {rows} rows ({}) in {collections} collections, auth {}\n\
              cluster {cluster} as of {}\n",
             file.display(),
             cli::size::approximate(*bytes),
@@ -232,11 +234,11 @@ fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
 fn written(error: backup::Error, to: &Path) -> CommandError {
     match error {
         backup::Error::Io(error) => failed(
-            &format!("no backup: cannot write {}: {error}", to.display()),
-            "does its folder exist, and is there room?",
+            &format!("backup failed: cannot write {}: {error}", to.display()),
+            "check that the directory exists and has free space",
         ),
         other => {
-            failed(&format!("no backup: {other}"), "the nodes' logs may say why; take another")
+            failed(&format!("backup failed: {other}"), "check the nodes' logs, then try again")
         }
     }
 }

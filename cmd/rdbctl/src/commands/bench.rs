@@ -1,4 +1,4 @@
-//! `rdbctl bench`: prepares collections, puts a load on them, and drops them again.
+//! `rdbctl bench`: creates collections, runs a workload against them, and drops them again.
 //!
 //! The crate `load` schedules and times the calls. [`rows`] sends them to the cluster, and
 //! [`report`] formats the results.
@@ -28,7 +28,7 @@ use rows::{Failed, Rows};
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Puts the load on the cluster and shows how it did.
+/// Runs the benchmark and formats its results.
 pub(super) async fn run(
     connection: &Connection,
     bench: &BenchArgs,
@@ -39,7 +39,11 @@ pub(super) async fn run(
     for name in &collections {
         if rows::is_foreign(client, name).await.map_err(read_error)? {
             let what = if bench.keep { "writing into" } else { "writing into and then dropping" };
-            confirm(bench.yes, &format!("{what} collection `{name}`, which no bench made,"), name)?;
+            confirm(
+                bench.yes,
+                &format!("{what} collection `{name}`, which bench did not create,"),
+                name,
+            )?;
         }
     }
     signals::catch();
@@ -60,7 +64,7 @@ pub(super) async fn run(
     Ok(Output { note, exit, ..report::render(bench, &ran, format).into() })
 }
 
-/// Makes the collections. `target` has those that were made, also after a failure.
+/// Creates the collections. Even after a failure, `target` lists those that were created.
 async fn prepare(
     target: &mut Rows,
     bench: &BenchArgs,
@@ -70,8 +74,8 @@ async fn prepare(
         if signals::is_interrupted() {
             return Err(CommandError {
                 exit: Exit::Interrupted,
-                message: "interrupted before the load began".to_owned(),
-                hint: "the same command starts over".to_owned(),
+                message: "interrupted before the benchmark began".to_owned(),
+                hint: "run the command again to start over".to_owned(),
             });
         }
         rows::mark(&target.client, &name).await.map_err(read_error)?;
@@ -84,7 +88,7 @@ async fn prepare(
     Ok(())
 }
 
-/// Asks until the time is over, or a signal.
+/// Generates load until the time is up or a signal arrives.
 async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
     let mut ran = pin!(load::run(target, plan, &watch));
@@ -98,7 +102,7 @@ async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<
                 interrupted = true;
                 watch.stop();
             }
-            // Lines that cannot be replaced would say nothing but that time passes.
+            // Without a terminal, progress lines would only pile up.
             _ = ticks.tick(), if progress.overwrites() => {
                 let (seconds, of) = (started.elapsed().as_secs(), plan.time.as_secs());
                 progress.update(&format!("{seconds} of {of} s, {} calls", watch.done()));
@@ -107,12 +111,12 @@ async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<
     }
 }
 
-/// Drops the bench's collections; what is left of them, if anything is.
+/// Drops the benchmark's collections. Returns a note if one could not be dropped.
 async fn drop_all(target: &Rows) -> Option<String> {
     let mut left = None;
     for name in &target.collections {
         if let Err(error) = target.client.drop_collection(name).await {
-            left = Some(format!("note: collection `{name}` is still there: {error}"));
+            left = Some(format!("note: cannot drop collection `{name}`: {error}"));
         }
     }
     left

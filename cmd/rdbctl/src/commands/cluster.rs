@@ -1,4 +1,4 @@
-//! `rdbctl cluster`: shows and changes the settings of the whole cluster.
+//! `rdbctl cluster`: shows and changes the cluster-wide settings.
 
 use std::mem::discriminant;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::output::Output;
 use crate::table::{Table, or_dash};
 use crate::value::duration;
 
-/// Show or change the settings of the whole cluster.
+/// Show or change the cluster-wide settings.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
   rdbctl cluster show
@@ -31,7 +31,7 @@ pub(super) enum ClusterCommand {
   rdbctl cluster show -o json"
     )]
     Show,
-    /// Change settings, all or none, and move replicas to match.
+    /// Change settings atomically, and move replicas to match them.
     #[command(after_help = "Examples:
   rdbctl cluster set replicas=3 --dry-run
   rdbctl cluster set replicas=3 replace_after=5m
@@ -42,21 +42,20 @@ pub(super) enum ClusterCommand {
 /// The arguments of `cluster set`.
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
-    /// KEY=VALUE or KEY VALUE, for the keys `replicas` and `replace_after`.
+    /// Settings as KEY=VALUE or KEY VALUE. The keys are `replicas` and `replace_after`.
     #[arg(value_name = "SETTING")]
     words: Vec<String>,
-    /// How many replicas a group has, if there are so many nodes.
+    /// Number of replicas per group, if there are enough nodes.
     #[arg(long, alias = "cluster-replicas", value_name = "NUMBER", value_parser = replicas)]
     replicas: Option<Setting>,
-    /// After how long a silent node is replaced, or `never`.
+    /// How long a node may be unreachable before its replicas are replaced, or `never`.
     #[arg(long, alias = "cluster-replace-after", value_name = "TIME", value_parser = replace_after)]
     replace_after: Option<Setting>,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
 
-/// A change of settings, all or none.
+/// A change of settings that is applied atomically.
 struct SettingsChange(Vec<Setting>);
 
 pub(super) async fn run(
@@ -76,7 +75,7 @@ pub(super) async fn run(
 }
 
 impl SetArgs {
-    /// The settings of flags and words together, or what is wrong with them.
+    /// Collects the settings from the flags and the positional arguments, and validates them.
     fn settings(&self) -> Result<Vec<Setting>, String> {
         let mut settings: Vec<_> = self.replicas.into_iter().chain(self.replace_after).collect();
         let mut words = self.words.iter().flat_map(|word| word.splitn(2, '='));
@@ -84,18 +83,18 @@ impl SetArgs {
             let parse = match key.strip_prefix("cluster.").unwrap_or(key) {
                 "replicas" => replicas,
                 "replace_after" | "replace-after" => replace_after,
-                _ => return Err(format!("the cluster has no setting {key:?}")),
+                _ => return Err(format!("unknown cluster setting {key:?}")),
             };
             let value = words.next().ok_or_else(|| format!("{key} has no value"))?;
             let setting =
-                parse(value).map_err(|why| format!("{key} cannot be {value:?}: {why}"))?;
+                parse(value).map_err(|why| format!("invalid value {value:?} for {key}: {why}"))?;
             if settings.iter().any(|other| discriminant(other) == discriminant(&setting)) {
                 return Err(format!("{key} is given twice"));
             }
             settings.push(setting);
         }
         if settings.is_empty() {
-            return Err("no setting is given".to_owned());
+            return Err("at least one setting is required".to_owned());
         }
         Ok(settings)
     }
@@ -124,7 +123,7 @@ impl AdminCommand for SettingsChange {
 
 fn replicas(text: &str) -> Result<Setting, String> {
     let replicas = text.parse().ok().filter(|replicas| (1..=NODES_MAX).contains(replicas));
-    replicas.map(Setting::Replicas).ok_or_else(|| format!("it is not 1 to {NODES_MAX}"))
+    replicas.map(Setting::Replicas).ok_or_else(|| format!("expected 1 to {NODES_MAX}"))
 }
 
 fn replace_after(text: &str) -> Result<Setting, String> {
@@ -133,10 +132,10 @@ fn replace_after(text: &str) -> Result<Setting, String> {
         return Ok(Setting::ReplaceAfterMs(millis));
     }
     let least = Duration::from_millis(REPLACE_AFTER_MIN_MS);
-    Err(format!("it is neither `never` nor a time of at least {least:?}, such as 30s, 10m or 1h"))
+    Err(format!("expected `never` or a duration of at least {least:?}, such as 30s, 10m or 1h"))
 }
 
-/// The settings.
+/// Formats the settings.
 fn render(settings: Settings, format: OutputFormat) -> String {
     let mut table = Table::new(["SETTING", "VALUE"]);
     table.add(["cluster.replicas".to_owned(), or_dash(settings.replicas)]);
@@ -148,7 +147,7 @@ fn render(settings: Settings, format: OutputFormat) -> String {
     }
 }
 
-/// A setting's key and value, as `cluster set` takes them.
+/// Returns a setting's key and value in the syntax of `cluster set`.
 fn setting(setting: Setting) -> [String; 2] {
     let (key, value) = match setting {
         Setting::Replicas(replicas) => ("replicas", replicas.to_string()),

@@ -21,24 +21,22 @@ use crate::table::Table;
   rdbctl collections drop users --yes"
 )]
 pub(super) enum CollectionsCommand {
-    /// Name all collections.
+    /// List all collections.
     List,
-    /// Make sure a collection exists.
+    /// Create a collection if it does not exist.
     Create {
-        /// Its name.
+        /// Collection name.
         name: String,
-        /// What makes it safe to repeat.
         #[command(flatten)]
         idempotency: IdempotencyFlags,
     },
     /// Drop a collection with all its rows.
     Drop {
-        /// Its name.
+        /// Collection name.
         name: String,
-        /// Do not ask.
+        /// Do not prompt for confirmation.
         #[arg(long)]
         yes: bool,
-        /// What makes it safe to repeat.
         #[command(flatten)]
         idempotency: IdempotencyFlags,
     },
@@ -68,7 +66,7 @@ pub(super) async fn run(
     })
 }
 
-/// The names of collections.
+/// Formats a list of collection names.
 fn collections(names: &[String], format: OutputFormat) -> String {
     let mut table = Table::new(["COLLECTION"]);
     for name in names {
@@ -84,7 +82,7 @@ fn collections(names: &[String], format: OutputFormat) -> String {
     }
 }
 
-/// What became of a collection.
+/// Formats the state of a collection after it was created or dropped.
 fn collection(name: &str, became: &str, format: OutputFormat) -> String {
     let mut table = Table::new(["COLLECTION", "IS"]);
     table.add([name.to_owned(), became.to_owned()]);

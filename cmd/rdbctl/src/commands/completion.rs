@@ -6,14 +6,14 @@ use clap_complete::Shell;
 use crate::commands::Cli;
 use crate::output::Output;
 
-/// Print a script that lets a shell complete verbs and flags.
+/// Print a shell completion script.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   source <(rdbctl completion bash)
   rdbctl completion zsh > ~/.zfunc/_rdbctl
   rdbctl completion fish > ~/.config/fish/completions/rdbctl.fish")]
 pub(super) struct CompletionArgs {
-    /// Which shell.
+    /// Shell to generate the script for.
     shell: Shell,
 }
 
@@ -21,7 +21,7 @@ pub(super) fn run(args: &CompletionArgs) -> Output {
     completion(args.shell).into()
 }
 
-/// A script that lets `shell` complete the command line.
+/// Generates the completion script for `shell`.
 fn completion(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "rdbctl", &mut script);

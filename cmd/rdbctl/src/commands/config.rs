@@ -13,7 +13,7 @@ use crate::output::Output;
 use crate::table::{Table, or_dash};
 use crate::{dev, value};
 
-/// Print which settings are in force, and where they come from.
+/// Print the effective settings of rdbctl, and where each comes from.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl config
@@ -24,7 +24,7 @@ pub(super) fn run(context: &Context) -> Output {
     render(&context.global, &context.matches, context.format()).into()
 }
 
-/// All settings as text; `matches` is the command line that `global` was parsed from.
+/// Formats all settings. `matches` is the command line that `global` was parsed from.
 fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> String {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let output = global.output.map(value::name);

@@ -1,6 +1,7 @@
-//! `rdbctl export`: writes collections in the order of their names, and rows in that of their keys.
+//! `rdbctl export`: writes the rows of collections to a file or stdout.
 //!
-//! The last row of a file therefore says where `--resume` continues.
+//! Collections are written in name order and rows in key order, so the last row of a file shows
+//! where `--resume` continues.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -23,26 +24,27 @@ use crate::records::{Format, Record};
 use crate::runtime::blocking;
 use crate::signals::interrupt;
 
-/// Write the rows of collections as JSON lines or CSV.
+/// Export the rows of collections as JSON lines or CSV.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl export > all.jsonl
   rdbctl export users orders --file rows.csv
   rdbctl export users orders --file rows.csv --resume
 
-Rows that change meanwhile are there once, old or new; `rdbctl backup` takes one instant.
-Without names, collections that the role may not read are left out with a warning.")]
+A row that changes during the export appears once, with its old or its new value. For a
+point-in-time copy, use `rdbctl backup`. If no collections are given, those that the role may
+not read are skipped with a warning.")]
 pub(super) struct ExportArgs {
-    /// Which collections [default: all].
+    /// Collections to export [default: all].
     #[arg(value_name = "COLLECTION")]
     collections: Vec<String>,
-    /// Where to write [default: stdout].
+    /// Output file [default: stdout].
     #[arg(short, long)]
     file: Option<PathBuf>,
-    /// How to write [default: csv for a file that ends with .csv, else jsonl].
+    /// File format [default: csv if the file name ends in .csv, otherwise jsonl].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Go on behind the last whole row of the file.
+    /// Continue an interrupted export after the last complete row of the file.
     #[arg(long, requires = "file")]
     resume: bool,
 }
@@ -111,7 +113,7 @@ pub(super) async fn run(
 }
 
 impl Job<'_> {
-    /// Returns `Break` if the output's reader has gone.
+    /// Exports the collections. Returns `Break` if the reader has closed the pipe.
     async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
         let names = names(&self.client, &self.args.collections).await?;
         let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
@@ -167,7 +169,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Decides whether the export goes on with the next collection.
+    /// Handles a failed read: either records it and continues with the next collection, or fails.
     fn read_failure(
         &mut self,
         name: &str,
@@ -192,18 +194,19 @@ impl Job<'_> {
             return Ok(ControlFlow::Break(()));
         }
         let name = self.args.file.as_deref().map_or("stdout".into(), Path::to_string_lossy);
-        Err(failed(&format!("cannot write {name}: {error}"), "name another --file"))
+        Err(failed(&format!("cannot write {name}: {error}"), "choose another --file"))
     }
 }
 
-/// The collections that were asked for, or all.
+/// Returns the requested collections, or all if none was requested. Fails if one does not exist.
 async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, CommandError> {
     let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_error)?);
     if let Some(name) = asked.iter().find(|name| !all.contains(*name)) {
         return Err(CommandError {
             exit: Exit::NotFound,
             message: format!("there is no collection {name:?}"),
-            hint: "`rdbctl collections list` shows them; --file names the file".to_owned(),
+            hint: "`rdbctl collections list` shows the collections; --file sets the output file"
+                .to_owned(),
         });
     }
     Ok(if asked.is_empty() { all } else { asked.iter().cloned().collect() })
@@ -232,6 +235,7 @@ fn open(
 }
 
 fn resumable(failure: CommandError, args: &ExportArgs) -> CommandError {
-    let more = if args.file.is_some() { "; the same command with --resume continues" } else { "" };
+    let more =
+        if args.file.is_some() { "; repeat the command with --resume to continue" } else { "" };
     CommandError { hint: format!("{}{more}", failure.hint), ..failure }
 }

@@ -22,9 +22,9 @@ use crate::table::{Table, comma_list, or_dash};
   rdbctl group list
   rdbctl group add && rdbctl group remove 1
 
-A change waits until it is done, and goes on after Ctrl-C. All but `add` may be repeated.")]
+Each change waits until it is done, and continues after Ctrl-C. All but `add` are safe to repeat.")]
 pub(super) enum GroupCommand {
-    /// List the groups: states, shards, leaders and nodes.
+    /// List the groups with their states, shards, leaders and nodes.
     #[command(
         visible_alias = "ls",
         after_help = "Examples:
@@ -34,42 +34,41 @@ pub(super) enum GroupCommand {
 Group 0 is the meta group, which has no shards and cannot be removed."
     )]
     List,
-    /// Add a data group. Shards move to it until all groups differ by at most one.
+    /// Add a data group. Shards move to it until the groups' shard counts differ by at most one.
     #[command(after_help = "Examples:
   rdbctl group add --dry-run
   rdbctl group add --replicas 3
-  rdbctl group add --no-wait -o json       its number is in \"group\"
+  rdbctl group add --no-wait -o json       the field \"group\" has the new id
 
-Every run adds one more group. If it is broken off, it says which one it made, and the shards
-move all the same: `rdbctl wait` waits for them.")]
+Every run adds another group. If the command is interrupted, it prints the id of the new group
+and the shards keep moving. `rdbctl wait` waits for them.")]
     Add(AddArgs),
-    /// Move a group's shards to the others, and end it: its number never comes back.
+    /// Move a group's shards to the other groups, then remove it. Its id is never reused.
     #[command(
         visible_alias = "rm",
         after_help = "Examples:
   rdbctl group remove 3 --dry-run
   rdbctl group remove 3
-  rdbctl group remove 1 --last --confirm CLUSTER_ID       deletes every row
+  rdbctl group remove 1 --last --confirm CLUSTER_ID       delete every row
 
-Until the group is empty, `rdbctl group keep` takes this back. The last group that is not
-leaving is refused with exit code 6, unless --last is given."
+Until the group is empty, `rdbctl group keep` cancels the removal. Removing the last group that
+is not already leaving fails with exit code 6, unless --last is given."
     )]
     Remove(RemoveArgs),
-    /// Take the removal of a group back, as long as it has shards.
+    /// Cancel the removal of a group that still has shards.
     #[command(after_help = "Examples:
   rdbctl group keep 3
 
-It gets its share of the shards again, but not its pins.")]
+The group gets its share of the shards again, but its pins are not restored.")]
     Keep(KeepArgs),
 }
 
 /// The arguments of `group add`.
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
-    /// How many replicas it has, if there are so many nodes [default: cluster.replicas].
+    /// Number of replicas, if there are enough nodes [default: cluster.replicas].
     #[arg(long, value_name = "NUMBER", value_parser = replicas())]
     replicas: Option<usize>,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -77,15 +76,14 @@ pub(super) struct AddArgs {
 /// The arguments of `group remove`.
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
-    /// The group's number, as `rdbctl group list` shows it.
+    /// Group id, as shown by `rdbctl group list`.
     group: u32,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
-    /// If no group is left to take its shards, delete every row of the cluster.
+    /// Allow removing the last group, which deletes every row in the cluster.
     #[arg(long, requires = "confirm")]
     last: bool,
-    /// The cluster's id, as `rdbctl status` shows it.
+    /// Confirm --last with the cluster id, as shown by `rdbctl status`.
     #[arg(long, value_name = "CLUSTER_ID", requires = "last")]
     confirm: Option<String>,
 }
@@ -93,9 +91,8 @@ pub(super) struct RemoveArgs {
 /// The arguments of `group keep`.
 #[derive(Debug, Args)]
 pub(super) struct KeepArgs {
-    /// The group's number, as `rdbctl group list` shows it.
+    /// Group id, as shown by `rdbctl group list`.
     group: u32,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -141,17 +138,17 @@ impl AdminCommand for RemoveArgs {
     }
 
     fn describe(&self, plan: &Plan) -> Description {
-        let warning = if self.last { ", and delete every row if it is last" } else { "" };
+        let warning = if self.last { ", and delete every row if it is the last one" } else { "" };
         Description::new("remove", "removed", subject(plan)).with_warning(warning)
     }
 
     fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
         let gid = plan.group?;
         let is_kept = state(overview, gid) == Some(GroupState::Active);
-        is_kept.then(|| conflict(gid, "stays: a later order has kept it"))
+        is_kept.then(|| conflict(gid, "was not removed: a later operation cancelled the removal"))
     }
 
-    /// A group without shards to move may still be there, so this asks the cluster.
+    /// A group may still exist although it has no shards to move, so this queries the cluster.
     async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
         let is_gone = |overview: Overview| overview.has_done(&self.order(), plan);
         Outcome { is_done: !plan.dry_run && client.overview().await.is_ok_and(is_gone), note: None }
@@ -182,7 +179,7 @@ pub(super) fn subject(plan: &Plan) -> String {
 /// Returns an error if the group is gone or being removed.
 pub(super) fn removed(overview: &Overview, gid: u32) -> Option<CommandError> {
     let fate = match state(overview, gid) {
-        Some(GroupState::Leaving | GroupState::Closing) => "is being removed by a later order",
+        Some(GroupState::Leaving | GroupState::Closing) => "is being removed by a later operation",
         None => "is gone: it was removed, or replaced by another because it could not form",
         Some(_) => return None,
     };
@@ -197,7 +194,7 @@ fn conflict(gid: u32, fate: &str) -> CommandError {
     CommandError {
         exit: Exit::Conflict,
         message: format!("group {gid} {fate}"),
-        hint: "`rdbctl group list` says what holds".to_owned(),
+        hint: "`rdbctl group list` shows the current state".to_owned(),
     }
 }
 
@@ -213,7 +210,7 @@ struct Placed<'o> {
     nodes: Vec<&'o str>,
 }
 
-/// The groups, by id.
+/// Formats the groups, sorted by id.
 fn render_list(overview: &Overview, format: OutputFormat) -> String {
     let mut table = Table::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
     let mut objects = Vec::new();

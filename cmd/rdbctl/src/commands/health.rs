@@ -1,4 +1,4 @@
-//! `rdbctl health`: asks each endpoint whether it is ready or alive.
+//! `rdbctl health`: checks the readiness or liveness of each endpoint.
 
 use clap::Args;
 use client::health::{Checkup, Health, Probe};
@@ -11,16 +11,16 @@ use crate::flags::{OutputFormat, Verbosity};
 use crate::output::Output;
 use crate::table::Table;
 
-/// Ask each endpoint whether it is ready; exit code 10 if one is not, 4 if none answers.
+/// Check whether each endpoint is ready. Exits with code 10 if one is not, or 4 if none responds.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl health
   rdbctl health --live
-  rdbctl health -q -e localhost:8080 --timeout 2s     in a container's health check
+  rdbctl health -q -e localhost:8080 --timeout 2s     as a container health check
 
-With -q only the endpoints that are not ready are shown: if all are, nothing.")]
+With -q, only the endpoints that are not ready are printed.")]
 pub(super) struct HealthArgs {
-    /// Ask only whether the process turns, not whether it should get requests.
+    /// Check only that the process is alive, not that it is ready for requests.
     #[arg(long)]
     live: bool,
 }
@@ -33,7 +33,7 @@ pub(super) async fn run(
     let probe = if args.live { Probe::Live } else { Probe::Ready };
     let healths = connection.client.healths(probe).await;
     let silent = healths.iter().map(|health| (&*health.endpoint, health.checkup.as_ref().err()));
-    if let Some(failure) = all_failed(silent, "no endpoint says how it is") {
+    if let Some(failure) = all_failed(silent, "no endpoint responded to the health check") {
         return Err(CommandError { exit: Exit::Unreachable, ..failure });
     }
     let ill_only = connection.verbosity == Verbosity::Quiet;
@@ -45,12 +45,12 @@ pub(super) async fn run(
     Ok(Output { note, exit: Exit::Unhealthy, ..text.into() })
 }
 
-/// Whether every endpoint says that it is well.
+/// Whether every endpoint reports that it is healthy.
 fn all_well(healths: &[Health]) -> bool {
     healths.iter().all(is_well)
 }
 
-/// What the endpoints said, or only those that are not well.
+/// Formats the result of each endpoint, or only those of the unhealthy ones.
 fn render(healths: &[Health], probe: Probe, ill_only: bool, format: OutputFormat) -> String {
     let shown = || healths.iter().filter(|health| !(ill_only && is_well(health)));
     if ill_only && all_well(healths) {
@@ -75,7 +75,7 @@ fn is_well(health: &Health) -> bool {
 fn why_not(health: &Health) -> String {
     match &health.checkup {
         Ok(checkup) => failures(checkup).join(", "),
-        Err(error) => format!("no answer: {}", error_reason(error)),
+        Err(error) => format!("no response: {}", error_reason(error)),
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
 ENDPOINT     READY  WHY NOT
 https://a:1  yes
 https://a:1  no     storage: disk is full
-https://b:1  no     no answer: refused
+https://b:1  no     no response: refused
 ";
         assert_eq!(render(&all, Probe::Ready, false, OutputFormat::Table), expected);
         let ill = render(&all, Probe::Live, true, OutputFormat::Plain);

@@ -23,7 +23,7 @@ use crate::signals::interrupt;
 use source::{Source, Summary};
 use writer::Writer;
 
-/// Put the rows of a file: JSON, CSV, or a dump of etcd or Consul; also in gzip.
+/// Import rows from JSON, CSV, or an etcd or Consul dump. The input may be gzip-compressed.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl import all.jsonl.gz
@@ -36,21 +36,20 @@ use writer::Writer;
   etcdctl get --prefix '' -w json | rdbctl import -
   consul kv export | rdbctl import - --collection settings
 
-A file is validated before the first write, also against the cluster's value limit.
-A pipe is stored up to its first invalid line. Rows replace those with the same key.
+A file is fully validated before the first write, including against the cluster's value size
+limit. A pipe is imported up to its first invalid line. Rows with the same key are replaced.
 CSV needs a header with the columns key and value; collection and encoding are optional.
-If the content fits two formats, the import fails and --format chooses.")]
+If the input matches two formats, the import fails, and you must choose one with --format.")]
 pub(super) struct ImportArgs {
-    /// The file, or `-` for stdin.
+    /// Input file, or `-` for stdin.
     #[arg(default_value = "-")]
     file: PathBuf,
-    /// How it is read, and where its rows go.
     #[command(flatten)]
     options: Options,
-    /// Skip this many rows: those that an earlier run has reported as stored.
+    /// Skip this many rows, to resume after the rows that an earlier run reported as stored.
     #[arg(long, value_name = "ROWS", default_value_t = 0)]
     skip: u64,
-    /// Only validate the input; needs no cluster.
+    /// Only validate the input. Works without a cluster.
     #[arg(long)]
     dry_run: bool,
 }
@@ -62,7 +61,7 @@ struct Job<'j> {
     progress: Progress,
     /// The number of leading rows that are stored or skipped.
     stored: u64,
-    /// Rows after those were sent, and may be stored too.
+    /// Whether later rows were sent, and may be stored too.
     has_sent_more: bool,
 }
 
@@ -132,7 +131,8 @@ impl Job<'_> {
         scan.finish()
     }
 
-    /// A batch starts when the previous one is acknowledged, so the last row of a key wins.
+    /// Writes all rows. A batch starts only when the previous one is acknowledged, so the last row
+    /// of a key wins.
     async fn store(
         &mut self,
         source: &Source,
@@ -147,7 +147,7 @@ impl Job<'_> {
             self.has_sent_more = true;
             let report = |rows: usize, is_throttled: bool| {
                 self.stored = before + rows as u64;
-                let pace = if is_throttled { ", slowed down by the role's limits" } else { "" };
+                let pace = if is_throttled { ", throttled by the role's limits" } else { "" };
                 self.progress.count(|| format!("imported {}{of} rows{pace}", self.stored));
             };
             writer.put(&batch, report).await?;
@@ -156,11 +156,11 @@ impl Job<'_> {
         scan.finish()
     }
 
-    /// Adds what is stored, and how to continue.
+    /// Adds a hint that says how many rows are stored, and how to continue.
     fn explain(&self, failure: CommandError) -> CommandError {
         let stored = self.stored;
         let next = if failure.hint.is_empty() { "" } else { "fix the cause and " };
-        let next = format!("{next}go on with --skip {stored}");
+        let next = format!("{next}continue with --skip {stored}");
         let state = match (stored - self.args.skip, self.has_sent_more) {
             _ if self.args.dry_run => "nothing was written".to_owned(),
             (_, true) => format!("{stored} rows are stored, and perhaps some more; {next}"),

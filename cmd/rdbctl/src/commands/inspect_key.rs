@@ -12,20 +12,20 @@ use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::{Table, or_dash};
 
-/// Show where a row lives: its shard, group and leader, and who answered.
+/// Show where a row is stored: its shard, group and leader, and the node that served the read.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl inspect-key users alice
   rdbctl inspect-key users alice --replicas
   rdbctl inspect-key users alice --replicas -e localhost:8443,localhost:8444,localhost:8445
 
-Exit code 3 if there is no such row. Under writes a replica may be behind for a moment.")]
+The exit code is 3 if the row does not exist. During writes, a replica may briefly be behind.")]
 pub(super) struct InspectKeyArgs {
-    /// The collection.
+    /// Collection name.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     key: String,
-    /// Show also what each endpoint has, however old.
+    /// Also show the version on each endpoint, using stale reads.
     #[arg(long)]
     replicas: bool,
 }
@@ -41,7 +41,7 @@ pub(super) async fn run(
     let located = located.map_err(read_error)?;
     let report = Report::of(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
-    // Asked after the linearizable read, so that only a replica that lags is behind it.
+    // The stale reads follow the linearizable one, so an older version means that a replica lags.
     let held = if *replicas { Some(client.locate_everywhere(collection, key).await) } else { None };
     let exit = if located.row.is_some() { Exit::Success } else { Exit::NotFound };
     let location = Location {
@@ -55,25 +55,26 @@ pub(super) async fn run(
     Ok(Output { text: render(&location, format), exit, ..Output::default() })
 }
 
-/// Where a row lives.
+/// Where a row is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Location {
-    /// Its collection.
+    /// The row's collection.
     collection: String,
-    /// Its key.
+    /// The row's key.
     key: String,
-    /// What a linearizable read said.
+    /// The result of a linearizable read.
     located: Located,
-    /// The node that leads its group, if anybody knows.
+    /// The leader of the row's group, if known.
     leader: Option<String>,
-    /// The nodes with a replica of its group, if anybody knows.
+    /// The nodes with a replica of the row's group, if known.
     holders: Option<Vec<String>>,
-    /// What each endpoint has; `None`: nobody asked them.
+    /// The result of a stale read on each endpoint. `None` without `--replicas`.
     held: Option<Vec<Held>>,
 }
 
 impl Location {
-    /// A node without a replica answers from another node's, which says nothing about it.
+    /// Classifies the result of one stale read. A node without a replica serves the read from
+    /// another node, so its result is not compared.
     fn state_at(&self, held: &Located) -> &'static str {
         match (&self.holders, &held.served_by) {
             (Some(holders), Some(node)) if !holders.contains(node) => "no replica",
@@ -82,7 +83,7 @@ impl Location {
     }
 }
 
-/// Shows the location.
+/// Formats the location.
 fn render(location: &Location, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => {
@@ -137,11 +138,11 @@ fn replica_table(location: &Location, held: &[Held]) -> Table {
     table
 }
 
-/// What a stale read has, beside a linearizable one that was made before it.
+/// Compares the result of a stale read with that of an earlier linearizable read.
 fn state(truth: &Located, held: &Located) -> &'static str {
     match (&truth.row, &held.row) {
         (None, None) => "same",
-        // A deletion that the replica does not have yet; or a later write.
+        // Either the replica has not applied a delete yet, or the row was written since.
         (None, Some(_)) => "has a row",
         (Some(_), None) => "has no row",
         (Some(truth), Some(held)) => match held.version.cmp(&truth.version) {

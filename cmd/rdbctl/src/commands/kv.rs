@@ -24,36 +24,36 @@ use crate::runtime::block_on;
 /// The commands that read and write rows.
 #[derive(Debug, Subcommand)]
 pub(super) enum KvCommand {
-    /// Write a value under a key, or add a value to the collection's set of values.
+    /// Write a value under a key, or add a value without a key.
     #[command(after_help = "Examples:
   rdbctl put users alice 1
   rdbctl put users alice - < alice.json
-  rdbctl put words --value hello          without a key: its hash is the key")]
+  rdbctl put words --value hello          use the value's hash as the key")]
     Put(PutArgs),
     /// Print the value of a row.
     #[command(after_help = "Examples:
   rdbctl get users alice
-  rdbctl get users alice -n > alice.json  byte for byte
-  rdbctl get users alice -o json          with its version
-  rdbctl get words --value hello          is it in the set?")]
+  rdbctl get users alice -n > alice.json  write the value byte for byte
+  rdbctl get users alice -o json          include the version
+  rdbctl get words --value hello          look up a value that was put without a key")]
     Get(GetArgs),
-    /// Remove a row and print the value it had.
+    /// Delete a row and print its last value.
     #[command(after_help = "Examples:
   rdbctl del users alice
   rdbctl del users alice --if-version 7
   rdbctl del words --value hello")]
     Del(DelArgs),
-    /// Add to the end of a row's value; a row that is not there counts as empty.
+    /// Append to a row's value. A missing row counts as empty.
     #[command(after_help = "Examples:
   rdbctl append log today 'one more line'
   date | rdbctl append log today -")]
     Append(AppendArgs),
-    /// Add to the whole number that a row holds, and print the sum; an absent row counts as 0.
+    /// Add to the integer in a row and print the result. A missing row counts as 0.
     #[command(after_help = "Examples:
   rdbctl increment visits today
   rdbctl increment stock apples --by -5")]
     Increment(IncrementArgs),
-    /// Write a value if the row is what you expect; exit code 6 if it is not.
+    /// Compare and swap: write a value if a condition holds, otherwise exit with code 6.
     #[command(after_help = "Examples:
   rdbctl cas users alice 1 --if-absent
   rdbctl cas users alice 2 --expect 1
@@ -66,15 +66,15 @@ pub(super) enum KvCommand {
 /// The arguments of `put`.
 #[derive(Debug, Args)]
 pub(super) struct PutArgs {
-    /// The collection; made if it is not there.
+    /// Collection name; created if it does not exist.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     #[arg(required_unless_present = "member")]
     key: Option<String>,
-    /// The value, or `-` for stdin.
+    /// Value to write, or `-` for stdin.
     #[arg(required_unless_present = "member", allow_negative_numbers = true)]
     value: Option<String>,
-    /// Add this value without a key; nothing changes if it is there.
+    /// Add this value without a key. Does nothing if it already exists.
     #[arg(
         id = "member",
         long = "value",
@@ -82,7 +82,6 @@ pub(super) struct PutArgs {
         conflicts_with_all = ["key", "value"]
     )]
     member: Option<String>,
-    /// What makes it safe to repeat.
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -90,18 +89,17 @@ pub(super) struct PutArgs {
 /// The arguments of `get`.
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// The collection.
+    /// Collection name.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     #[arg(required_unless_present = "member")]
     key: Option<String>,
-    /// Look for this value, which was put without a key.
+    /// Look up this value, which was put without a key.
     #[arg(id = "member", long = "value", value_name = "VALUE", conflicts_with = "key")]
     member: Option<String>,
-    /// Print nothing but the value, not even the line's end.
+    /// Print only the value, without a trailing newline.
     #[arg(short = 'n', long)]
     no_newline: bool,
-    /// How fresh the answer must be.
     #[command(flatten)]
     consistency: ConsistencyFlags,
 }
@@ -109,18 +107,17 @@ pub(super) struct GetArgs {
 /// The arguments of `del`.
 #[derive(Debug, Args)]
 pub(super) struct DelArgs {
-    /// The collection.
+    /// Collection name.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     #[arg(required_unless_present = "member")]
     key: Option<String>,
-    /// Remove this value, which was put without a key.
+    /// Delete this value, which was put without a key.
     #[arg(id = "member", long = "value", value_name = "VALUE", conflicts_with = "key")]
     member: Option<String>,
-    /// Only if the row has this version; exit code 6 if it has not.
+    /// Delete only if the row has this version, otherwise exit with code 6.
     #[arg(long, value_name = "VERSION", conflicts_with = "member")]
     if_version: Option<u64>,
-    /// What makes it safe to repeat.
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -128,14 +125,13 @@ pub(super) struct DelArgs {
 /// The arguments of `append`.
 #[derive(Debug, Args)]
 pub(super) struct AppendArgs {
-    /// The collection; made if it is not there.
+    /// Collection name; created if it does not exist.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     key: String,
-    /// What to add, or `-` for stdin.
+    /// Text to append, or `-` for stdin.
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// What makes it safe to repeat.
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -143,14 +139,13 @@ pub(super) struct AppendArgs {
 /// The arguments of `increment`.
 #[derive(Debug, Args)]
 pub(super) struct IncrementArgs {
-    /// The collection; made if it is not there.
+    /// Collection name; created if it does not exist.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     key: String,
-    /// What to add.
+    /// Amount to add; may be negative.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
     by: i64,
-    /// What makes it safe to repeat.
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -158,50 +153,48 @@ pub(super) struct IncrementArgs {
 /// The arguments of `cas`.
 #[derive(Debug, Args)]
 pub(super) struct CasArgs {
-    /// The collection; made if it is not there.
+    /// Collection name; created if it does not exist.
     collection: String,
-    /// The row's key.
+    /// Key of the row.
     key: String,
-    /// The new value, or `-` for stdin.
+    /// New value, or `-` for stdin.
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// What must be there.
     #[command(flatten)]
     condition: Condition,
-    /// What makes it safe to repeat.
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
 
-/// What a `cas` expects; exactly one of them.
+/// The condition of a `cas`. Exactly one of the flags must be given.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Condition {
-    /// The row holds this value, or `-` for stdin.
+    /// Write only if the row has this value; `-` reads it from stdin.
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     expect: Option<String>,
-    /// The row has this version.
+    /// Write only if the row has this version.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// There is no row.
+    /// Write only if the row does not exist.
     #[arg(long)]
     if_absent: bool,
 }
 
-/// How fresh an answer must be.
+/// The flag that selects the consistency of a read.
 #[derive(Clone, Copy, Debug, Args)]
 struct ConsistencyFlags {
-    /// How fresh the answer must be.
+    /// Consistency of the read.
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
     consistency: Consistency,
 }
 
-/// How fresh an answer must be.
+/// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Consistency {
-    /// It sees every write that was acknowledged before it was asked.
+    /// See every write that was acknowledged before the read began.
     Linearizable,
-    /// What the asked node has, however old.
+    /// Read the contacted node's state, which may be arbitrarily old.
     Stale,
 }
 
@@ -281,8 +274,8 @@ async fn get(
     let Some(value) = &row.value else {
         return Err(CommandError {
             exit: Exit::Failure,
-            message: "the row has a value that is no text".to_owned(),
-            hint: "read it by the interface that wrote it".to_owned(),
+            message: "the row's value is not valid UTF-8".to_owned(),
+            hint: "read the row through the API that wrote it".to_owned(),
         });
     };
     let is_bare = args.no_newline && format == OutputFormat::Plain;
@@ -306,7 +299,7 @@ async fn del(
         (None, None, _) => return Err(neither()),
     };
     let row = writer.check(done)?.ok_or_else(CommandError::not_found)?;
-    let note = row.value.is_none().then(|| "note: removed; its value is not shown".to_owned());
+    let note = row.value.is_none().then(|| "note: deleted; the value is not shown".to_owned());
     Ok(Output { note, ..Output::raw_if_plain(output::one(&row, format), format) })
 }
 
@@ -346,11 +339,12 @@ async fn cas(
     Ok(output::written(&writer.check(done)?, format).into())
 }
 
-/// The command line grammar asks for one of them; this says so a second time.
+/// The error for a command with neither a key nor `--value`. clap already rejects that, so this is
+/// only a fallback.
 fn neither() -> CommandError {
     CommandError {
         exit: Exit::Usage,
-        message: "neither a key nor a value".to_owned(),
-        hint: "give a key, or --value".to_owned(),
+        message: "a key or a value is required".to_owned(),
+        hint: "pass a key, or --value".to_owned(),
     }
 }

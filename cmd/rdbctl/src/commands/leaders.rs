@@ -11,25 +11,24 @@ use crate::context::Connection;
 use crate::error::CommandError;
 use crate::output::Output;
 
-/// Spread the leaders over the machines.
+/// Balance leaders across machines.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
   rdbctl leaders balance")]
 pub(super) enum LeadersCommand {
-    /// Spread the leaders of the data groups over the machines now.
+    /// Balance the leaders of the data groups across machines now.
     #[command(after_help = "Examples:
   rdbctl leaders balance --dry-run
   rdbctl leaders balance
 
-The cluster does it by itself when they have been uneven for 30 seconds. Nodes of one machine
-count as one place.")]
+The cluster does this automatically once the leaders have been unbalanced for 30 seconds. Nodes
+on the same machine count as one.")]
     Balance(BalanceArgs),
 }
 
 /// The arguments of `leaders balance`.
 #[derive(Debug, Args)]
 pub(super) struct BalanceArgs {
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -64,14 +63,14 @@ impl AdminCommand for BalanceArgs {
     }
 }
 
-/// Why `leaders balance` changes no leader.
+/// Explains why `leaders balance` does not move any leader.
 fn why_leaders_stay(overview: &Overview) -> &'static str {
     let machines = BTreeSet::from_iter(overview.nodes.iter().map(|node| &node.machine));
     if overview.level < api::reshard::LEVEL {
-        "leaders are spread once every node is upgraded"
+        "leaders are balanced only once every node is upgraded"
     } else if machines.len() == 1 && !machines.contains(&None) {
-        "all nodes run on one machine, where spreading the leaders gains nothing"
+        "all nodes run on one machine, so moving leaders gains nothing"
     } else {
-        "no voter that is fit to lead would make the machines more even"
+        "no transfer to an eligible voter would improve the balance"
     }
 }

@@ -11,13 +11,13 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::Output;
 
-/// Print the manual page, or write a page per verb into a directory.
+/// Print the man page, or write one page per command into a directory.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl man | man -l -
   rdbctl man /usr/local/share/man/man1")]
 pub(super) struct ManArgs {
-    /// Where to write them; made if it is not there.
+    /// Directory for the pages; created if it does not exist.
     dir: Option<PathBuf>,
 }
 
@@ -28,19 +28,19 @@ pub(super) fn run(args: &ManArgs) -> Result<Output, CommandError> {
     }
 }
 
-/// The page `rdbctl(1)`.
+/// Renders the page `rdbctl(1)`.
 fn page() -> String {
     let mut page = Vec::new();
     Man::new(Cli::command()).render(&mut page).expect("writing to memory cannot fail");
     String::from_utf8_lossy(&page).into_owned()
 }
 
-/// Writes a page for the program and for every verb into `dir`.
+/// Writes a page for the program and for every command into `dir`.
 fn write_pages(dir: &Path) -> Result<(), CommandError> {
     let refused = |error: io::Error| CommandError {
         exit: Exit::Failure,
-        message: format!("write pages into {}: {error}", dir.display()),
-        hint: "name a directory that you may write to".to_owned(),
+        message: format!("cannot write the man pages to {}: {error}", dir.display()),
+        hint: "choose a writable directory".to_owned(),
     };
     fs::create_dir_all(dir).map_err(refused)?;
     clap_mangen::generate_to(Cli::command(), dir).map_err(refused)

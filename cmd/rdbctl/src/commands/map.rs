@@ -11,16 +11,16 @@ use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::{escape_field, or_dash, plain_line};
 
-/// Show the map: groups with their nodes, shards with their groups.
+/// Show the shard map: the nodes, shards and pins of each group.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl map
   rdbctl map --number 12 -o json
 
-The last 100,000 changes are kept: exit code 3 for an older one.
-A number that is not reached yet gives the latest.")]
+The cluster keeps the last 100,000 changes. An older number fails with exit code 3, and a number
+that does not exist yet shows the latest map.")]
 pub(super) struct MapArgs {
-    /// The configuration with this number; -1 is the latest.
+    /// Configuration number of the map to show, or -1 for the latest.
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(i64).range(-1..))]
     number: i64,
@@ -31,7 +31,7 @@ pub(super) async fn run(connection: &Connection, args: &MapArgs) -> Result<Outpu
     Ok(render(&map, connection.format()).into())
 }
 
-/// A paragraph per group: a table would cut long lists of shards.
+/// Formats one paragraph per group, because a table would truncate long lists of shards.
 fn render(map: &Map, format: OutputFormat) -> String {
     let list = |shards: &ShardSet| or_dash((!shards.is_empty()).then_some(shards));
     let groups = map.groups.iter().map(|MapGroup { gid, nodes, shards, pinned }| {

@@ -13,11 +13,11 @@ use crate::refresh::{self, RefreshFlags};
 use crate::size::shown;
 use crate::table::{Table, escape_field, or_dash};
 
-/// Show the shards that move: rows, bytes, rate, time left, and what they wait for.
+/// Show the progress of shard moves: rows, bytes, rate, time left, and what each is waiting for.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl moves
-  rdbctl moves --watch                    again every second, until Ctrl-C
+  rdbctl moves --watch                    refresh every second until Ctrl-C
   rdbctl moves -o json")]
 pub(super) struct MovesArgs {
     #[command(flatten)]
@@ -35,13 +35,13 @@ pub(super) async fn run(connection: &Connection, args: &MovesArgs) -> Result<Out
             format!("{}\n", json!({"silence": error_reason(&error)}))
         }
         OutputFormat::Table | OutputFormat::Plain => {
-            format!("no answer: {}\n", escape_field(&error_reason(&error)))
+            format!("no response: {}\n", escape_field(&error_reason(&error)))
         }
     };
     refresh::repeat(&args.refresh, async || fetch().await.unwrap_or_else(silent)).await
 }
 
-/// A line per move, and for people the totals.
+/// Formats one line per move. The table format also has the totals.
 fn render(moves: &Moves, format: OutputFormat) -> String {
     let mut table =
         Table::new(["FROM", "TO", "SHARDS", "STAGE", "ROWS", "COPIED", "BYTES", "WAITS FOR"]);
@@ -67,7 +67,7 @@ fn render(moves: &Moves, format: OutputFormat) -> String {
 
 fn totals(moves: &Moves) -> String {
     let amount = |size: Size| format!("{} rows ({})", size.rows, approximate(size.bytes));
-    let left = moves.left.map_or("unknown, a group does not answer".to_owned(), amount);
+    let left = moves.left.map_or("unknown, a group is not responding".to_owned(), amount);
     let time = match moves.seconds_left {
         None => String::new(),
         Some(seconds @ ..120) => format!(", about {seconds} s"),

@@ -18,11 +18,11 @@ use crate::table::{Table, comma_list, or_dash};
   rdbctl node list
   rdbctl node drain db3 && rdbctl node remove db3
 
-A change waits until it is done. It goes on after Ctrl-C, and may be repeated.
-To add a node, start `rdb node` on an empty directory with a member among its peer.seeds,
+Each change waits until it is done. It continues after Ctrl-C, and is safe to repeat.
+To add a node, start `rdb node` on an empty directory with a current member in peer.seeds,
 or run `rdb dev add-node`.")]
 pub(super) enum NodeCommand {
-    /// List the nodes: names, ids, machines, states, and the groups that each one holds.
+    /// List the nodes with their ids, machines, states and groups.
     #[command(
         visible_alias = "ls",
         after_help = "Examples:
@@ -32,27 +32,28 @@ pub(super) enum NodeCommand {
 Nodes with the same MACHINE share a kernel, and fail together. Group 0 is the meta group."
     )]
     List,
-    /// Move leaders and replicas away from a node. It goes on answering requests.
+    /// Move all leaders and replicas off a node. The node keeps serving requests.
     #[command(after_help = "Examples:
   rdbctl node drain db3 --dry-run
   rdbctl node drain db3 && rdbctl node remove db3
 
-Refused with exit code 6 if a group would fall below three voters: add a node first.")]
+Fails with exit code 6 if a group would fall below three voters. In that case, add a node first.")]
     Drain(DrainArgs),
     /// Let a drained node hold replicas again.
     #[command(after_help = "Examples:
   rdbctl node undrain db3
 
-It takes missing replicas, then others until the nodes differ by at most one.")]
+The node first gets any missing replicas, then others until the nodes' replica counts differ by
+at most one.")]
     Undrain(UndrainArgs),
-    /// Remove a drained or dead node for good: its id never comes back.
+    /// Permanently remove a drained or dead node. Its id is never reused.
     #[command(
         visible_alias = "rm",
         after_help = "Examples:
   rdbctl node remove db3 --dry-run
   rdbctl node remove db3
 
-Its data directory is left as it is. With an empty one it can join again, under a new id."
+The node's data directory is not deleted. With an empty one, the node can rejoin under a new id."
     )]
     Remove(RemoveArgs),
 }
@@ -60,12 +61,11 @@ Its data directory is left as it is. With an empty one it can join again, under 
 /// The arguments of `node drain`.
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// The node's name, as `rdbctl node list` shows it.
+    /// Node name, as shown by `rdbctl node list`.
     name: String,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
-    /// Let groups fall below three voters, although they survive no loss then.
+    /// Allow groups to fall below three voters. They then cannot tolerate any failure.
     #[arg(long)]
     shrink: bool,
 }
@@ -73,9 +73,8 @@ pub(super) struct DrainArgs {
 /// The arguments of `node undrain`.
 #[derive(Debug, Args)]
 pub(super) struct UndrainArgs {
-    /// The node's name, as `rdbctl node list` shows it.
+    /// Node name, as shown by `rdbctl node list`.
     name: String,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -83,9 +82,8 @@ pub(super) struct UndrainArgs {
 /// The arguments of `node remove`.
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
-    /// The node's name, as `rdbctl node list` shows it.
+    /// Node name, as shown by `rdbctl node list`.
     name: String,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -155,18 +153,18 @@ fn state(overview: &Overview, plan: &Plan) -> Option<NodeState> {
     overview.nodes.iter().find(|node| Some(node.node_id) == plan.node_id).map(|node| node.state)
 }
 
-/// Enough of a boot id to tell machines apart.
+/// The length of a boot id in a table, which is enough to distinguish machines.
 const MACHINE_CHARS: usize = 8;
 
 #[derive(Serialize)]
 struct Member<'o> {
     #[serde(flatten)]
     node: &'o Node,
-    /// The groups that it leads.
+    /// The groups that the node leads.
     leads: Vec<u32>,
 }
 
-/// The nodes, by name and id.
+/// Formats the nodes, sorted by name and id.
 fn render_list(overview: &Overview, format: OutputFormat) -> String {
     let members = overview.nodes.iter().map(|node| Member { node, leads: leads(overview, node) });
     let mut members: Vec<_> = members.collect();
@@ -198,7 +196,7 @@ fn render_list(overview: &Overview, format: OutputFormat) -> String {
 }
 
 fn leads(overview: &Overview, node: &Node) -> Vec<u32> {
-    // Leaders go by name, which a wiped node shares with its old id.
+    // Leaders are identified by name, and a wiped node has the same name under its old and new id.
     let is_newest = overview.node(&node.name) == Some(node);
     let led = overview.groups.iter().filter(|group| group.leader.as_ref() == Some(&node.name));
     led.filter(|_| is_newest).map(|group| group.gid).collect()

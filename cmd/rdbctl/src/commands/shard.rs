@@ -23,10 +23,10 @@ pub(super) enum ShardCommand {
   rdbctl shard move 17,40-63 --to 3 --dry-run
   rdbctl shard move 17,40-63 --to 3
 
-They stay until `rdbctl shard unpin`, or until the removal of the group begins. Pinned shards do
-not count in the balance, so others may move too. `rdbctl inspect-key` shows a row's shard.")]
+The shards stay there until `rdbctl shard unpin`, or until the group is being removed. Balancing
+ignores pinned shards, so other shards may move too. `rdbctl inspect-key` shows a row's shard.")]
     Move(MoveArgs),
-    /// Let pinned shards count in the balance, and move, again.
+    /// Unpin shards, so that balancing counts them and may move them again.
     #[command(after_help = "Examples:
   rdbctl shard unpin 17,40-63
   rdbctl shard unpin all
@@ -38,13 +38,12 @@ not count in the balance, so others may move too. `rdbctl inspect-key` shows a r
 /// The arguments of `shard move`.
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
-    /// Numbers and ranges from 0 to 1023, as in 17,40-63; or `all`.
+    /// Shard numbers and ranges from 0 to 1023, such as 17,40-63, or `all`.
     #[arg(value_parser = shards)]
     shards: ShardSet,
-    /// The group.
+    /// Id of the target group.
     #[arg(long, value_name = "GROUP")]
     to: u32,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -52,10 +51,9 @@ pub(super) struct MoveArgs {
 /// The arguments of `shard unpin`.
 #[derive(Debug, Args)]
 pub(super) struct UnpinArgs {
-    /// Numbers and ranges from 0 to 1023, as in 17,40-63; or `all`.
+    /// Shard numbers and ranges from 0 to 1023, such as 17,40-63, or `all`.
     #[arg(value_parser = shards)]
     shards: ShardSet,
-    /// Whether to act, and how long to wait.
     #[command(flatten)]
     flags: ChangeFlags,
 }
@@ -111,7 +109,8 @@ impl AdminCommand for UnpinArgs {
     }
 }
 
-/// Shards at rest may have been pinned anew meanwhile, which only the map tells.
+/// Checks the result against the shard map. A later operation may have repinned shards that are not
+/// moving, and only the map shows that.
 async fn map_agrees(
     client: &Client,
     overview: &Overview,
@@ -128,7 +127,7 @@ async fn map_agrees(
 }
 
 /// Whether the shards have reached the group that they are pinned `to`, if any. Fails if their
-/// pins are others.
+/// pins differ from the requested ones.
 fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, CommandError> {
     let target = map.groups.iter().find(|group| Some(group.gid) == to);
     let strays = match to {
@@ -141,15 +140,15 @@ fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, Co
 fn repinned(shards: ShardSet) -> Option<CommandError> {
     (!shards.is_empty()).then(|| CommandError {
         exit: Exit::Conflict,
-        message: format!("a later order has changed the pins of shards {shards}"),
-        hint: "`rdbctl map` says what holds".to_owned(),
+        message: format!("a later operation has changed the pins of shards {shards}"),
+        hint: "`rdbctl map` shows the current pins".to_owned(),
     })
 }
 
 fn shards(text: &str) -> Result<ShardSet, String> {
     match text.parse::<ShardSet>() {
         _ if text == "all" => Ok(ShardSet::ALL),
-        Ok(shards) if shards.is_empty() => Err("it names no shard".to_owned()),
+        Ok(shards) if shards.is_empty() => Err("expected at least one shard".to_owned()),
         parsed => parsed.map_err(|bad| bad.to_string()),
     }
 }

@@ -1,4 +1,4 @@
-//! `rdbctl snapshot`: asks each node for snapshots, and waits until they are taken.
+//! `rdbctl snapshot`: requests snapshots from each node, and waits until they are complete.
 //!
 //! Nodes are identified by name, not by endpoint: a proxy may send the request to one node and
 //! the next status query to another.
@@ -21,19 +21,19 @@ use crate::size::shown;
 use crate::table::{Table, escape_field};
 use crate::value::duration;
 
-/// Have each endpoint's node take a snapshot of its groups now, and wait until they are there.
+/// Take a snapshot of every group on each endpoint's node, and wait until all are complete.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl snapshot
-  rdbctl snapshot -e localhost:8443                 of one node
+  rdbctl snapshot -e localhost:8443                 on one node only
   rdbctl snapshot --for 10m -o ndjson
 
-A group whose newest snapshot holds all that is applied takes no other. The files lie in the
-node's data directory under state/<GROUP>, and may be copied while it runs. Exit code 5 if
-they are not all there in time; the nodes go on all the same. Behind a proxy one node is
-asked: give --endpoints the address of each.")]
+A group is skipped if its latest snapshot already covers all applied entries. The files are in
+the node's data directory under state/<GROUP>, and can be copied while the node runs. On timeout
+the exit code is 5, but the nodes keep working on the snapshots. A proxy forwards the request to
+only one node, so list each node in --endpoints.")]
 pub(super) struct SnapshotArgs {
-    /// How long to wait.
+    /// Maximum time to wait.
     #[arg(
         long = "for",
         value_name = "TIME",
@@ -51,7 +51,7 @@ pub(super) async fn run(
     let deadline = Instant::now() + args.max_wait;
     let asked = connection.client.ask_snapshots().await;
     let errors = asked.iter().map(|asked| (&*asked.endpoint, asked.noted.as_ref().err()));
-    if let Some(failure) = all_failed(errors, "no endpoint takes a snapshot") {
+    if let Some(failure) = all_failed(errors, "no endpoint accepted the snapshot request") {
         return Err(failure);
     }
     let mut round = Round::of(&asked);
@@ -79,29 +79,29 @@ pub(super) async fn run(
 /// The progress of one request for snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Round {
-    /// By node and group.
+    /// The expected snapshots, by node and group.
     wanted: BTreeMap<(String, u32), Wanted>,
     /// Endpoints that did not accept the request, and why.
     failed: Vec<String>,
-    /// Nodes that answered the last poll.
+    /// Nodes that responded to the last poll.
     met: BTreeSet<String>,
-    /// Whether an endpoint did not.
+    /// Whether any endpoint failed to respond to the last poll.
     silence: bool,
-    /// Nodes of the cluster, according to the answers.
+    /// All nodes of the cluster, according to the responses.
     known: BTreeSet<String>,
 }
 
 /// A snapshot that a node will take.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Wanted {
-    /// The last index that must be in it.
+    /// The snapshot must cover the log up to this index.
     index: u64,
-    /// The first that was seen to be enough.
+    /// The first snapshot seen that covers `index`.
     taken: Option<SnapshotStatus>,
 }
 
 impl Round {
-    /// What is wanted, by what the endpoints said.
+    /// Collects the expected snapshots from the endpoints' responses to the request.
     fn of(asked: &[Asked]) -> Self {
         let mut round = Self::default();
         for Asked { endpoint, noted } in asked {
@@ -120,14 +120,14 @@ impl Round {
         round
     }
 
-    /// Takes in what the endpoints say now.
+    /// Records the snapshots that the latest statuses report.
     fn look(&mut self, seen: &[Seen]) {
         self.met.clear();
         self.silence = seen.iter().any(|seen| seen.status.is_err());
         for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
             self.met.insert(status.node.clone());
             self.known.extend(status.nodes.iter().map(|node| node.name.clone()));
-            // A replica that has moved away takes no snapshot any more.
+            // Stop waiting for a replica that has moved to another node.
             if let Some(own) = status.cluster.as_ref().and_then(|it| it.node(&status.node)) {
                 let holds = |gid| own.replicas.iter().any(|replica| replica.gid == gid);
                 self.wanted.retain(|(node, gid), _| *node != own.name || holds(*gid));
@@ -145,54 +145,56 @@ impl Round {
         }
     }
 
-    /// Whether nothing more will come: all that were noted are there.
+    /// Whether every snapshot that a node agreed to take is complete.
     fn is_over(&self) -> bool {
         self.left().next().is_none()
     }
 
-    /// How far it is, on one line.
+    /// Summarizes the progress on one line.
     fn progress(&self) -> String {
         let of = self.wanted.len();
-        let text = format!("{} of {of} snapshots are there", of - self.left().count());
+        let text = format!("{} of {of} snapshots are complete", of - self.left().count());
         let missing = self.by_node().into_iter().map(|(node, gids)| {
-            let met = if self.met.contains(node) { "" } else { ", which did not answer" };
+            let met = if self.met.contains(node) { "" } else { ", which did not respond" };
             format!("; missing: group {} of {node}{met}", gids.join(", "))
         });
         escape_field(&(text + &missing.collect::<String>()))
     }
 
-    /// What was not done, and what to do about it; `None`: everything was.
+    /// Returns an error message and a hint if any snapshot is missing or any request failed.
     fn shortfall(&self) -> Option<(String, &'static str)> {
-        let failed =
-            self.failed.iter().map(|failed| format!("; took no note: {}", escape_field(failed)));
+        let failed = self
+            .failed
+            .iter()
+            .map(|failed| format!("; request failed at {}", escape_field(failed)));
         let what = self.progress() + &failed.collect::<String>();
         let unmet = self.by_node().keys().any(|node| !self.met.contains(*node));
         let hint = if unmet && self.silence {
-            "`rdbctl health` shows who is silent; ask again when all answer"
+            "`rdbctl health` shows which endpoints are down; retry when all respond"
         } else if unmet {
-            "a proxy leads to one node at a time: name the nodes themselves with --endpoints"
+            "a proxy reaches only one node per request; list the nodes themselves in --endpoints"
         } else if !self.is_over() {
-            "the nodes go on: --for waits longer; a node needs room for twice its state, and its \
-             log says if there is none"
+            "the nodes are still working, and --for waits longer; a node needs free space for \
+             twice its state, and logs it if there is not enough"
         } else if !self.failed.is_empty() {
-            "ask again when they answer; whoever has its snapshots takes no others"
+            "retry when those endpoints respond; snapshots that are up to date are not taken again"
         } else {
             return None;
         };
         Some((what, hint))
     }
 
-    /// What should be known though nothing is missing.
+    /// Returns a note that lists the nodes that did not get the request, if there are any.
     fn note(&self) -> Option<String> {
         let asked: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
         let others = self.known.iter().filter(|name| !asked.contains(name));
         let others: Vec<_> = others.map(|name| escape_field(name)).collect();
         (!others.is_empty()).then(|| {
-            format!("not asked: {}; --endpoints takes the address of each node", others.join(", "))
+            format!("not requested from {}; add each node to --endpoints", others.join(", "))
         })
     }
 
-    /// The snapshots, by node and group.
+    /// Formats the snapshots, sorted by node and group.
     fn render(&self, format: OutputFormat) -> String {
         let mut table = Table::new(["NODE", "GROUP", "INDEX", "BYTES", "FILE"]);
         for ((node, gid), Wanted { taken, .. }) in &self.wanted {
@@ -208,7 +210,7 @@ impl Round {
         self.wanted.iter().filter(|(_, wanted)| wanted.taken.is_none()).map(|(place, _)| place)
     }
 
-    /// The groups that are missing, by node.
+    /// The groups whose snapshots are missing, by node.
     fn by_node(&self) -> BTreeMap<&str, Vec<String>> {
         let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (node, gid) in self.left() {
@@ -251,7 +253,7 @@ mod tests {
         Asked { endpoint: format!("https://{node}:1"), noted }
     }
 
-    /// What `node` of the cluster of a and b has.
+    /// The status of `node` with these snapshots, in a cluster of the nodes a and b.
     fn has(node: &str, snapshots: &[(u32, u64)]) -> Seen {
         let group = |&(gid, index): &(u32, u64)| {
             let snapshot = SnapshotStatus { index, bytes: 2048, file: format!("state_{index}.gz") };
@@ -272,8 +274,8 @@ mod tests {
         let mut round = Round::of(&[noted("a", &[(0, 5), (1, 9)]), noted("b", &[(1, 9)])]);
         assert!(!round.is_over());
         round.look(&[has("a", &[(0, 5), (1, 8)]), has("b", &[(1, 12)])]);
-        assert_eq!(round.progress(), "2 of 3 snapshots are there; missing: group 1 of a");
-        assert!(round.shortfall().unwrap().1.starts_with("the nodes go on: "));
+        assert_eq!(round.progress(), "2 of 3 snapshots are complete; missing: group 1 of a");
+        assert!(round.shortfall().unwrap().1.starts_with("the nodes are still working, "));
         round.look(&[has("a", &[(0, 7), (1, 9)])]);
         assert!(round.is_over());
         assert_eq!((round.shortfall(), round.note()), (None, None));
@@ -294,7 +296,9 @@ b     1      12     2.0 KiB  state_12.gz
         let mut drained = has("a", &[(0, 5)]);
         drained.status.as_mut().unwrap().cluster = Some(Overview { nodes, ..Overview::default() });
         round.look(&[drained]);
-        assert!(round.progress().starts_with("1 of 2 snapshots are there; missing: group 1 of b"));
+        assert!(
+            round.progress().starts_with("1 of 2 snapshots are complete; missing: group 1 of b")
+        );
     }
 
     #[test]
@@ -312,12 +316,13 @@ b     1      12     2.0 KiB  state_12.gz
         let mut round = Round::of(&[noted("a", &[(1, 9)])]);
         round.look(&[has("b", &[(1, 9)])]);
         let (what, hint) = round.shortfall().unwrap();
-        let expected = "0 of 1 snapshots are there; missing: group 1 of a, which did not answer";
+        let expected =
+            "0 of 1 snapshots are complete; missing: group 1 of a, which did not respond";
         assert_eq!(what, expected);
-        assert!(hint.starts_with("a proxy leads to one node at a time: "), "{hint}");
+        assert!(hint.starts_with("a proxy reaches only one node per request; "), "{hint}");
         round.look(&[has("a", &[(1, 9)])]);
         assert_eq!(round.shortfall(), None);
-        let note = "not asked: b; --endpoints takes the address of each node";
+        let note = "not requested from b; add each node to --endpoints";
         assert_eq!(round.note().as_deref(), Some(note));
     }
 
@@ -329,8 +334,8 @@ b     1      12     2.0 KiB  state_12.gz
         round.look(&[has("a", &[(1, 3)])]);
         round.look(&[Seen { endpoint: "https://a:1".to_owned(), status }]);
         let (what, hint) = round.shortfall().unwrap();
-        assert!(what.ends_with("missing: group 1 of a, which did not answer"), "{what}");
-        assert!(hint.starts_with("`rdbctl health` shows who is silent"), "{hint}");
+        assert!(what.ends_with("missing: group 1 of a, which did not respond"), "{what}");
+        assert!(hint.starts_with("`rdbctl health` shows which endpoints are down"), "{hint}");
     }
 
     #[test]
@@ -339,7 +344,7 @@ b     1      12     2.0 KiB  state_12.gz
         round.look(&[has("a", &[(1, 9)])]);
         assert!(round.is_over());
         let (what, hint) = round.shortfall().unwrap();
-        assert_eq!(what, "1 of 1 snapshots are there; took no note: https://b:1: refused");
-        assert!(hint.starts_with("ask again when they answer"), "{hint}");
+        assert_eq!(what, "1 of 1 snapshots are complete; request failed at https://b:1: refused");
+        assert!(hint.starts_with("retry when those endpoints respond"), "{hint}");
     }
 }

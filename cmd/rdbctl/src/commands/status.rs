@@ -3,11 +3,11 @@
 //! It fetches the status of every endpoint, and then takes three pure steps:
 //!
 //! * [`report`] merges the responses into one view of the cluster.
-//! * [`problem`] finds what is wrong with it, and what to do.
+//! * [`problem`] finds the problems in that view, each with a hint.
 //! * [`screen`] formats both. [`list`] shows only the nodes or the groups.
 //!
-//! The endpoints answer one after another while the cluster goes on, so a few
-//! entries of lag are normal.
+//! The endpoints respond at slightly different times while the cluster keeps running, so a lag of a
+//! few entries is normal.
 
 pub(super) mod list;
 mod problem;
@@ -28,23 +28,23 @@ use crate::output::Output;
 use crate::refresh::{self, RefreshFlags};
 pub(super) use report::Report;
 
-/// Nodes notice a death within this time: they greet every second, and wait a second for it.
+/// Nodes detect a failed peer within this time: they send a hello every second, with a timeout of
+/// one second.
 pub(super) const FAILURE_DETECTION_TIME: Duration = Duration::from_millis(2_200);
 
-pub(super) const NO_STATUS: &str = "no endpoint gives a status";
+pub(super) const NO_STATUS: &str = "no endpoint returned a status";
 
-/// Show on one screen how the cluster is, what is wrong with it and what to do.
+/// Show the state of the cluster, its problems, and how to fix them.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl status
   rdbctl status -e localhost:8443,localhost:8444,localhost:8445
-  rdbctl status --watch                   again every second, until Ctrl-C
-  rdbctl status --check -o json           exit code 10 if something is wrong")]
+  rdbctl status --watch                   refresh every second until Ctrl-C
+  rdbctl status --check -o json           exit with code 10 if there is a problem")]
 pub(super) struct StatusArgs {
-    /// Exit with 10 if something is wrong.
+    /// Exit with code 10 if there is a problem.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
-    /// Whether to show it again.
     #[command(flatten)]
     refresh: RefreshFlags,
 }
@@ -69,8 +69,10 @@ pub(super) async fn run(
     Ok(Output { text, exit, ..Output::default() })
 }
 
-/// What the endpoints know, if any of them answers. While a node may just have died, they are
-/// asked again: an address that is silent does not tell which node it was.
+/// Fetches and merges the status of all endpoints. Fails if none responds.
+///
+/// An endpoint that does not respond does not reveal which node it is, and the other nodes may
+/// still report that node as reachable. So this polls until they have had time to detect a failure.
 async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
     let started = Instant::now();
     loop {

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::flags::OutputFormat;
 use crate::output::Output;
 
-/// Print the version of this program.
+/// Print the version of rdbctl.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl version

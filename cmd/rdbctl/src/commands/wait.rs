@@ -19,19 +19,20 @@ use crate::output::{self, Output};
 use crate::table::escape_field;
 use crate::value::duration;
 
-/// Wait until every group has a leader and all nodes are ready; exit code 5 if not in time.
+/// Wait until every group has a leader and all nodes are ready. Exits with code 5 on timeout.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl wait
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
-A node that no endpoint leads to counts as ready if another node reaches it. Without --nodes
-it also waits until no replica or shard moves, and for dead nodes until they are removed.")]
+A node that is not among the endpoints counts as ready if another node can reach it. Without
+--nodes, the command also waits until no replica or shard is moving and no member is dead.")]
 pub(super) struct WaitArgs {
-    /// So many ready nodes are enough [default: all, and an answer from every endpoint].
+    /// Wait for only this many ready nodes [default: all nodes, and a response from every
+    /// endpoint].
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(1..))]
     nodes: Option<u32>,
-    /// How long to wait.
+    /// Maximum time to wait.
     #[arg(
         long = "for",
         value_name = "TIME",
@@ -46,10 +47,10 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
     let started = Instant::now();
     let deadline = started + args.max_wait;
     let mut progress = output::progress(connection.verbosity);
-    let mut reason = "no endpoint answered in time".to_owned();
+    let mut reason = "no endpoint responded in time".to_owned();
     while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
         let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
-        // Waiting does not bring a right.
+        // Waiting cannot fix missing credentials or permissions.
         if let Some(denied) = all_failed(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
             return Err(denied);
         }
@@ -57,7 +58,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
         match missing(&report, args.nodes) {
             None if is_early && report.may_miss_a_death() => {
-                reason = "an endpoint is silent, and its node may just have died".to_owned();
+                reason = "an endpoint is not responding; its node may have just failed".to_owned();
             }
             None => return Ok(render(&report, started.elapsed().as_millis(), format).into()),
             Some(still) => reason = still,
@@ -70,15 +71,17 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
     Err(CommandError {
         exit: Exit::Unavailable,
         message: format!("after {:?}: {reason}", args.max_wait),
-        hint: "`rdbctl status` shows more; --for waits longer, --nodes is content with fewer"
+        hint: "`rdbctl status` shows details; --for waits longer, and --nodes accepts fewer nodes"
             .to_owned(),
     })
 }
 
-/// What is missing; `None`: nothing. `nodes`: so many ready ones are enough;
-/// without it all that are known, an answer from every endpoint, and nothing that moves.
+/// Describes what the wait is still missing, or returns `None` if it is over.
+///
+/// With `nodes`, that many ready nodes are enough. Without it, all known nodes must be ready, every
+/// endpoint must respond, and no replica or shard may be moving.
 pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
-    // Reasons are the nodes' words.
+    // The result contains text from the nodes, so it is escaped.
     cluster(report)
         .or_else(|| groups(report))
         .or_else(|| members(report, nodes))
@@ -90,10 +93,10 @@ pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
 
 fn cluster(report: &Report) -> Option<String> {
     if !report.has_answers() {
-        return Some(format!("no endpoint answers ({})", silent(report).unwrap_or_default()));
+        return Some(format!("no endpoint responds ({})", silent(report).unwrap_or_default()));
     }
     if report.nodes.is_empty() {
-        return Some("only removed nodes answer; give --endpoints a member".to_owned());
+        return Some("only removed nodes respond; add a member to --endpoints".to_owned());
     }
     if report.cluster_id.is_empty() {
         return Some(because("there is no cluster yet", report));
@@ -101,7 +104,7 @@ fn cluster(report: &Report) -> Option<String> {
     None
 }
 
-/// What was waited for, now that it is there.
+/// Formats the summary of a successful wait.
 fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
     let (ready, known) = (ready(report), report.nodes.len());
     let groups = report.groups.iter().filter(|group| group.leader.is_some()).count();
@@ -120,9 +123,9 @@ fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
 fn groups(report: &Report) -> Option<String> {
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
     let has_none = report.warnings.iter().any(|it| it.code == WarningCode::NoGroups);
-    // While the cluster is being founded, its groups appear one by one.
+    // During bootstrap, the groups appear one by one.
     if shards < usize::from(SHARDS) && !has_none {
-        return Some(because(&format!("groups own {shards} of {SHARDS} shards yet"), report));
+        return Some(because(&format!("only {shards} of {SHARDS} shards are assigned"), report));
     }
     let leaderless: Vec<_> = report
         .groups
@@ -149,11 +152,11 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
                 format!("{text}; {name} is dead: start it or remove it")
             }
             Some(Node { name, reachable: false, .. }) => format!("{text}; {name} is not reachable"),
-            Some(Node { name, .. }) => format!("{text}; {name} is not"),
+            Some(Node { name, .. }) => format!("{text}; {name} is not ready"),
             None => text,
         });
     }
-    // Whoever names an endpoint and not a number wants to use it afterwards.
+    // A user who lists endpoints without --nodes expects to use all of them afterwards.
     let silent = silent(report).filter(|_| nodes.is_none())?;
     Some(format!("no status from {silent}"))
 }
@@ -162,7 +165,7 @@ fn ready(report: &Report) -> usize {
     report.nodes.iter().filter(|node| is_ready(node)).count()
 }
 
-/// What a node says of itself; of one that no endpoint leads to, what others see.
+/// Uses the node's own report. A node that was not queried is ready if another node reaches it.
 fn is_ready(node: &Node) -> bool {
     node.ready.unwrap_or(node.reachable)
 }
@@ -173,7 +176,7 @@ fn silent(report: &Report) -> Option<String> {
     })
 }
 
-/// One reason is enough: they differ in little.
+/// Appends one node's reason for not being ready. One is enough, because they hardly differ.
 fn because(what: &str, report: &Report) -> String {
     match report.nodes.iter().find_map(|node| node.reason.as_ref()) {
         Some(reason) => format!("{what} ({reason})"),
@@ -232,7 +235,7 @@ mod tests {
         let expected = "no leader with a majority in group 1, 2";
         assert_eq!(missing(&report, None).as_deref(), Some(expected));
         report.groups.truncate(2);
-        let expected = "groups own 512 of 1024 shards yet";
+        let expected = "only 512 of 1024 shards are assigned";
         assert_eq!(missing(&report, Some(1)).as_deref(), Some(expected));
     }
 
@@ -265,7 +268,7 @@ mod tests {
     #[test]
     fn before_there_is_a_cluster_the_reason_is_told() {
         let report = Report { endpoints: vec![silent_endpoint()], ..Report::default() };
-        let expected = "no endpoint answers (https://b:1: refused)";
+        let expected = "no endpoint responds (https://b:1: refused)";
         assert_eq!(missing(&report, None).as_deref(), Some(expected));
         let mut report = whole();
         report.cluster_id.clear();

@@ -57,7 +57,7 @@ enum Place {
 
 pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4]) {
     serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding })
-        .expect("it is text");
+        .expect("strings serialize to JSON");
     to.push(b'\n');
 }
 
@@ -210,14 +210,14 @@ impl Reader<'_, '_> {
             | (Etcd, _, Place::Kvs)
             | (Consul, Shape::Consul | Shape::MaybeConsul, Place::List) => Ok(()),
             (format, ..) => Err(format!(
-                "the input began as {}, but this object does not belong in one; \
-                 --format chooses how all of it is read",
+                "the input began as {}, but this object does not fit that format; \
+                 choose the format of the whole input with --format",
                 format.description(),
             )),
         }
     }
 
-    /// Notes what is lost with a field.
+    /// Adds a note if the import drops the information in this field.
     fn note_field(&mut self, name: &str, json: &str) {
         let lower = name.to_ascii_lowercase();
         let note = match (self.format, lower.as_str()) {
@@ -226,7 +226,7 @@ impl Reader<'_, '_> {
                 "etcd's leases are left out: their rows do not expire"
             }
             (Etcd, "more") if json == "true" => {
-                "etcd had more rows than this dump has: take it without --limit"
+                "the dump is incomplete, because etcd had more rows: take it without --limit"
             }
             (Consul, "flags") if json != "0" => "Consul's flags are left out",
             (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => return,

@@ -1,4 +1,4 @@
-//! The flags that say how an input is read.
+//! The flags that control how `rdbctl import` reads its input.
 
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
@@ -6,17 +6,17 @@ use encoding_rs::Encoding;
 /// How an input is read, and where its rows go.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Options {
-    /// The collection of rows that name none; an error if all rows name another one
+    /// Collection for rows that name none. Fails if all rows name a different collection
     /// [default for dumps: etcd, consul].
     #[arg(short, long)]
     pub collection: Option<String>,
-    /// Put all rows into this collection, whichever they name.
+    /// Put all rows into this collection, even if they name another.
     #[arg(long, value_name = "COLLECTION", conflicts_with = "collection")]
     pub into: Option<String>,
-    /// The input's format [default: detected from its content].
+    /// Input format [default: detected from the content].
     #[arg(long, value_enum)]
     pub format: Option<InputFormat>,
-    /// The input's character set, if it is not UTF-8 and has no byte order mark.
+    /// Character set of the input, if it is not UTF-8 and has no byte order mark.
     #[arg(long, value_name = "NAME", value_parser = charset)]
     pub charset: Option<&'static Encoding>,
     /// The flags that only apply to CSV.
@@ -27,11 +27,11 @@ pub struct Options {
 /// How CSV is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct CsvOptions {
-    /// The CSV column with the keys. Without --value-column, the value is the whole row
+    /// CSV column with the keys. Without --value-column, the value is the whole row
     /// [default: key].
     #[arg(long, value_name = "NAME")]
     pub key_column: Option<String>,
-    /// The CSV column with the values [default: value].
+    /// CSV column with the values [default: value].
     #[arg(long, value_name = "NAME")]
     pub value_column: Option<String>,
     /// Store each CSV row as a JSON object of all its columns.
@@ -50,7 +50,7 @@ pub enum InputFormat {
     Jsonl,
     /// A JSON object whose members are the keys and values.
     Object,
-    /// A table with a header, separated by comma, semicolon, tab or |.
+    /// A table with a header, separated by comma, semicolon, tab or `|`.
     #[value(alias = "tsv")]
     Csv,
     /// The output of `etcdctl get -w json`.
@@ -60,13 +60,13 @@ pub enum InputFormat {
 }
 
 impl InputFormat {
-    /// Its value for `--format`.
+    /// The value of `--format` that selects this format.
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value().expect("no format is hidden").get_name().to_owned()
     }
 
-    /// Its name in messages.
+    /// The name of this format in messages.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {

@@ -56,7 +56,8 @@ pub(super) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String
         sink.note(&format!("the header is on line {line}; the lines above it are left out"));
     }
     let mut from = sample.into_reader();
-    io::copy(&mut (&mut from).take(offset as u64), &mut io::sink()).expect("it is in the sample");
+    io::copy(&mut (&mut from).take(offset as u64), &mut io::sink())
+        .expect("the bytes before the header are in the sample");
     let mut rows = Tokenizer::new(from, separator, !options.no_quotes, line);
     let header = rows.row()?.expect("the header is in the sample");
     let layout = Layout::of(&header, sink).map_err(|cause| at_line(line, cause))?;
@@ -80,7 +81,7 @@ fn no_header(sample: &[u8], options: &CsvOptions) -> String {
     let text = String::from_utf8_lossy(sample);
     let advice = match text.contains('\0') {
         true => "if it is UTF-16, add --charset utf-16le",
-        false => "name the columns with --key-column and --value-column",
+        false => "choose the columns with --key-column and --value-column",
     };
     let first = quoted(text.lines().next().unwrap_or_default());
     format!("found neither JSON nor a CSV header with {columns} (line 1 is {first}); {advice}")

@@ -14,7 +14,7 @@ struct Flags {
     options: Options,
 }
 
-/// Everything that came of reading an input.
+/// The complete result of reading an input.
 struct Outcome {
     records: Vec<Record>,
     format: Option<InputFormat>,

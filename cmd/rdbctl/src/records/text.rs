@@ -52,7 +52,7 @@ struct Transcoder<R> {
     end: Option<DecoderResult>,
 }
 
-/// A reader that fails.
+/// A reader that always fails with this message.
 struct Broken(String);
 
 impl<'r> Sample<'r> {

@@ -1,4 +1,4 @@
-//! Answers: data on stdout, failures on stderr, and a code for each.
+//! Tests that data goes to stdout and errors to stderr, and that each result has its exit code.
 
 use crate::process::{nobody, node, problem, ran, row};
 
@@ -23,8 +23,8 @@ fn a_row_that_is_not_there_is_3() {
     }
 }
 
-// Final refusals, that no repetition follows: one that a slow machine cuts short
-// would truthfully be an unknown outcome.
+// These errors are final, so the client does not retry. On a slow machine a retry could time out,
+// which would correctly be reported as an unknown outcome.
 #[test]
 fn failures_have_their_codes_and_hints() {
     let nobody = nobody();

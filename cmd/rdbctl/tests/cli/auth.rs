@@ -1,4 +1,4 @@
-//! Auth: from an open node to a revoked token.
+//! Tests `rdbctl auth`, from enabling access control to revoking a token.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Backup: against a node whose spool never gets any frames.
+//! Tests `rdbctl backup` against a stub node whose spool never gets any frames.
 
 use std::io::Write;
 use std::os::fd::OwnedFd;

@@ -1,4 +1,4 @@
-//! Bench: a small load in a collection of its own.
+//! Tests `rdbctl bench` against a fake node.
 
 use api::{GroupId, Unavailable};
 use fake::Mishap;
@@ -44,7 +44,7 @@ fn a_collection_of_somebody_else_is_not_touched_unasked() {
     doors.fake.plant("users", b"alice", b"1");
     let (code, out, err) = bench(&doors, &["--collection", "users"]);
     assert_eq!((code, &*out), (2, ""));
-    assert!(err.contains("collection `users`, which no bench made,"), "{err}");
+    assert!(err.contains("collection `users`, which bench did not create,"), "{err}");
     assert_eq!(doors.fake.value("users", b"alice").unwrap(), "1");
     let (code, _, err) = bench(&doors, &["--collection", "users", "--yes"]);
     assert_eq!(code, 0, "{err}");

@@ -1,4 +1,4 @@
-//! Change: the verbs that change nodes and settings, against doors that answer.
+//! Tests the commands that change nodes and cluster settings, against a fake node.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStderr};
@@ -22,7 +22,7 @@ fn run(doors: &Doors, line: &str) -> (i32, String, String) {
     ran(&Vec::from_iter(line.split_whitespace().chain(["-e", &doors.endpoints])), b"")
 }
 
-/// A verb that has given its order and waits.
+/// A command that has submitted its operation and is waiting for it.
 pub(crate) struct Waiting(pub(crate) Child, BufReader<ChildStderr>);
 
 impl Waiting {
@@ -126,10 +126,10 @@ fn a_wait_ends_on_an_interrupt_or_when_the_order_is_taken_back() {
     let doors = doors(NodeState::Draining);
     let waiting = Waiting::start("drain", &doors.endpoints);
     interrupt(waiting.0.id());
-    waiting.ends(8, "interrupted; the cluster goes on");
+    waiting.ends(8, "interrupted; an accepted change continues");
     let waiting = Waiting::start("drain", &doors.endpoints);
     doors.fake.becomes(NodeState::Active);
-    waiting.ends(6, "taken back");
+    waiting.ends(6, "reverted");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Cluster: the verbs that look at nodes and groups, against doors that answer.
+//! Tests the commands that show the state of nodes and groups, against a fake node.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::Command;
@@ -8,9 +8,9 @@ use serde_json::Value;
 use crate::doors::{Doors, whole};
 use crate::process::{nobody, ran, started};
 
-/// Sends the signal of a Ctrl-C.
+/// Sends SIGINT, as Ctrl-C does.
 pub(crate) fn interrupt(process: u32) {
-    // The shell's own: not every machine has another.
+    // Use the shell's builtin, because not every machine has a `kill` binary.
     let sent = Command::new("sh").args(["-c", &format!("kill -INT {process}")]).status().unwrap();
     assert!(sent.success());
 }
@@ -54,8 +54,8 @@ fn a_node_that_has_just_died_is_not_counted() {
     let endpoints = format!("{},{}", doors.endpoints, nobody());
     let mut status = started(&["status", "-v", "-o", "json", "-e", &endpoints]);
     let mut trace = BufReader::new(status.stderr.take().unwrap()).lines().map(Result::unwrap);
-    // The first round of answers counted it.
-    assert!(trace.by_ref().filter(|line| line.starts_with("ask ")).nth(2).is_some());
+    // A third request shows that the first round of responses, which counted the node, is over.
+    assert!(trace.by_ref().filter(|line| line.starts_with("request ")).nth(2).is_some());
     known.nodes[2].reachable = false;
     doors.knows(known);
     let json: Value = serde_json::from_slice(&status.wait_with_output().unwrap().stdout).unwrap();
@@ -82,10 +82,13 @@ fn health_is_a_code_and_a_reason() {
 
     let one_is_gone = format!("{},{}", doors.endpoints, nobody());
     let (code, out, _) = ask(&["--live", "-o", "plain"], &one_is_gone);
-    assert!(code == 10 && out.contains("\tno\tno answer: "), "{out}");
+    assert!(code == 10 && out.contains("\tno\tno response: "), "{out}");
     let (code, out, err) = ask(&["-q"], &nobody());
     assert!(code == 4 && out.is_empty(), "{out}");
-    assert!(err.starts_with("error: no endpoint says how it is:\n  http://"), "{err}");
+    assert!(
+        err.starts_with("error: no endpoint responded to the health check:\n  http://"),
+        "{err}"
+    );
 }
 
 #[test]
@@ -95,9 +98,9 @@ fn a_wait_ends_when_the_cluster_is_whole() {
     founding.groups.truncate(1);
     doors.knows(founding);
     let mut waits = started(&["wait", "-o", "json", "-e", &doors.endpoints]);
-    // The reason is there before the cluster is.
+    // The command reports what it waits for before the cluster is complete.
     let mut reasons = BufReader::new(waits.stderr.take().unwrap()).lines();
-    assert_eq!(reasons.next().unwrap().unwrap(), "groups own 0 of 1024 shards yet");
+    assert_eq!(reasons.next().unwrap().unwrap(), "only 0 of 1024 shards are assigned");
     doors.knows(whole());
     let output = waits.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
@@ -121,7 +124,7 @@ fn a_wait_that_is_over_says_what_is_missing() {
     assert!(err.starts_with(expected), "{err}");
     assert_eq!(wait(&["--nodes", "2"]).0, 0);
     let (code, _, err) = ran(&["wait", "-q", "--for", "200ms", "-e", &nobody()], b"");
-    assert!(code == 5 && err.contains("no endpoint answers"), "{err}");
+    assert!(code == 5 && err.contains("no endpoint responds"), "{err}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Dev: what `rdbctl` takes from an `rdb-dev` folder. `rdbctl config` connects to nobody.
+//! Tests the discovery of an `rdb-dev` folder through `rdbctl config`, which opens no connection.
 
 use std::fs;
 
@@ -22,7 +22,7 @@ fn beside(nodes: &[&str]) -> TempDir {
     dir
 }
 
-/// Stdout, then stderr.
+/// Runs `rdbctl config`, and returns its stdout followed by its stderr.
 fn config(dir: &TempDir, args: &[&str], environment: &[(&str, &str)]) -> String {
     let mut rdbctl = command(&["config", "-oplain"]);
     rdbctl.args(args).envs(environment.iter().copied()).current_dir(dir);

@@ -1,4 +1,4 @@
-//! Doors: several doors to one node in memory, which run beside the test.
+//! Runs real API servers in the test process, in front of one in-memory fake node.
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
@@ -14,12 +14,12 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-/// Doors that lead to the same rows.
+/// Servers that share one fake node, and therefore the same rows.
 pub struct Doors {
     pub fake: Arc<Fake>,
     /// The addresses, as `--endpoints` takes them.
     pub endpoints: String,
-    /// Ends the servers with the test.
+    /// Dropping the runtime stops the servers.
     _runtime: Runtime,
 }
 
@@ -28,7 +28,7 @@ impl Doors {
         Self::open_with(doors, None)
     }
 
-    /// The same with the operator's one-time code in this file.
+    /// Starts servers that keep the operator's one-time code in the file `code`.
     pub fn open_with(doors: usize, code: Option<&Path>) -> Self {
         let runtime = Runtime::new().unwrap();
         let fake = Arc::new(Fake::default());
@@ -46,13 +46,13 @@ impl Doors {
         Self { fake, endpoints, _runtime: runtime }
     }
 
-    /// From now on the node says this of the cluster.
+    /// Sets the status that the node reports from now on.
     pub fn knows(&self, status: Status) {
         *self.fake.known.lock() = Some(status);
     }
 }
 
-/// A whole cluster of three nodes and one data group, seen from its first node.
+/// The status of a healthy cluster of three nodes and one data group, as its first node reports it.
 pub fn whole() -> Status {
     let names = ["n0", "n1", "n2"];
     let node = |(name, node_id): (&str, u64)| NodeStatus {

@@ -1,4 +1,4 @@
-//! Grammar: which command lines make sense, and what --help says.
+//! Tests which command lines are accepted, and what `--help` prints.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use rdbctl::flags::OutputFormat;
 
 use crate::process::ran;
 
-/// What is promised, in the order of --help.
+/// The top-level commands, in the order of `--help`.
 const VERBS: [&str; 32] = [
     "put",
     "get",

@@ -1,4 +1,4 @@
-//! `import` and `export` against a node in memory.
+//! Tests `rdbctl import` and `rdbctl export` against a fake node.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! The `rdbctl` binary as a script sees it: grammar, help, codes, streams.
+//! Tests of the `rdbctl` binary as a script sees it: arguments, help, exit codes and output.
 
 #![allow(
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! Process: runs the binary, and nodes that always say the same.
+//! Runs the `rdbctl` binary, and stub nodes with canned responses.
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
@@ -7,12 +7,12 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 
-/// An address that nobody listens on.
+/// Returns an address without a listener.
 pub fn nobody() -> String {
     format!("http://{}", TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap())
 }
 
-/// The binary, without the environment's settings.
+/// Builds a command for the binary, without the `RDBCTL_*` variables of the environment.
 pub fn command(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rdbctl"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RDBCTL_")) {
@@ -22,33 +22,33 @@ pub fn command(args: &[&str]) -> Command {
     command
 }
 
-/// Starts it.
+/// Starts the binary.
 pub fn started(args: &[&str]) -> Child {
     command(args).spawn().expect("the binary is built with the test")
 }
 
-/// Runs it with `stdin`.
+/// Runs the binary with `stdin` as its input.
 fn rdbctl(args: &[&str], stdin: &[u8]) -> Output {
     let mut child = started(args);
-    // Who does not read stdin may be gone already.
+    // A command that does not read stdin may have exited already.
     let _closed = child.stdin.take().unwrap().write_all(stdin);
     child.wait_with_output().unwrap()
 }
 
-/// Code, stdout and stderr of a run.
+/// Runs the binary, and returns its exit code, stdout and stderr.
 pub fn ran(args: &[&str], stdin: &[u8]) -> (i32, String, String) {
     let output = rdbctl(args, stdin);
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// A node that gives every request this answer. Returns its address.
+/// Starts a stub node that sends this response to every request. Returns its address.
 pub fn node(status: &str, headers: &str, body: &str) -> String {
     let body = body.to_owned();
     answering(status, headers, move |_| body.clone())
 }
 
-/// The same with a body for each request.
+/// Starts a stub node that computes the response body from each request. Returns its address.
 pub fn answering(
     status: &str,
     headers: &str,
@@ -67,8 +67,8 @@ pub fn answering(
     format!("http://{address}")
 }
 
-/// Reads to the end of a request: closed with bytes unread, a socket resets the
-/// connection, and the answer may be lost.
+/// Reads a whole request. Closing a socket with unread bytes resets the connection, which may lose
+/// the response.
 fn read_request(socket: &mut TcpStream) -> String {
     let mut request = Vec::new();
     let mut some = [0; 16_384];

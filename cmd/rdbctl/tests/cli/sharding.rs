@@ -1,4 +1,4 @@
-//! Sharding: the verbs for groups, shards and leaders, against a node with prepared answers.
+//! Tests the commands for groups, shards and leaders, against a stub node with canned responses.
 
 use std::io::{BufRead, BufReader};
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::change::Waiting;
 use crate::cluster::interrupt;
 use crate::process::{answering, node, problem, ran, started};
 
-/// A cluster on one machine, in which every order is about group 3.
+/// A cluster on one machine, in which every admin operation concerns group 3.
 struct Stub {
     endpoint: String,
     overview: Arc<Mutex<Overview>>,
@@ -53,7 +53,7 @@ impl Stub {
     }
 
     fn add(&self) -> Waiting {
-        Waiting::saying(&["group", "add", "-e", &self.endpoint], "made group 3")
+        Waiting::saying(&["group", "add", "-e", &self.endpoint], "created group 3")
     }
 }
 
@@ -99,16 +99,16 @@ fn an_addition_that_is_broken_off_names_its_group() {
         let waiting = stub.add();
         let kill = format!("kill -{signal} {}", waiting.0.id());
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
-        waiting.ends(8, "it has made group 3\n");
+        waiting.ends(8, "group 3 was created\n");
     }
     for (flag, expected) in [("--for 50ms", 8), ("--no-wait", 0)] {
         let (code, out, err) = run(&stub.endpoint, &format!("group add -q -o json {flag}"));
         let told: Value = serde_json::from_str(&out).unwrap();
         assert_eq!((code, &told["group"], &told["done"]), (expected, &json!(3), &json!(false)));
-        assert_eq!(err.contains("adds one more"), code == 8, "{err}");
+        assert_eq!(err.contains("adds another"), code == 8, "{err}");
     }
     let (code, _, err) = run(&node("200 OK", "", "?"), "group add");
-    assert!(code == 8 && err.contains("look at `rdbctl group list`"), "{err}");
+    assert!(code == 8 && err.contains("check `rdbctl group list`"), "{err}");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_wait_ends_with_what_came_of_the_order() {
         (None, "group remove 3", 0, "removed group 3"),
         (None, "group remove 3 --no-wait", 0, "removed group 3"),
         (Some(Leaving), "group remove 3 --no-wait", 0, "will remove group 3"),
-        (Some(Active), "group remove 3", 6, "has kept it"),
+        (Some(Active), "group remove 3", 6, "cancelled the removal"),
         (Some(Leaving), "group keep 3", 6, "is being removed"),
         (Some(Active), "shard move 17 --to 3", 0, "pinned shards 17 to group 3"),
         (Some(Active), "shard move 17-19 --to 3", 6, "pins of shards 18-19"),

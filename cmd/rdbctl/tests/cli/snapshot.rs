@@ -1,4 +1,4 @@
-//! Snapshot: asked for, waited for, and said what is missing.
+//! Tests that `rdbctl snapshot` requests snapshots, waits for them, and reports missing ones.
 
 use std::io::{BufRead, BufReader};
 use std::sync::atomic::Ordering;
@@ -26,7 +26,7 @@ fn it_ends_when_the_snapshots_are_there() {
     doors.knows(saved(8));
     let mut snapshot = started(&["snapshot", "-e", &doors.endpoints]);
     let mut steps = BufReader::new(snapshot.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let expected = "0 of 2 snapshots are there; missing: group 0, 1 of n0";
+    let expected = "0 of 2 snapshots are complete; missing: group 0, 1 of n0";
     assert_eq!(steps.next().unwrap(), expected);
     doors.knows(saved(9));
     let output = snapshot.wait_with_output().unwrap();
@@ -37,9 +37,9 @@ n0    0      9      4.0 KiB  state_0_9.gz
 n0    1      9      4.0 KiB  state_1_9.gz
 ";
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
-    let note = "not asked: n1, n2; --endpoints takes the address of each node";
+    let note = "not requested from n1, n2; add each node to --endpoints";
     assert_eq!(steps.collect::<Vec<_>>(), [note]);
-    assert_eq!(doors.fake.snapshots_asked.load(Ordering::SeqCst), 1, "asked once");
+    assert_eq!(doors.fake.snapshots_asked.load(Ordering::SeqCst), 1, "requested once");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn what_is_there_already_is_not_waited_for() {
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*err), (0, ""));
     let objects: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(objects.len(), 2, "two doors, one node: {out}");
+    assert_eq!(objects.len(), 2, "two endpoints, one node: {out}");
     assert_eq!((&objects[1]["node"], &objects[1]["group"]), (&"n0".into(), &1.into()));
     assert_eq!((&objects[1]["wanted"], &objects[1]["index"]), (&9.into(), &9.into()));
     assert_eq!((&objects[1]["bytes"], &objects[1]["file"]), (&4096.into(), &"state_1_9.gz".into()));
@@ -65,7 +65,8 @@ fn out_of_time_it_says_what_is_missing() {
     let args = ["snapshot", "-q", "--for", "300ms", "-o", "plain", "-e", &doors.endpoints];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*out), (5, "n0\t0\t9\t4096\tstate_0_9.gz\nn0\t1\t-\t-\t-\n"));
-    let expected = "error: 1 of 2 snapshots are there; missing: group 1 of n0\nhint: the nodes go";
+    let expected = "error: 1 of 2 snapshots are complete; missing: group 1 of n0\n\
+                    hint: the nodes are still working";
     assert!(err.starts_with(expected), "{err}");
 }
 
@@ -75,7 +76,7 @@ fn behind_a_proxy_another_nodes_snapshots_are_not_taken_for_the_asked_ones() {
     doors.knows(saved(8));
     let mut snapshot = started(&["snapshot", "--for", "2s", "-e", &doors.endpoints]);
     let mut steps = BufReader::new(snapshot.stderr.take().unwrap()).lines().map(Result::unwrap);
-    // n0 took note and was met; from now on n1 answers, which has what n0 lacks.
+    // n0 accepted the request and was polled. From now on n1 responds, which has what n0 lacks.
     assert!(steps.next().unwrap().ends_with("missing: group 0, 1 of n0"));
     doors.knows(Status { node: "n1".to_owned(), ..saved(9) });
     let output = snapshot.wait_with_output().unwrap();
@@ -83,9 +84,9 @@ fn behind_a_proxy_another_nodes_snapshots_are_not_taken_for_the_asked_ones() {
     let steps: Vec<_> = steps.collect();
     let [.., error, hint] = &*steps else { panic!("{steps:?}") };
     let expected =
-        "error: 0 of 2 snapshots are there; missing: group 0, 1 of n0, which did not answer";
+        "error: 0 of 2 snapshots are complete; missing: group 0, 1 of n0, which did not respond";
     assert_eq!(error, expected);
-    assert!(hint.starts_with("hint: a proxy leads to one node at a time"), "{hint}");
+    assert!(hint.starts_with("hint: a proxy reaches only one node per request"), "{hint}");
 }
 
 #[test]
@@ -95,13 +96,16 @@ fn who_takes_no_note_is_a_failure_with_a_code() {
     let one_is_gone = format!("{},{}", doors.endpoints, nobody());
     let (code, out, err) = ran(&["snapshot", "-q", "-e", &one_is_gone], b"");
     assert!(code == 5 && out.contains("state_1_9.gz"), "{out}{err}");
-    assert!(err.contains("; took no note: http://") && err.contains("\nhint: ask again"), "{err}");
+    assert!(err.contains("; request failed at http://") && err.contains("\nhint: retry"), "{err}");
 
     let reason = "waiting for n2".to_owned();
     *doors.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
     let (code, out, err) = ran(&["snapshot", "-e", &doors.endpoints], b"");
     assert_eq!((code, &*out), (5, ""));
-    assert!(err.starts_with("error: no endpoint takes a snapshot:\n  http://"), "{err}");
+    assert!(
+        err.starts_with("error: no endpoint accepted the snapshot request:\n  http://"),
+        "{err}"
+    );
     assert!(err.contains("waiting for n2"), "{err}");
 
     let (code, out, err) = ran(&["snapshot", "-e", &nobody()], b"");

@@ -1,4 +1,4 @@
-//! Tools: the verbs that need no cluster, and what every verb can be told.
+//! Tests the global flags, and the commands that need no cluster.
 
 use crate::doors::Doors;
 use crate::process::{command, nobody, problem, ran};
@@ -53,11 +53,11 @@ fn who_wants_to_know_hears_of_every_attempt() {
     let doors = Doors::open(1);
     let (code, out, err) = ran(&["put", "c", "k", "v", "-v", "-e", &doors.endpoints], b"");
     assert_eq!((code, &*out), (0, "KEY  VERSION\nk    1\n"));
-    assert_eq!(err, format!("ask {}: put\n", doors.endpoints));
+    assert_eq!(err, format!("request {}: put\n", doors.endpoints));
     let node = problem("503 Service Unavailable", "no", "no_leader", true);
     let (_, _, err) = ran(&["get", "c", "k", "-v", "--timeout", "300ms", "-e", &node], b"");
-    let failed = format!("failed {node}: no_leader: no no_leader; try again in ");
-    assert!(err.contains(&failed) && err.contains("; no further attempt\n"), "{err}");
+    let failed = format!("failed {node}: no_leader: no no_leader; retrying in ");
+    assert!(err.contains(&failed) && err.contains("; not retrying\n"), "{err}");
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn who_trusts_anybody_is_warned_even_when_quiet() {
     let args = ["put", "c", "k", "v", "-q", "--insecure-skip-verify", "-e", &doors.endpoints];
     let (code, _, err) = ran(&args, b"");
     assert_eq!((code, err.lines().count()), (0, 1), "{err}");
-    assert!(err.starts_with("warning: nobody's certificate is verified"), "{err}");
+    assert!(err.starts_with("warning: server certificates are not verified"), "{err}");
 }
 
 #[test]

@@ -12,19 +12,20 @@ use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 use crate::table::Table;
 
-/// Print who changed rights, nodes, groups and collections, one JSON line each.
+/// Print the audit log of changes to access control, nodes, groups and collections, as JSON lines.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl auth audit
   rdbctl auth audit --after 120 >> audit.ndjson
   rdbctl auth audit -o table")]
 pub(crate) struct AuditArgs {
-    /// Only the records behind this number.
+    /// Print only the records after this record number.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     after: u64,
 }
 
-/// Forms without a whole to complete are printed page by page.
+/// Reads the whole log. The line-based formats are printed page by page; a table and a JSON value
+/// are returned whole.
 pub(super) async fn run(
     client: &Client,
     args: &AuditArgs,
@@ -45,7 +46,7 @@ pub(super) async fn run(
     }
 }
 
-/// Records of the audit log.
+/// Formats records of the audit log.
 fn render(records: &[Record], format: OutputFormat) -> String {
     let mut table = Table::new(["NUMBER", "TIME", "WHO", "FROM", "ACTION", "DETAIL"]);
     for Record { number, time, actor, action, detail } in records.iter().cloned() {

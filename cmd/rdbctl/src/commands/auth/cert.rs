@@ -10,18 +10,18 @@ use crate::error::{CommandError, read_error};
 use crate::flags::OutputFormat;
 use crate::table::Table;
 
-/// Give clients' certificates a role.
+/// Assign roles to client certificates.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Example:
   rdbctl auth cert put billing --role app")]
 pub(crate) enum CertCommand {
-    /// Give a role to the certificates with this common name (CN) and the unit (OU) `client`.
+    /// Assign a role to the certificates with this common name (CN) and `OU=client`.
     #[command(after_help = "Example:
   rdbctl auth cert put billing --role app")]
     Put {
-        /// The common name.
+        /// Common name of the certificate.
         name: String,
-        /// The role.
+        /// Role to assign.
         #[arg(long)]
         role: String,
     },
@@ -32,14 +32,14 @@ pub(crate) enum CertCommand {
   rdbctl auth cert list"
     )]
     List,
-    /// Take a certificate's role away.
+    /// Remove a certificate's role.
     #[command(
         visible_alias = "rm",
         after_help = "Example:
   rdbctl auth cert delete billing"
     )]
     Delete {
-        /// The common name.
+        /// Common name of the certificate.
         name: String,
     },
 }
@@ -65,7 +65,7 @@ pub(super) async fn run(
     Ok(render_change(&what, &changed.map_err(change_error)?, format))
 }
 
-/// By common name.
+/// Formats one row per common name.
 fn certificates(all: &[Named<Binding>], format: OutputFormat) -> String {
     let mut table = Table::new(["NAME", "ROLE", "SINCE"]);
     for Named { name, it } in all {

@@ -11,27 +11,27 @@ use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::table::{Table, or_dash};
 
-/// Change and show roles: what may be done.
+/// Create, change, show and delete roles.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Example:
   rdbctl auth role put app --on users --allow read,write")]
 pub(crate) enum RoleCommand {
-    /// Make a role, or set one of its rules or its limits. Its other rules stay.
+    /// Create a role, or set one of its rules or limits. Its other rules are kept.
     #[command(after_help = "Examples:
   rdbctl auth role put app --on users --prefix team1/ --allow read,write
-  rdbctl auth role put app --on users --prefix team1/ --allow none    removes that rule
+  rdbctl auth role put app --on users --prefix team1/ --allow none    remove that rule
   rdbctl auth role put app --requests-per-second 1000
-  rdbctl auth role put ops --on '*' --allow admin                     runs the cluster
+  rdbctl auth role put ops --on '*' --allow admin                     administer the cluster
   rdbctl auth role put prometheus --allow monitor
-  rdbctl auth role put anonymous --allow none                         removes all rules and limits
+  rdbctl auth role put anonymous --allow none                         remove all rules and limits
 
-The first rule that anonymous gets takes the place of its right to everything.")]
+The role anonymous starts with full access. Its first rule replaces that access.")]
     Put(PutArgs),
     /// Show a role.
     #[command(after_help = "Example:
   rdbctl auth role get anonymous")]
     Get {
-        /// The role.
+        /// Role name.
         name: String,
     },
     /// List the roles with their rules.
@@ -41,14 +41,14 @@ The first rule that anonymous gets takes the place of its right to everything.")
   rdbctl auth role list -o json"
     )]
     List,
-    /// Delete a role that no token and no certificate has.
+    /// Delete a role. No token or certificate may still have it.
     #[command(
         visible_alias = "rm",
         after_help = "Example:
   rdbctl auth role delete app"
     )]
     Delete {
-        /// The role.
+        /// Role name.
         name: String,
     },
 }
@@ -57,44 +57,45 @@ The first rule that anonymous gets takes the place of its right to everything.")
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct PutArgs {
-    /// The role.
+    /// Role name.
     name: String,
-    /// The rule's collection, or * for all.
+    /// Collection that the rule applies to, or `*` for all.
     #[arg(long, value_name = "COLLECTION", requires = "allow")]
     on: Option<String>,
-    /// Only keys that start so.
+    /// Restrict the rule to keys with this prefix.
     #[arg(long, requires = "on", default_value = "", hide_default_value = true)]
     prefix: String,
-    /// The rule's rights.
-    #[arg(long, value_name = "RIGHTS", value_delimiter = ',', group = "change")]
+    /// Comma-separated permissions that the rule grants.
+    #[arg(long, value_name = "PERMISSIONS", value_delimiter = ',', group = "change")]
     allow: Vec<Allow>,
-    /// For each of its principals at each node, or `none`.
+    /// Request rate limit per principal and node, or `none`.
     #[arg(long, value_name = "NUMBER", value_parser = bound, group = "change")]
     requests_per_second: Option<Bound>,
-    /// The same for keys and values, both ways.
+    /// Limit on the key and value bytes sent and received, per principal and node, or `none`.
     #[arg(long, value_name = "NUMBER", value_parser = bound, group = "change")]
     bytes_per_second: Option<Bound>,
-    /// How much of each of a node's queues one principal may take; 50 unless set.
+    /// Share of each of a node's queues that one principal may use; 50 unless set.
     #[arg(long, value_name = "PERCENT", value_parser = bound, group = "change")]
     queue_percent: Option<Bound>,
 }
 
-/// One word of `--allow`.
+/// One value of `--allow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Allow {
-    /// See rows.
+    /// Read rows.
     Read,
-    /// Change rows, without seeing them.
+    /// Write rows, without reading them.
     Write,
-    /// Both, and create and drop the collection. On *: nodes, groups, rights and snapshots.
+    /// Read, write, create and drop the collection. On `*`, also manage nodes, groups, access
+    /// control and snapshots.
     Admin,
-    /// See status and metrics.
+    /// Read status and metrics.
     Monitor,
-    /// Nothing.
+    /// Grant nothing.
     None,
 }
 
-/// A limit, or none.
+/// The value of a limit flag. `None` removes the limit.
 #[derive(Clone, Copy, Debug)]
 struct Bound(Option<u64>);
 
@@ -124,7 +125,7 @@ pub(super) async fn run(
     })
 }
 
-/// What the flags ask for, and whether it takes the place of all that the role had.
+/// Returns the change that the flags describe, and whether it replaces the whole role.
 fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
     let right = |word: &Allow| match word {
         Allow::Read => Some(Permission::Read),
@@ -133,15 +134,15 @@ fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
         Allow::Monitor => Some(Permission::Monitor),
         Allow::None => None,
     };
-    let wrong = |why: &str| Err(usage(why.to_owned(), "--help of the verb has examples"));
+    let wrong = |why: &str| Err(usage(why.to_owned(), "the command's --help has examples"));
     let collection = match (&args.on, &args.allow[..]) {
         (_, [_, _, ..]) if args.allow.contains(&Allow::None) => {
-            return wrong("--allow none stands alone");
+            return wrong("--allow none cannot be combined with other permissions");
         }
         (Some(collection), _) => Some(collection.clone()),
         (None, [Allow::Monitor]) => Some(EVERYTHING.to_owned()),
         (None, [] | [Allow::None]) => None,
-        (None, _) => return wrong("name the collection with --on, or all of them with --on '*'"),
+        (None, _) => return wrong("choose a collection with --on, or all of them with --on '*'"),
     };
     let replace = collection.is_none() && !args.allow.is_empty();
     let allow = args.allow.iter().filter_map(right).collect();
@@ -159,16 +160,16 @@ fn bound(text: &str) -> Result<Bound, String> {
     match text.parse() {
         _ if text == "none" => Ok(Bound(None)),
         Ok(number @ 1..) => Ok(Bound(Some(number))),
-        _ => Err("it is neither a whole number above 0 nor `none`".to_owned()),
+        _ => Err("expected a positive integer or `none`".to_owned()),
     }
 }
 
-/// One role.
+/// Formats one role. In JSON it is an object instead of an array.
 fn role(role: Named<Role>, format: OutputFormat) -> String {
     if format == OutputFormat::Json { format!("{}\n", json!(role)) } else { roles(&[role], format) }
 }
 
-/// A line for each rule.
+/// Formats one row per rule.
 fn roles(roles: &[Named<Role>], format: OutputFormat) -> String {
     let mut table = Table::new(["ROLE", "ON", "PREFIX", "ALLOW", "LIMITS"]);
     let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));

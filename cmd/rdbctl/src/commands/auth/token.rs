@@ -14,25 +14,26 @@ use crate::output::Output;
 use crate::table::Table;
 use crate::value::duration;
 
-/// Make, list and revoke tokens.
+/// Create, list and revoke tokens.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Example:
   rdbctl auth token create --role app --ttl 30d")]
 pub(crate) enum TokenCommand {
-    /// Make a token and print it. It cannot be shown again.
+    /// Create a token and print it. It cannot be shown again.
     #[command(after_help = "Examples:
   rdbctl auth token create --role app --name web --ttl 30d > web.token
   rdbctl auth token create --role app -o json
 
-To rotate a token, make another of the same --name, hand it out, and revoke the old one.")]
+To rotate a token, create another with the same --name, distribute it, and revoke the old one.")]
     Create {
-        /// Its role.
+        /// Role of the token.
         #[arg(long)]
         role: String,
-        /// How long it lasts, such as 12h or 30d [default: for ever].
+        /// Lifetime of the token, such as 12h or 30d [default: no expiry].
         #[arg(long, value_name = "TIME", value_parser = duration)]
         ttl: Option<Duration>,
-        /// Tokens of one name share idempotency keys and limits [default: its id].
+        /// Name of the token. Tokens with the same name share idempotency keys and limits
+        /// [default: the token's id].
         #[arg(long)]
         name: Option<String>,
     },
@@ -43,11 +44,11 @@ To rotate a token, make another of the same --name, hand it out, and revoke the 
   rdbctl auth token list"
     )]
     List,
-    /// End a token, and name the nodes that have not confirmed it.
+    /// Revoke a token, and list the nodes that have not confirmed the revocation.
     #[command(after_help = "Example:
   rdbctl auth token revoke 3f9c2a61d07b84e5")]
     Revoke {
-        /// The token's id, as `rdbctl auth token list` shows it.
+        /// Token id, as shown by `rdbctl auth token list`.
         #[arg(value_parser = token_id)]
         id: TokenId,
     },
@@ -74,10 +75,10 @@ pub(super) async fn run(
 }
 
 fn token_id(text: &str) -> Result<TokenId, String> {
-    text.parse().map_err(|_| "it is not an id of 16 hex digits".to_owned())
+    text.parse().map_err(|_| "expected a token id of 16 hex digits".to_owned())
 }
 
-/// Oldest first.
+/// Formats the tokens, oldest first.
 fn tokens(mut tokens: Vec<Listed>, format: OutputFormat) -> String {
     tokens.sort_by_key(|token| token.created_ms);
     let mut table = Table::new(["ID", "NAME", "ROLE", "CREATED", "EXPIRES", "LAST USED"]);

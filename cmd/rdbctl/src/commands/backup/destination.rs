@@ -1,4 +1,4 @@
-//! Opens the stream, file or folder that a backup goes to.
+//! Opens the stream, file or directory that a backup is written to.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
@@ -15,23 +15,24 @@ use crate::input::STDIN;
 use crate::runtime::blocking;
 use crate::signals;
 
-/// A draft that was not written for so long was left by a killed process: its spools are gone.
+/// A draft that has not been modified for this long was left by a killed process, and its spools
+/// have expired.
 const STALE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// A file under a name of its own, so that no half backup ever has the name of a whole one.
+/// A backup file under a temporary name, so that a partial backup never has the final name.
 pub(super) struct Draft {
     file: File,
     path: PathBuf,
     folder: PathBuf,
 }
 
-/// Returns where to write, and the draft behind it unless that is a stream.
+/// Returns the file to write to, and its draft unless the destination is a stream.
 pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandError> {
     if to == Path::new(STDIN) {
         if io::stdout().is_terminal() {
-            return Err(usage("stdout is a terminal".to_owned(), "name a file, or add a pipe"));
+            return Err(usage("stdout is a terminal".to_owned(), "write to a file or a pipe"));
         }
-        // Not through `Stdout`: its buffer is flushed at exit, which would wait for the pipe.
+        // Bypass `Stdout`: its buffer is flushed at exit, which would block on a stalled pipe.
         let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(unwritten(to))?;
         return Ok((stdout.into(), None));
     }

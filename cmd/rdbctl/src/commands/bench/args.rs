@@ -9,36 +9,37 @@ use load::{Action, Mix, Pace, Plan, Spread, Workload};
 
 use crate::value::duration;
 
-/// The longest run.
+/// The maximum duration of a run.
 const SECONDS_MAX: i64 = 300;
 
-/// Clients at most; more would measure this program, not the cluster.
+/// The maximum number of clients. More would measure this program instead of the cluster.
 const CLIENTS_MAX: i64 = 1_000;
 
-/// Keys at most; the rows of them all have to be dropped again.
+/// The maximum number of keys. All their rows have to be dropped at the end.
 const KEYS_MAX: i64 = 1_000_000;
 
-/// Collections at most; each has to be dropped again.
+/// The maximum number of collections. Each has to be dropped at the end.
 const COLLECTIONS_MAX: i64 = 16;
 
-/// Calls per second at most that can be asked for.
+/// The maximum value of `--rate`.
 const RATE_MAX: i64 = 1_000_000;
 
-/// Put a small load on the cluster for some seconds, and say how it did.
+/// Run a short benchmark, and report throughput and latency.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl bench
   rdbctl bench --seconds 30 --clients 32 --workload put --spread zipf
-  rdbctl bench --rate 500 --clients 64      500 calls a second, whatever becomes of them
+  rdbctl bench --rate 500 --clients 64      500 calls a second, regardless of latency
   rdbctl bench --clients 1000 --think 100ms..500ms --spread one-read --value-bytes 30
   rdbctl bench -o json
 
-Without --rate each client asks when it has the answer before: this shows that a cluster
-works, and roughly how fast for that many clients. With it, calls are due by the clock, and
-a call's time begins when it was due, not when a client was free for it. Times include
-retries. Ctrl-C ends it early. Exit code 10 if something failed.")]
+Without --rate, each client waits for a response before its next call (closed loop). That shows
+that the cluster works, and roughly how fast it is for that many clients. With --rate, calls
+follow a fixed schedule (open loop), and latency counts from the scheduled time, even if no
+client was free then. Latencies include retries. Ctrl-C ends the run early. The exit code is 10
+if a call failed.")]
 pub(crate) struct BenchArgs {
-    /// How long.
+    /// Duration of the run.
     #[arg(
         long,
         value_name = "SECONDS",
@@ -46,7 +47,7 @@ pub(crate) struct BenchArgs {
         value_parser = clap::value_parser!(u32).range(1..=SECONDS_MAX)
     )]
     pub(super) seconds: u32,
-    /// Clients that work at the same time.
+    /// Number of concurrent clients.
     #[arg(
         long,
         value_name = "CLIENTS",
@@ -54,14 +55,14 @@ pub(crate) struct BenchArgs {
         value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX)
     )]
     pub(super) clients: u32,
-    /// Calls that are due every second [default: as many as are answered].
+    /// Calls to schedule per second [default: as fast as the cluster responds].
     #[arg(
         long,
-        value_name = "PER SECOND",
+        value_name = "RATE",
         value_parser = clap::value_parser!(u32).range(1..=RATE_MAX)
     )]
     pub(super) rate: Option<u32>,
-    /// How long each client waits after an answer, of a length of chance [default: not at all].
+    /// Pause each client for a random time in this range after each response [default: no pause].
     #[arg(
         long,
         value_name = "FROM..TO",
@@ -69,7 +70,7 @@ pub(crate) struct BenchArgs {
         conflicts_with = "rate"
     )]
     pub(super) think: Option<Range<Duration>>,
-    /// Different keys of each collection to read and write.
+    /// Number of distinct keys per collection.
     #[arg(
         long,
         value_name = "KEYS",
@@ -77,19 +78,19 @@ pub(crate) struct BenchArgs {
         value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX)
     )]
     pub(super) keys: u32,
-    /// The length of a value.
+    /// Size of each value.
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = bytes)]
     pub(super) value_bytes: usize,
-    /// What is asked for.
+    /// Operations to run.
     #[arg(long, value_enum, default_value_t = WorkloadKind::Mixed)]
     pub(super) workload: WorkloadKind,
-    /// Which keys are asked for more often than others.
+    /// Distribution of the calls over the keys.
     #[arg(long, value_enum, default_value_t = SpreadKind::Uniform)]
     pub(super) spread: SpreadKind,
-    /// The collection to write to; made if it is not there, and dropped at the end.
+    /// Collection to use. It is created if it does not exist, and dropped at the end.
     #[arg(long, value_name = "COLLECTION", default_value = "rdb-bench")]
     pub(super) collection: String,
-    /// So many collections; the second is called COLLECTION-2.
+    /// Number of collections. The second is named COLLECTION-2, and so on.
     #[arg(
         long,
         value_name = "NUMBER",
@@ -97,10 +98,10 @@ pub(crate) struct BenchArgs {
         value_parser = clap::value_parser!(u32).range(1..=COLLECTIONS_MAX)
     )]
     pub(super) collections: u32,
-    /// Do not drop it at the end.
+    /// Do not drop the collections at the end.
     #[arg(long)]
     pub(super) keep: bool,
-    /// Do not ask before an existing collection is used that no bench made.
+    /// Do not prompt before using an existing collection that `rdbctl bench` did not create.
     #[arg(long)]
     pub(super) yes: bool,
 }
@@ -112,11 +113,11 @@ pub(super) enum WorkloadKind {
     Put,
     /// Read rows.
     Get,
-    /// Four reads, then a write.
+    /// Four reads for each write.
     Mixed,
-    /// Write to the end of rows.
+    /// Append to rows.
     Append,
-    /// Read ten rows from a key on.
+    /// Scan ten rows from a key.
     Range,
 }
 
@@ -135,23 +136,23 @@ impl WorkloadKind {
 /// How the calls of `bench` are spread over keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum SpreadKind {
-    /// All alike.
+    /// All keys are equally likely.
     Uniform,
-    /// A few are hot (Zipf's law).
+    /// A few keys are hot (Zipf's law).
     Zipf,
-    /// Every read is of the same one; writes go to all alike.
+    /// All reads go to one key, and writes are uniform.
     OneRead,
 }
 
 impl BenchArgs {
-    /// The collections it works in.
+    /// The names of the collections that the benchmark uses.
     #[must_use]
     pub(super) fn collection_names(&self) -> Vec<String> {
         let others = (2..=self.collections).map(|n| format!("{}-{n}", self.collection));
         std::iter::once(self.collection.clone()).chain(others).collect()
     }
 
-    /// What clients do in it.
+    /// Converts the arguments into a plan for the load generator.
     #[must_use]
     pub(super) fn plan(&self) -> Plan {
         let spread = match self.spread {
@@ -181,10 +182,10 @@ impl BenchArgs {
 }
 
 fn span(text: &str) -> Result<Range<Duration>, String> {
-    let ends = text.split_once("..").ok_or("it is not a span such as 100ms..500ms")?;
+    let ends = text.split_once("..").ok_or("expected a range such as 100ms..500ms")?;
     let (from, to) = (duration(ends.0)?, duration(ends.1)?);
     if from >= to {
-        return Err("it ends before it begins".to_owned());
+        return Err("the start of the range must be less than its end".to_owned());
     }
     Ok(from..to)
 }
@@ -192,7 +193,7 @@ fn span(text: &str) -> Result<Range<Duration>, String> {
 fn bytes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(bytes) if (1..=VALUE_BYTES_HARD_MAX).contains(&bytes) => Ok(bytes),
-        _ => Err(format!("it is not 1 to {VALUE_BYTES_HARD_MAX}")),
+        _ => Err(format!("expected 1 to {VALUE_BYTES_HARD_MAX}")),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::flags::OutputFormat;
 use crate::table::Table;
 use crate::value;
 
-/// Shows what became of the calls.
+/// Formats the throughput, latencies and failures of a run.
 #[must_use]
 pub(super) fn render<F>(bench: &BenchArgs, ran: &Ran<F>, format: OutputFormat) -> String {
     let Ran { tally, elapsed } = ran;
@@ -78,7 +78,7 @@ fn headline(bench: &BenchArgs, elapsed: Duration) -> String {
 fn missed<F>(tally: &Tally<F>) -> String {
     match tally.missed {
         0 => String::new(),
-        missed => format!("\n{missed} calls were due and no client was free for them\n"),
+        missed => format!("\n{missed} scheduled calls were missed because no client was free\n"),
     }
 }
 
@@ -106,7 +106,7 @@ fn object(side: &Calls, elapsed: Duration) -> Value {
     })
 }
 
-#[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
+#[expect(clippy::cast_precision_loss, reason = "a run of minutes makes far fewer than 2^52 calls")]
 fn per_second(side: &Calls, elapsed: Duration) -> f64 {
     side.ok.count() as f64 / elapsed.as_secs_f64().max(f64::MIN_POSITIVE)
 }
@@ -169,7 +169,10 @@ busy (not applied)  1
         let bench = BenchArgs { rate: Some(100), ..bench() };
         let table = render(&bench, &ran, OutputFormat::Table);
         assert!(table.contains("8 clients, 100 calls a second, "), "{table}");
-        assert!(table.contains("\n3 calls were due and no client was free for them\n"), "{table}");
+        assert!(
+            table.contains("\n3 scheduled calls were missed because no client was free\n"),
+            "{table}"
+        );
     }
 
     #[test]

@@ -1,18 +1,18 @@
-//! Sends the calls of a bench to the cluster and checks the answers.
+//! Sends the calls of a benchmark to the cluster and checks the responses.
 //!
-//! A read of a row that is there must find a value that was written under its key, or
+//! A read that finds a row must return a value that the benchmark wrote under that key. Otherwise
 //! it counts as failed.
 
 use client::{Client, Error, Range};
 use load::{Action, Connection, Failure, Operation, Target};
 
-/// The row by which a bench knows a collection that a bench made.
+/// The key and value of the row that marks a collection as created by `rdbctl bench`.
 const MARK: (&str, &str) = ("rdbctl-bench", "made by rdbctl bench, which drops it when it ends");
 
-/// Rows that a range asks for.
+/// The number of rows that a range read requests.
 const RANGE_LIMIT: usize = 10;
 
-/// Whether the collection exists and no bench made it.
+/// Whether the collection exists and was not created by `rdbctl bench`.
 pub(super) async fn is_foreign(client: &Client, collection: &str) -> Result<bool, Error> {
     let names = client.list_collections().await?;
     if !names.iter().any(|name| name == collection) {
@@ -21,12 +21,12 @@ pub(super) async fn is_foreign(client: &Client, collection: &str) -> Result<bool
     Ok(client.get(collection, MARK.0).await?.is_none())
 }
 
-/// Makes the collection a bench's own.
+/// Marks the collection as belonging to `rdbctl bench`.
 pub(super) async fn mark(client: &Client, collection: &str) -> Result<(), Error> {
     client.put(collection, MARK.0, MARK.1).await.map(drop)
 }
 
-/// Writes the row that everybody is to read.
+/// Writes the row that all clients read with `--spread one-read`.
 pub(super) async fn write_first(
     client: &Client,
     collection: &str,
@@ -37,16 +37,16 @@ pub(super) async fn write_first(
     client.put(collection, &first.key(), &first.value()).await.map(drop)
 }
 
-/// The cluster, and the bench's collections in it.
+/// The target of the load: the cluster, and the benchmark's collections in it.
 #[derive(Clone, Debug)]
 pub(super) struct Rows {
-    /// Who asks. All clients share its connections.
+    /// The library client. All simulated clients share its connections.
     pub(super) client: Client,
     /// The names of the collections.
     pub(super) collections: Vec<String>,
 }
 
-/// Why a call failed.
+/// The error of a failed call.
 #[derive(Clone, Debug)]
 pub(super) struct Failed(pub(super) Error);
 
@@ -97,7 +97,8 @@ impl Failure for Failed {
 fn check(operation: &Operation, found: Option<client::Row>) -> Result<(), Error> {
     match found.and_then(|found| found.value) {
         Some(value) if !operation.is_value(&value) => {
-            let message = format!("{} has a value nobody wrote", operation.key());
+            let message =
+                format!("{} has a value that the benchmark did not write", operation.key());
             Err(Error::Garbled { message })
         }
         _ => Ok(()),

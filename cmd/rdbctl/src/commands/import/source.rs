@@ -1,4 +1,4 @@
-//! The input of an import, read in batches on a thread of its own.
+//! Reads the input of an import in batches, on a dedicated thread.
 //!
 //! The thread may block on a stalled pipe while the command still reacts to signals.
 
@@ -24,7 +24,7 @@ use crate::table::escape_field;
 pub(super) const BATCH_ROWS: usize = 2_048;
 const BATCH_BYTES: usize = 2 << 20;
 
-/// The part of a pipe that is held back in memory. The rest goes to a file without a name.
+/// How much of a pipe is buffered in memory. The rest goes to an anonymous temporary file.
 const HELD_IN_MEMORY_BYTES: usize = 16 << 20;
 
 /// An open input, and how to read it.
@@ -83,13 +83,16 @@ impl Source {
             Ok((Arc::new(file), start))
         });
         let (file, start) = opened.await.map_err(|error| {
-            usage(format!("cannot open {name}: {error}"), "name a file, or `-` for stdin")
+            usage(
+                format!("cannot open {name}: {error}"),
+                "give the path of a file, or `-` for stdin",
+            )
         })?;
         let (options, skip, is_dry_run) = (args.options.clone(), args.skip, args.dry_run);
         Ok(Self { name, file, start, options, skip, is_dry_run })
     }
 
-    /// Whether it can be scanned more than once.
+    /// Whether the input is a regular file, which can be scanned more than once.
     pub(super) fn is_file(&self) -> bool {
         self.start.is_some()
     }
@@ -133,7 +136,7 @@ impl Source {
         let mut sink = Sink::new(&self.options, take);
         let result = sink.read(from);
         let Sink { format, notes, .. } = sink;
-        // Also after an error: a pipe is stored up to its invalid row.
+        // Send the last batch even after an error: a pipe is stored up to its invalid row.
         if !batch.is_empty() {
             let _ended = to.blocking_send(batch);
         }
@@ -149,16 +152,16 @@ impl Source {
         let rows = rows.checked_sub(self.skip).ok_or_else(|| {
             usage(
                 format!("{} has only {rows} rows, fewer than --skip", self.name),
-                "is it the same input?",
+                "check that this is the same input as in the earlier run",
             )
         })?;
         Ok(Summary { name: self.name.clone(), rows, format, notes })
     }
 
-    /// The input from its start.
+    /// Returns a reader for the input from its start.
     ///
-    /// With `--collection`, a pipe is held back until the flag applies to a row. Otherwise its
-    /// rows would overwrite the collections that they name before the command could fail.
+    /// With `--collection`, a pipe is buffered until the flag applies to a row. Otherwise its rows
+    /// would overwrite the collections that they name before the command could fail.
     fn reader(&self) -> Result<Box<dyn Read + '_>, CommandError> {
         let (mut file, unreadable) =
             (&*self.file, |error: io::Error| self.invalid(None, &error.to_string()));
@@ -212,7 +215,8 @@ impl CollectionCheck {
         }
     }
 
-    /// Rows that all name the flag's own collection go where the user asked, so they pass.
+    /// Fails if `--collection` applied to no row. Rows that all name the flag's own collection go
+    /// where the user intended, so they pass.
     fn finish(self, source: &Source) -> Result<(), CommandError> {
         let Some((line, other)) = self.other.filter(|_| !self.applies) else { return Ok(()) };
         let message = format!(
@@ -222,7 +226,7 @@ impl CollectionCheck {
         );
         Err(usage(
             message,
-            "--into puts all rows into one collection; without a flag they go where they say",
+            "use --into to put all rows into one collection, or neither flag to keep their own",
         ))
     }
 }
@@ -231,7 +235,7 @@ impl<R: Read> Read for Tee<'_, R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(to)?;
         self.copy.write_all(to.split_at(read).0).map_err(|error| {
-            io::Error::other(format!("cannot hold the pipe back in a temporary file: {error}"))
+            io::Error::other(format!("cannot buffer the pipe in a temporary file: {error}"))
         })?;
         Ok(read)
     }

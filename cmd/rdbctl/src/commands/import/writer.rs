@@ -17,7 +17,8 @@ use crate::error::{CommandError, RequestKind};
 use crate::records::Record;
 use crate::table::escape_field;
 
-/// Shorter than the second for which a node saves up a role's rate, so no allowance is lost.
+/// The pause after a throttled window. A node accumulates up to one second of a role's rate, so a
+/// shorter pause loses no allowance.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) struct Writer {
@@ -72,8 +73,8 @@ impl Writer {
     }
 }
 
-/// The rows that no later row replaces, with their places, in order. Concurrent writes to one key
-/// could be applied in any order.
+/// Returns the rows that no later row replaces, in order and with their positions in the batch.
+/// Concurrent writes to one key could be applied in any order.
 fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
     let rows = batch.iter().enumerate();
     let last = BTreeMap::from_iter(rows.map(|it| ((&it.1.collection, &it.1.key), it)));

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use crate::flags::OutputFormat;
 use crate::table::Table;
 
-/// What stands for a value that JSON could not carry.
+/// The placeholder for a value that the JSON response could not carry.
 const NOT_SHOWN: &str = "(not shown)";
 
-/// What a write left.
+/// Formats the key and version that a write produced.
 #[must_use]
 pub(super) fn written(written: &Written, format: OutputFormat) -> String {
     let Written { key, version, replay, .. } = written;
@@ -24,7 +24,7 @@ pub(super) fn written(written: &Written, format: OutputFormat) -> String {
     }
 }
 
-/// One row. Plain is nothing but its value, and nothing at all if it cannot be shown.
+/// Formats one row. The plain format has only the value, and is empty if that cannot be shown.
 #[must_use]
 pub(super) fn one(row: &Row, format: OutputFormat) -> String {
     match format {
@@ -41,7 +41,7 @@ pub(super) fn one(row: &Row, format: OutputFormat) -> String {
     }
 }
 
-/// Rows in order. Only the forms for programs that read a whole have a place for the cursor.
+/// Formats a list of rows. Only the JSON format includes the cursor.
 #[must_use]
 pub(super) fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> String {
     let mut table = Table::new(["KEY", "VALUE"]);

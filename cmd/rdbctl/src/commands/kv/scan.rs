@@ -12,7 +12,7 @@ use crate::error::{CommandError, read_error};
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 
-/// List rows in the order of their keys, or of their values.
+/// List rows in key order or value order.
 #[derive(Debug, Args)]
 #[command(
     visible_alias = "range",
@@ -23,67 +23,63 @@ use crate::output::{self, Output};
   rdbctl scan users --limit 1000000 -o ndjson > users.ndjson
   rdbctl scan scores --by value --start 100
 
-In the forms plain and ndjson rows are printed while more are read: the exit code says
-whether they are all."
+With -o plain or -o ndjson, rows are printed as they arrive. Check the exit code to know whether
+the output is complete."
 )]
 pub(crate) struct ScanArgs {
-    /// The collection.
+    /// Collection name.
     collection: String,
-    /// What orders and bounds the rows.
+    /// Whether the order and the bounds apply to keys or values.
     #[arg(long, value_enum, default_value_t = SortOrder::Key)]
     by: SortOrder,
-    /// The first key (or value) that may be in it.
+    /// Start at this key or value (inclusive).
     #[arg(long, value_name = "START", default_value = "", hide_default_value = true)]
     start: String,
-    /// The first that is past it.
+    /// End at this key or value (exclusive).
     #[arg(long, value_name = "END")]
     end: Option<String>,
-    /// What all in it start with.
+    /// List only keys or values with this prefix.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
-    /// How much of it.
     #[command(flatten)]
     paging: PageFlags,
-    /// How fresh the answer must be.
     #[command(flatten)]
     consistency: ConsistencyFlags,
 }
 
-/// What orders and bounds the rows of a scan.
+/// The part of a row that a scan sorts and filters by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum SortOrder {
-    /// Their keys.
+    /// Sort and filter by key.
     Key,
-    /// Their values.
+    /// Sort and filter by value.
     Value,
 }
 
-/// List the rows that hold exactly a value, whatever their keys.
+/// List the rows that have exactly the given value.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   rdbctl find users 1")]
 pub(crate) struct FindArgs {
-    /// The collection.
+    /// Collection name.
     collection: String,
-    /// The value, or `-` for stdin.
+    /// Value to search for, or `-` for stdin.
     #[arg(allow_negative_numbers = true)]
     pub(super) value: String,
-    /// How much of it.
     #[command(flatten)]
     paging: PageFlags,
-    /// How fresh the answer must be.
     #[command(flatten)]
     consistency: ConsistencyFlags,
 }
 
-/// How much of a list.
+/// The flags for pagination.
 #[derive(Debug, Args)]
 struct PageFlags {
-    /// Rows at most.
+    /// Maximum number of rows.
     #[arg(long, value_name = "ROWS", default_value_t = RANGE_ROWS_DEFAULT)]
     #[arg(value_parser = row_limit)]
     limit: usize,
-    /// Go on where an earlier list ended.
+    /// Continue from the cursor that an earlier run printed.
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
 }
@@ -122,8 +118,8 @@ pub(super) async fn find(
     .await
 }
 
-/// Reads pages until there are as many rows as were asked for, or no more.
-/// Forms without a whole to complete are printed page by page.
+/// Reads pages until it has `--limit` rows or there are no more. The line-based formats are printed
+/// page by page; a table and a JSON value are returned whole.
 async fn list(
     paging: &PageFlags,
     format: OutputFormat,
@@ -152,7 +148,7 @@ async fn list(
             break;
         }
     }
-    let more = |cursor| format!("note: there may be more: the same with --cursor={cursor}");
+    let more = |cursor| format!("note: there may be more rows; continue with --cursor={cursor}");
     let note = cursor.as_ref().map(more);
     let text = match format {
         OutputFormat::Table | OutputFormat::Json => many(&kept, cursor.as_deref(), format),
@@ -163,9 +159,9 @@ async fn list(
 
 fn row_limit(text: &str) -> Result<usize, String> {
     match text.parse() {
-        Ok(0) => Err("no rows at all are too few".to_owned()),
+        Ok(0) => Err("the limit must be positive".to_owned()),
         Ok(rows) => Ok(rows),
-        Err(_) => Err("it is not a whole number".to_owned()),
+        Err(_) => Err("expected a positive integer".to_owned()),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::table::{Table, or_dash};
   rdbctl nodes -o ndjson")]
 pub(crate) struct NodesArgs;
 
-/// List the groups, with who leads them.
+/// List the groups with their leaders, log positions and sizes.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl groups
@@ -35,14 +35,14 @@ pub(crate) async fn run_groups(connection: &Connection) -> Result<Output, Comman
     Ok(groups(&fetch_report(connection).await?, connection.format()).into())
 }
 
-/// A node, with what its replicas do.
+/// A node, with a summary of its replicas.
 #[derive(Serialize)]
 struct Member<'r> {
     #[serde(flatten)]
     node: &'r Node,
-    /// The groups it leads.
+    /// The groups that the node leads.
     leads: Vec<u32>,
-    /// How far its worst replica is behind; `None` if nobody who answered knows.
+    /// The largest lag of the node's replicas, or `None` if no response includes it.
     lag: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ impl<'r> Member<'r> {
     }
 }
 
-/// The nodes, by name.
+/// Formats the nodes, sorted by name.
 fn nodes(report: &Report, format: OutputFormat) -> String {
     let members: Vec<_> = report.nodes.iter().map(|node| Member::of(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
@@ -79,11 +79,11 @@ fn nodes(report: &Report, format: OutputFormat) -> String {
     table.render(format, || members.iter().map(object).collect())
 }
 
-/// The groups, by id.
+/// Formats the groups, sorted by id.
 fn groups(report: &Report, format: OutputFormat) -> String {
     group_table(report, format).render(format, || report.groups.iter().map(object).collect())
 }
 
 fn object(it: &impl Serialize) -> Value {
-    serde_json::to_value(it).expect("texts and numbers make JSON")
+    serde_json::to_value(it).expect("strings and numbers serialize to JSON")
 }

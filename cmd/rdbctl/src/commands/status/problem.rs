@@ -1,4 +1,4 @@
-//! Finds the problems in a status report, each with a hint what to do.
+//! Finds the problems in a status report, each with a hint about what to do.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,11 +11,12 @@ use serde::Serialize;
 use crate::commands::status::report::{Group, Node, Replica, Report};
 use crate::error::{ADD_A_GROUP, SEE_MOVES};
 
-/// Smaller lags may only mean that the nodes answered at different moments.
+/// The largest lag that is not a problem. It may only mean that nodes responded at different times.
 pub(super) const LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// A replica applies what nobody there waits for up to four seconds late, which is thousands of
-/// entries under load. The alert rule has the same limit.
+/// The largest apply backlog that is not a problem. A replica delays entries that no local request
+/// waits for by up to four seconds, which is thousands of entries under load. The alert rule has
+/// the same limit.
 pub(super) const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
 
 /// A start, a rolling restart of five nodes and the rebalancing after it stay within this many
@@ -25,14 +26,14 @@ pub(super) const RECENT_ELECTIONS_MAX: u32 = 7;
 /// Synchronized clocks differ by far less. At five seconds, nodes reject the proxy's requests.
 pub(super) const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
-const ADD_A_NODE: &str = "`rdbctl node --help` says how to add a node";
+const ADD_A_NODE: &str = "`rdbctl node --help` explains how to add a node";
 
-/// Something that is wrong.
+/// A problem of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Problem {
-    /// What.
+    /// What is wrong.
     pub what: String,
-    /// What to do.
+    /// What the operator should do.
     pub hint: String,
 }
 
@@ -42,7 +43,7 @@ impl Problem {
     }
 }
 
-/// Everything that is wrong, the worst first.
+/// Returns all problems, the most severe first.
 #[must_use]
 pub(super) fn problems(report: &Report) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -61,8 +62,8 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
     found
 }
 
-/// The problem behind a warning, if it is one. A rolling upgrade is none, and a lost majority
-/// is judged from all answers together.
+/// Converts a node's warning into a problem, if it is one. A rolling upgrade is not a problem, and
+/// a lost majority is determined from all responses together instead.
 pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
     let hint = match warning.code {
         WarningCode::NoSpare | WarningCode::SingleVoter => ADD_A_NODE,
@@ -76,15 +77,15 @@ pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
 fn cluster(report: &Report, found: &mut Vec<Problem>) {
     if report.has_answers() && report.cluster_id.is_empty() {
         found.push(Problem::new(
-            "no node that answered is part of a cluster yet",
-            "a cluster is founded when all its nodes run and reach each other",
+            "none of the responding nodes is part of a cluster yet",
+            "the cluster bootstraps once all initial members are running and can reach each other",
         ));
     }
     for endpoint in &report.endpoints {
         if !endpoint.cluster_id.is_empty() && endpoint.cluster_id != report.cluster_id {
             found.push(Problem::new(
-                format!("{} is of another cluster: {}", endpoint.address, endpoint.cluster_id),
-                "correct --endpoints; two clusters must not be used as one",
+                format!("{} belongs to another cluster: {}", endpoint.address, endpoint.cluster_id),
+                "fix --endpoints: all endpoints must belong to the same cluster",
             ));
         }
     }
@@ -101,17 +102,17 @@ fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
         (None, Some(_)) if group.state == GroupState::Forming => {}
         (None, Some(_)) => found.push(Problem::new(
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
-            "an election takes about a second: look again, then into the nodes' logs",
+            "an election takes about a second; if this persists, check the nodes' logs",
         )),
         (Some(_), Some(0)) if of > 1 => found.push(Problem::new(
-            format!("group {gid} cannot lose one more of its {up} replicas that are up"),
+            format!("group {gid} loses its majority if one of its {up} live replicas fails"),
             if up == of { ADD_A_NODE.to_owned() } else { bring_back(group, report) },
         )),
         (Some(_), Some(_)) => {}
     }
 }
 
-/// What to do for the voters that are not up.
+/// Returns a hint about what to do for the voters that are down.
 fn bring_back(group: &Group, report: &Report) -> String {
     // Without a majority, a group cannot replace any replica.
     let is_lost = group.spare.is_none();
@@ -120,16 +121,16 @@ fn bring_back(group: &Group, report: &Report) -> String {
         let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
             // A wiped node runs again under a new id.
             Some(Node { state: Some(NodeState::Joining), reachable: true, .. }) if is_lost => {
-                "has lost its data; see `rdb recover --help` if the others have too"
+                "data lost (if the other nodes lost theirs too, see `rdb recover --help`)"
             }
             Some(Node { state: Some(NodeState::Joining), reachable: true, .. })
             | Some(Node { state: Some(NodeState::Leaving), .. })
                 if !is_lost =>
             {
-                "its replica is being replaced"
+                "replicas being replaced"
             }
-            Some(Node { reachable: true, .. }) => "runs and takes no part, for the reason below",
-            _ => "start again",
+            Some(Node { reachable: true, .. }) => "running but not participating (see below)",
+            _ => "start these nodes",
         };
         hints.entry(hint).or_default().push(&replica.node);
     }
@@ -148,36 +149,36 @@ fn nodes(report: &Report, found: &mut Vec<Problem>) {
                 format!("keep its disk and start it again: group {gid} needs its data"),
             ));
         } else if node.state == Some(NodeState::Leaving) {
-            // It need not answer any more.
+            // A node that is being removed does not have to be reachable.
             continue;
         } else if !node.reachable {
             let remove = format!("start it again, or `rdbctl node remove {name}` if it is lost");
             let (what, hint) = match node.state {
-                Some(NodeState::Dead) => ("not reachable, and counts as dead", &*remove),
+                Some(NodeState::Dead) => ("not reachable and considered dead", &*remove),
                 Some(NodeState::Drained) => ("not reachable", &*remove),
-                _ => ("not reachable", "is its process up? its log says more"),
+                _ => ("not reachable", "check that its process is running, and read its log"),
             };
             found.push(Problem::new(format!("{name} is {what}"), hint));
         } else if !node.unreachable_from.is_empty() && !is_idle(node, report) {
             let from = node.unreachable_from.join(", ");
             found.push(Problem::new(
                 format!("{name} is up, but not reachable from {from}"),
-                "look at the network and the certificates between them",
+                "check the network between these nodes, and their certificates",
             ));
         }
         if node.ready == Some(false) {
-            let reason = node.reason.as_deref().unwrap_or("it does not say why");
+            let reason = node.reason.as_deref().unwrap_or("no reason given");
             found.push(Problem::new(
                 format!("{name} is not ready: {reason}"),
-                "/readyz?verbose of that node lists its checks",
+                "GET /readyz?verbose on that node lists its checks",
             ));
         }
         found.extend(no_room(node));
     }
 }
 
-/// Whether it runs without any replica that it should have. Others do not know it then, which
-/// is no fault of the network.
+/// Whether the node runs none of the replicas that it should have. Its peers then do not reach it,
+/// but the network is not at fault.
 fn is_idle(node: &Node, report: &Report) -> bool {
     let replicas = report.groups.iter().flat_map(|group| &group.replicas);
     let mut own = replicas.filter(|replica| replica.node == node.name).peekable();
@@ -188,8 +189,8 @@ fn no_room(node: &Node) -> Option<Problem> {
     let storage = node.storage.filter(|storage| storage.free_bytes < storage.reserve_bytes)?;
     let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
     Some(Problem::new(
-        format!("{} has {free} of free disk, less than its reserve of {reserve}", node.name),
-        "make room there; writes go on while a majority of the nodes has room",
+        format!("{} has {free} of free disk space, less than its reserve of {reserve}", node.name),
+        "free disk space on that node; writes continue while a majority of the nodes has enough",
     ))
 }
 
@@ -236,12 +237,12 @@ fn lag(group: &Group, found: &mut Vec<Problem>) {
         if lag > LAG_ENTRIES_MAX {
             found.push(Problem::new(
                 format!("{node} is {lag} entries behind in group {gid}"),
-                "it catches up by itself; if that number grows, look at its disk",
+                "it catches up automatically; if the lag keeps growing, check its disk",
             ));
         } else if unapplied > UNAPPLIED_ENTRIES_MAX {
             found.push(Problem::new(
                 format!("{node} has {unapplied} entries of group {gid} to apply"),
-                "reads through it wait for them; if that number grows, look at its disk",
+                "reads on that node wait for them; if the backlog keeps growing, check its disk",
             ));
         }
     }
@@ -252,13 +253,13 @@ fn endpoints(report: &Report, found: &mut Vec<Problem>) {
         if let Some(node) = endpoint.node.as_ref().filter(|_| endpoint.removed) {
             found.push(Problem::new(
                 format!("{} is {node}, which was removed from the cluster", endpoint.address),
-                "stop it, and take it out of --endpoints",
+                "stop that node, and remove it from --endpoints",
             ));
         }
         if let Some(silence) = &endpoint.silence {
             found.push(Problem::new(
-                format!("{} gives no status: {silence}", endpoint.address),
-                "is a node there, and does --cacert name the authority of its certificate?",
+                format!("{} returned no status: {silence}", endpoint.address),
+                "check that a node is running there, and that --cacert has its certificate's CA",
             ));
         }
     }

@@ -1,9 +1,9 @@
-//! Merges the statuses of several nodes into one.
+//! Merges the statuses of several nodes into one report.
 //!
-//! A node knows best about itself, a leader about its group. Where answers
-//! differ, the higher term is right, then the leader's own, then the one that
-//! has seen more committed.
-//! The newest overview says which nodes, groups and replicas there are; release 0.1.0 gives none.
+//! A node is authoritative about itself, and a leader about its group. If responses about a group
+//! differ, the higher term wins, then the leader's own view, then the higher commit index. The
+//! newest overview determines which nodes, groups and replicas exist. Nodes of release 0.1.0 send
+//! no overview.
 
 use std::collections::BTreeMap;
 
@@ -19,119 +19,119 @@ use serde::Serialize;
 use crate::admin::progress::resharding_left;
 use crate::error::error_reason;
 
-/// The cluster, as the endpoints together know it.
+/// The state of the cluster, merged from the responses of all endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Report {
-    /// The cluster's id; empty if nobody knows of one.
+    /// The cluster's id. Empty if no response has one.
     pub cluster_id: String,
-    /// Everything that was asked.
+    /// All endpoints that were queried.
     pub endpoints: Vec<Endpoint>,
-    /// All nodes, by name.
+    /// All nodes, sorted by name.
     pub nodes: Vec<Node>,
-    /// All groups, by id.
+    /// All groups, sorted by id.
     pub groups: Vec<Group>,
-    /// The cluster's settings, if a node tells them.
+    /// The cluster's settings, if a node reports them.
     pub settings: Option<Settings>,
-    /// What is left to do until every replica is where it should be.
+    /// The steps that remain until every replica is placed correctly.
     pub steps: Vec<Step>,
     /// The shards that are moving or will move.
     pub transfers: Vec<Transfer>,
-    /// What the nodes warn of.
+    /// The warnings in the newest overview.
     pub warnings: Vec<Warning>,
-    /// What those that answered say about rights, each with their names.
+    /// Warnings about access control, each prefixed with the nodes that report it.
     pub auth_warnings: Vec<String>,
 }
 
-/// An address that was asked.
+/// An endpoint that was queried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Endpoint {
-    /// The address.
+    /// The endpoint's URL.
     pub address: String,
-    /// The node that answered there.
+    /// The name of the node that responded.
     pub node: Option<String>,
     /// The id of that node's cluster.
     pub cluster_id: String,
-    /// Why there was no answer.
+    /// The error, if the endpoint returned no status.
     pub silence: Option<String>,
-    /// Its node was removed from the cluster.
+    /// Whether the node was removed from the cluster.
     pub removed: bool,
 }
 
-/// A node.
+/// A node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id; 0 before it has one.
+    /// The node's id, or 0 before it has one.
     pub node_id: u64,
-    /// What it is to the cluster, if a node tells.
+    /// The node's membership state, if an overview reports it.
     pub state: Option<NodeState>,
-    /// Whether it takes requests; `None` if it was not asked.
+    /// Whether the node accepts requests. `None` if it was not queried.
     pub ready: Option<bool>,
-    /// Why not, if not.
+    /// Why the node is not ready.
     pub reason: Option<String>,
-    /// It answered here, or another node that did reaches it.
+    /// Whether the node responded, or another node that responded can reach it.
     pub reachable: bool,
-    /// The other nodes that answered and do not reach it.
+    /// The other responding nodes that cannot reach this one.
     pub unreachable_from: Vec<String>,
-    /// What its disk holds and has left, if it was asked.
+    /// The node's used and free disk space, if it was queried.
     pub storage: Option<StorageStatus>,
-    /// It holds no data group, by its setting `node.controller`.
+    /// Whether `node.controller` is set, so that the node holds no data group.
     pub controller: bool,
-    /// What it has measured of the other nodes, if it was asked.
+    /// The round trip and clock offset to each peer, if the node was queried.
     pub peers: BTreeMap<String, PeerLatency>,
 }
 
-/// A group.
+/// A Raft group of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
-    /// Its id; 0 is the meta group.
+    /// The group's id. 0 is the meta group.
     pub gid: u32,
-    /// Whether it comes, stays or goes.
+    /// Whether the group is forming, active or being removed.
     pub state: GroupState,
-    /// The node that leads it, if known.
+    /// The name of the leader, if known.
     pub leader: Option<String>,
-    /// The current term; `None` if no node with a replica was asked.
+    /// The current term. `None` if no node with a replica was queried.
     pub term: Option<u64>,
-    /// The last index that any answer knows to be committed.
+    /// The highest commit index in any response.
     pub committed: Option<u64>,
-    /// The last index applied at whoever knows best.
+    /// The applied index in the most authoritative response.
     pub applied: Option<u64>,
-    /// Shards it owns.
+    /// The number of shards that the group owns.
     pub shards: usize,
-    /// Bytes of its state: at its leader, or else the most that a node has.
+    /// The size of the leader's state, or the largest size if the leader was not queried.
     pub state_bytes: Option<u64>,
-    /// Its newest snapshot: at its leader, or else the newest that a node has.
+    /// The leader's newest snapshot, or the newest of any node if the leader was not queried.
     pub snapshot: Option<SnapshotStatus>,
-    /// Its replicas, in the order of their nodes' names.
+    /// The replicas, sorted by node name.
     pub replicas: Vec<Replica>,
-    /// How many more voters it may lose and go on; `None` if it has no majority now.
+    /// How many more voters may fail before the majority is lost. `None` if it is lost already.
     pub spare: Option<usize>,
-    /// The most leader changes that a node has seen lately.
+    /// The highest number of recent leader changes that any node has seen.
     pub recent_elections: u32,
 }
 
 /// A replica of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Replica {
-    /// Its node.
+    /// The name of the replica's node.
     pub node: String,
-    /// What it does in the group.
+    /// The replica's Raft state, such as leader or follower.
     pub state: ReplicaState,
-    /// Whether it votes, and why not.
+    /// Whether the replica is a voter, and if not, why.
     pub role: Role,
-    /// Its node takes part in the group: it says so itself, or, if it was not asked, another
-    /// node that takes part reaches it.
+    /// Whether the replica participates in the group. A node that was queried reports that itself.
+    /// Any other node counts as up if a participating node can reach it.
     pub up: bool,
-    /// The last index known to be applied there, or replicated to it.
+    /// The last index known to be applied on the replica, or replicated to it.
     pub applied: Option<u64>,
-    /// Committed entries that it is not known to have.
+    /// The number of committed entries that the replica is not known to have.
     pub lag: Option<u64>,
 }
 
 impl Report {
-    /// The picture that `seen` makes. Only the cluster that most answers belong
-    /// to is in it; foreign and removed nodes stand in the list of endpoints alone.
+    /// Merges the responses. The report covers only the cluster that most responses belong to.
+    /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
     #[must_use]
     pub(crate) fn of(seen: &[Seen]) -> Self {
         let cluster_id = cluster_of_most(seen);
@@ -143,7 +143,7 @@ impl Report {
         let unknown = Overview::default();
         let overview = newest.unwrap_or(&unknown);
         let is_gone = |status: &Status| ours(&status) && has_ended(overview, status.node_id);
-        // By name: several endpoints, one of them a proxy, may lead to one node.
+        // Deduplicate by name: several endpoints, such as a proxy, may lead to one node.
         let answers: BTreeMap<&str, &Status> =
             all().filter(|status| !is_gone(status)).map(|status| (&*status.node, status)).collect();
         let answers: Vec<_> = answers.into_values().collect();
@@ -165,7 +165,7 @@ impl Report {
         }
     }
 
-    /// Like [`Self::of`], with what the nodes have measured.
+    /// Like [`Self::of`], but adds the nodes' diagnostics: latencies, elections and controllers.
     #[must_use]
     pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
         let (seen, diagnostics): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
@@ -188,31 +188,32 @@ impl Report {
         report
     }
 
-    /// Whether a silent endpoint could be a node that is up only by the word of others.
+    /// Whether an endpoint that did not respond could be a node that counts as up only because
+    /// other nodes have not detected its failure yet.
     #[must_use]
     pub(crate) fn may_miss_a_death(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
             && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
     }
 
-    /// What groups and shards have left to do, on one line.
+    /// Summarizes the pending group changes and shard moves on one line.
     #[must_use]
     pub(crate) fn resharding(&self) -> Option<String> {
         resharding_left(self.groups.iter().map(|group| (group.gid, group.state)), &self.transfers)
     }
 
-    /// The groups that can neither serve nor heal until a voter comes back.
+    /// The groups that can neither serve requests nor replace replicas until a voter returns.
     pub(crate) fn without_majority(&self) -> impl Iterator<Item = &Group> {
         self.groups.iter().filter(|group| group.spare.is_none())
     }
 
-    /// Whether anybody answered at all.
+    /// Whether any endpoint responded.
     #[must_use]
     pub(crate) fn has_answers(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.node.is_some())
     }
 
-    /// How many more nodes every group can lose; `None` if one has no majority now.
+    /// How many more node failures every group tolerates. `None` if a group has no majority.
     #[must_use]
     pub(crate) fn spare(&self) -> Option<usize> {
         self.groups.iter().map(|group| group.spare).min().flatten()
@@ -225,7 +226,7 @@ impl Group {
         self.replicas.iter().filter(|replica| replica.role == Role::Voter)
     }
 
-    /// How many voters are up, and of how many.
+    /// Returns the number of voters that are up, and the total number of voters.
     #[must_use]
     pub(crate) fn voters_up(&self) -> (usize, usize) {
         (self.voters().filter(|replica| replica.up).count(), self.voters().count())
@@ -242,7 +243,7 @@ fn auth_warnings(answers: &[&Status]) -> Vec<String> {
     nodes.iter().map(|(warning, nodes)| format!("{}: {warning}", nodes.join(", "))).collect()
 }
 
-/// Whether the id was removed, or a later one has taken its name.
+/// Whether the node id was removed, or a newer id has taken over its name.
 fn has_ended(overview: &Overview, node_id: u64) -> bool {
     let node = overview.nodes.iter().find(|node| node.node_id == node_id);
     overview.removed.iter().any(|removed| removed.node_id == node_id)
@@ -319,7 +320,7 @@ fn groups(answers: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group
     views.iter().map(|(gid, views)| merged(*gid, views, nodes, overview)).collect()
 }
 
-/// A group, seen from a node.
+/// One node's view of a group.
 #[derive(Clone, Copy)]
 struct View<'a> {
     from: &'a str,
@@ -342,10 +343,10 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     let best = best(views);
     let listed = overview.groups.iter().find(|group| group.gid == gid);
     let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
-    // Each replica measures itself: of several, the leader's counts.
+    // Each replica reports its own sizes. Prefer the leader's.
     let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
     let heard = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
-    // While shards move, only the counts of one map add up.
+    // While shards move, the counts add up only if they all come from the same map.
     let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
     let mut group = Group {
         gid,
@@ -376,7 +377,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     Group { spare: up.checked_sub(api::majority::of(of)), ..group }
 }
 
-/// The replica of `group` on the node of this name.
+/// Describes the replica of `group` on the node with this name.
 fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[Node]) -> Replica {
     let own = views.iter().find(|view| view.from == name).map(|view| view.group);
     // A wiped node's new id comes after its old one.
@@ -384,10 +385,11 @@ fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[N
         .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
     let node = nodes.iter().find(|node| node.name == name);
     let was_asked = node.is_some_and(|node| node.ready.is_some());
-    // What a node had before it was wiped is no replica. Of a new group it may have yet to hear.
+    // A queried node that does not report the group has no replica, as after a wipe. The exception
+    // is a forming group, which the node may not know about yet.
     let is_there = own.is_some() || !was_asked || group.state == GroupState::Forming;
     let applied = known.and_then(|known| known.applied).filter(|_| is_there);
-    // What it knows to be committed is in its log, even if it has yet to apply it.
+    // Entries that a node knows to be committed are in its log, even if they are not applied yet.
     let has = own.map(|view| view.committed).or(applied);
     let state = match (known, group.leader.as_deref()) {
         _ if role != Role::Voter => ReplicaState::Learner,

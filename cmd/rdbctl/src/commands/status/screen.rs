@@ -1,7 +1,7 @@
 //! Formats a status report and its problems.
 //!
-//! For people one table of nodes, with a column per group for the replicas'
-//! lag, one of groups and one of round trips, within about 100 columns. Programs get everything.
+//! The table format fits about 100 columns. It has a table of nodes with one lag column per group,
+//! a table of groups, and a table of round trips. The JSON formats have the whole report.
 
 use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
 use client::status::PeerLatency;
@@ -14,7 +14,7 @@ use crate::flags::OutputFormat;
 use crate::size::shown;
 use crate::table::{Table, escape_field, or_dash, plain_line};
 
-/// Groups whose lag has a column of its own: more do not fit a screen.
+/// The number of groups that get a lag column. More would not fit on a screen.
 const LAG_COLUMNS_MAX: usize = 4;
 
 #[derive(Serialize)]
@@ -25,7 +25,7 @@ struct Everything<'a> {
     problems: &'a [Problem],
 }
 
-/// Shows the cluster.
+/// Formats the report and its problems.
 #[must_use]
 pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
     match format {
@@ -37,7 +37,7 @@ pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat
                 OutputFormat::Ndjson => serde_json::to_string(&everything),
                 _ => serde_json::to_string_pretty(&everything),
             };
-            json.expect("texts and numbers make JSON") + "\n"
+            json.expect("strings and numbers serialize to JSON") + "\n"
         }
     }
 }
@@ -74,7 +74,7 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
     text
 }
 
-/// Code and message of the warnings that no problem covers.
+/// Returns the code and message of each warning that no problem covers.
 fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
     let is_mere = |it: &&Warning| it.code != WarningCode::NoMajority && of_warning(it).is_none();
     let own = report.warnings.iter().filter(is_mere).map(|it| (it.code.to_string(), &it.message));
@@ -99,7 +99,7 @@ fn health_line(report: &Report, problems: &[Problem]) -> String {
     };
     let spare = match report.spare() {
         _ if report.groups.is_empty() => return health,
-        None => "a group is without a majority".to_owned(),
+        None => "a group has no majority".to_owned(),
         Some(0) => "tolerates no further loss".to_owned(),
         Some(1) => "tolerates the loss of 1 more node".to_owned(),
         Some(spare) => format!("tolerates the loss of {spare} more nodes"),
@@ -130,7 +130,7 @@ fn node_table(report: &Report) -> Table {
     table
 }
 
-/// A row for each node that was asked. The columns go by node id, to fit the screen.
+/// Builds one row per node that was queried. Columns are labelled by node id, to fit the screen.
 fn peer_table(report: &Report) -> Table {
     let columns = report.nodes.iter().map(|node| format!("TO {}", node.node_id));
     let mut table = Table::new(["FROM".to_owned()].into_iter().chain(columns));
@@ -164,7 +164,7 @@ pub(super) fn reachable(node: &Node) -> &'static str {
     }
 }
 
-/// Sizes are a node's own to know.
+/// Formats the size of a node's log. Only a node that was queried reports its sizes.
 pub(super) fn log_size(node: &Node, format: OutputFormat) -> String {
     let log_bytes = node.storage.and_then(|storage| storage.log_bytes);
     or_dash(log_bytes.map(|bytes| shown(bytes, format)))
@@ -174,7 +174,7 @@ pub(super) fn free_size(node: &Node, format: OutputFormat) -> String {
     or_dash(node.storage.map(|storage| shown(storage.free_bytes, format)))
 }
 
-/// `-`: no replica there. `?`: nobody who answered can know.
+/// Formats the lag of a node in a group: `-` if it has no replica, `?` if no response has the lag.
 fn lag(group: &Group, node: &Node) -> String {
     match group.replicas.iter().rfind(|replica| replica.node == node.name) {
         None => "-".to_owned(),
@@ -182,7 +182,7 @@ fn lag(group: &Group, node: &Node) -> String {
     }
 }
 
-/// The cells are as `form` shows them.
+/// Builds the table of groups, with cells formatted for `format`.
 pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
     let positions = ["GROUP", "LEADER", "TERM", "COMMITTED", "APPLIED"];
     let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
@@ -223,7 +223,7 @@ fn snapshot(group: &Group) -> String {
     or_dash(group.snapshot.as_ref().map(|snapshot| snapshot.index))
 }
 
-/// A line per thing; the first field says what it is.
+/// Formats one line per item. The first field of a line is the item's type.
 fn plain(report: &Report, problems: &[Problem]) -> String {
     let mut lines = vec![
         vec!["cluster".to_owned(), report.cluster_id.clone()],

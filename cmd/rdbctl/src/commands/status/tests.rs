@@ -1,4 +1,4 @@
-//! Tests of the status screen: from nodes' answers to the text.
+//! Tests of `rdbctl status`, from the nodes' responses to the printed text.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::flags::OutputFormat;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// A group of all nodes as `me` sees it, led by `a` if `me` knows.
+/// The view that `me` has of a group with a replica on every node. The leader is `a`.
 fn group(me: &str, gid: u32, committed: u64) -> GroupStatus {
     let leads = me == "a";
     let replicas = NAMES.map(|name| ReplicaStatus {
@@ -37,7 +37,7 @@ fn group(me: &str, gid: u32, committed: u64) -> GroupStatus {
         committed,
         applied: committed,
         shards: if gid == 0 { 0 } else { 1024 },
-        // Replicas of one state may differ in what they hold for it.
+        // Replicas with the same state may use different amounts of space.
         state_bytes: Some(if leads { 1_300_000 } else { 2 << 20 }),
         snapshot: (gid == 1).then(|| snapshot(if leads { 40 } else { 70 })),
         replicas: replicas.into(),
@@ -48,7 +48,7 @@ fn snapshot(index: u64) -> SnapshotStatus {
     SnapshotStatus { index, bytes: 5_000, file: format!("state_{index}.gz") }
 }
 
-/// What `me` says while it reaches only the nodes of `reached`.
+/// The status of `me` while it reaches only the nodes in `reached`.
 fn status(me: &str, reached: &[&str], committed: u64) -> Status {
     let nodes = NAMES.iter().zip(1..).map(|(name, node_id)| {
         let reachable = *name == me || reached.contains(name);
@@ -130,17 +130,17 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 0 (meta)  a       2     10         10       0       2 of 3    1.2 MiB  -
 1         a       2     99         99       1024    2 of 3    1.2 MiB  40
 
-problem: group 0 cannot lose one more of its 2 replicas that are up
-   hint: start again: c
+problem: group 0 loses its majority if one of its 2 live replicas fails
+   hint: start these nodes: c
 
-problem: group 1 cannot lose one more of its 2 replicas that are up
-   hint: start again: c
+problem: group 1 loses its majority if one of its 2 live replicas fails
+   hint: start these nodes: c
 
 problem: c is not reachable
-   hint: is its process up? its log says more
+   hint: check that its process is running, and read its log
 
-problem: https://c:1 gives no status: refused
-   hint: is a node there, and does --cacert name the authority of its certificate?
+problem: https://c:1 returned no status: refused
+   hint: check that a node is running there, and that --cacert has its certificate's CA
 ";
     assert_eq!(shown(&rest, OutputFormat::Table), expected);
 }
@@ -184,7 +184,7 @@ fn json_has_everything_and_what_is_wrong_with_it() {
 #[test]
 fn a_lost_majority_is_said_before_all_else() {
     let text = shown(&[seen(status("b", &[], 99))], OutputFormat::Table);
-    assert!(text.contains("problems; a group is without a majority\n"), "{text}");
+    assert!(text.contains("problems; a group has no majority\n"), "{text}");
     let wrongs = wrongs(&[seen(status("b", &[], 99))]);
     assert_eq!(wrongs[0], "group 0 has no majority: 1 of 3 replicas are up");
 }
@@ -231,7 +231,7 @@ fn a_node_below_its_reserve_is_a_problem() {
         wrongs(&[seen(status)])
     };
     assert_eq!(with_free(512 << 20), [""; 0]);
-    let expected = "b has 511.9 MiB of free disk, less than its reserve of 512.0 MiB";
+    let expected = "b has 511.9 MiB of free disk space, less than its reserve of 512.0 MiB";
     assert_eq!(with_free((512 << 20) - 1), [expected]);
 }
 
@@ -247,7 +247,7 @@ fn what_an_older_node_does_not_measure_is_a_dash() {
     assert!(text.contains("3 of 3    -     -\n"), "{text}");
 }
 
-/// It answers and has no groups: its directory is empty, or nobody may use it.
+/// The node responds but runs no groups, because its directory is empty or must not be used.
 #[test]
 fn a_node_that_takes_no_part_counts_for_no_group() {
     let lost = Status {
@@ -266,17 +266,17 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
         let replica = &report.groups[1].replicas[2];
         assert_eq!((replica.up, replica.applied, replica.lag), (false, None, None));
         let expected = [
-            "group 0 cannot lose one more of its 2 replicas that are up",
-            "group 1 cannot lose one more of its 2 replicas that are up",
+            "group 0 loses its majority if one of its 2 live replicas fails",
+            "group 1 loses its majority if one of its 2 live replicas fails",
             "c is not ready: this node's data was wiped",
         ];
         assert_eq!(wrongs(&all), expected);
         let text = shown(&all, OutputFormat::Table);
         assert!(text.contains("problems; tolerates no further loss\n"), "{text}");
         assert!(text.contains("  2 of 3  "), "{text}");
-        assert!(text.contains("hint: runs and takes no part, for the reason below: c\n"), "{text}");
+        assert!(text.contains("hint: running but not participating (see below): c\n"), "{text}");
         assert!(missing(&report, Some(2)).is_none());
-        // One of the others goes as well.
+        // A second node fails.
         let [_, _, out] = all;
         assert_eq!(Report::of(&[seen(status("a", &[], 99)), silent("b"), out]).spare(), None);
     }
@@ -325,7 +325,7 @@ fn two_clusters_are_not_mixed() {
     let mut foreign = status("c", &[], 5_000_000);
     foreign.cluster_id = "c2".to_owned();
     let all = [seen(status("a", &NAMES, 9)), seen(foreign), seen(status("b", &NAMES, 9))];
-    assert_eq!(wrongs(&all), ["https://c:1 is of another cluster: c2"]);
+    assert_eq!(wrongs(&all), ["https://c:1 belongs to another cluster: c2"]);
     assert_eq!(Report::of(&all).groups[1].committed, Some(9));
 }
 
@@ -335,7 +335,10 @@ fn before_there_is_a_cluster_that_is_the_news() {
     let text = shown(&[seen(empty)], OutputFormat::Table);
     let start = "cluster (none): 1 nodes, 0 groups, 0 shards\n2 problems\n";
     assert!(text.starts_with(start), "{text}");
-    assert!(text.contains("problem: no node that answered is part of a cluster yet\n"), "{text}");
+    assert!(
+        text.contains("problem: none of the responding nodes is part of a cluster yet\n"),
+        "{text}"
+    );
 }
 
 fn member(name: &str, node_id: u64, state: NodeState, roles: &[Role]) -> cluster::Node {
@@ -358,7 +361,7 @@ fn overview() -> Overview {
     Overview { nodes, groups: vec![group(0, 0), group(1, 1024)], ..Overview::default() }
 }
 
-/// What `me` says if it knows this overview.
+/// The status of `me` with this overview.
 fn knowing(me: &str, overview: &Overview) -> Seen {
     let own = overview.node(me).unwrap();
     let nodes = overview.nodes.iter().cloned();
@@ -403,10 +406,11 @@ fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
     overview.steps.push(Step { gid: 1, node: "c".into(), node_id: 5, action: Action::Copy });
     let mut seen = ["a", "c"].map(|me| knowing(me, &overview));
     seen[1].status.as_mut().unwrap().groups[1].committed = 1;
-    let at_risk = |gid| format!("group {gid} cannot lose one more of its 2 replicas that are up");
+    let at_risk =
+        |gid| format!("group {gid} loses its majority if one of its 2 live replicas fails");
     assert_eq!(wrongs(&seen), [0, 1].map(at_risk));
     let report = Report::of(&seen);
-    assert_eq!(problems(&report)[0].hint, "its replica is being replaced: c");
+    assert_eq!(problems(&report)[0].hint, "replicas being replaced: c");
     assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
     assert_eq!(missing(&report, Some(3)), None);
 }
@@ -460,7 +464,7 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
 }
 
-/// As after a removal that was taken just before the group lost its majority.
+/// This happens if a removal was accepted just before the group lost its majority.
 #[test]
 fn without_a_majority_nothing_is_said_to_be_replaced_and_the_disks_are_needed() {
     let mut overview = overview();
@@ -471,7 +475,7 @@ fn without_a_majority_nothing_is_said_to_be_replaced_and_the_disks_are_needed() 
     for misleading in ["being replaced", "are moving", "node remove"] {
         assert!(!text.contains(misleading), "{text}");
     }
-    assert!(text.contains("hint: start again: b, c"), "{text}");
+    assert!(text.contains("hint: start these nodes: b, c"), "{text}");
     assert_eq!(text.matches("keep its disk").count(), 2, "{text}");
 }
 

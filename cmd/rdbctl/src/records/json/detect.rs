@@ -15,7 +15,7 @@ use crate::records::InputFormat::{self, Consul, Etcd, Jsonl, Object};
 use crate::records::at_line;
 use crate::records::text::Sample;
 
-/// A single object with `key`, `value` and more other fields than this is hardly one row.
+/// A single object with `key`, `value` and more other fields than this is unlikely to be one row.
 const EXTRA_FIELDS_MAX: usize = 16;
 
 /// What was seen of the first value. It stays valid when the sample ends inside that value.
@@ -23,7 +23,7 @@ const EXTRA_FIELDS_MAX: usize = 16;
 struct Outline {
     /// The fields, if the value is an object.
     fields: Fields,
-    /// A member of the object is a list of rows.
+    /// Whether a member of the object is a list of rows.
     wraps_rows: bool,
     /// The shapes that occur among the elements, if the value is a list.
     shapes: Vec<Shape>,
@@ -74,7 +74,7 @@ impl Outline {
             && (has_header || json("kvs").contains("\"mod_revision\""))
     }
 
-    /// The error has the two formats that are plausible.
+    /// The format of an input that is a list. The error has the two formats that are plausible.
     fn list_format(&self) -> Result<InputFormat, [InputFormat; 2]> {
         let has = |shape| self.shapes.contains(&shape);
         match (has(Shape::Consul), has(Shape::MaybeConsul), has(Shape::Row)) {

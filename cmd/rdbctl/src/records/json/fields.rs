@@ -1,11 +1,11 @@
-//! The fields of one JSON object that matter for an import, and what they say about its origin.
+//! Collects the fields of a JSON object that matter for an import, and infers the object's origin.
 
 use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// The fields of our own rows.
+/// The fields of a row in an export.
 pub(super) const ROW: [&str; 4] = ["collection", "key", "value", "encoding"];
 
 /// The fields of `consul kv export`, in the order in which it writes them.
@@ -17,7 +17,7 @@ pub(super) const CONSUL_API: [&str; 4] = ["lockindex", "createindex", "modifyind
 /// The fields of etcd's range response.
 pub(super) const ETCD_RESPONSE: [&str; 4] = ["header", "kvs", "count", "more"];
 
-/// The fields of etcd's rows beside key and value.
+/// The fields of etcd's rows other than key and value.
 pub(super) const ETCD_ROW: [&str; 4] = ["create_revision", "mod_revision", "version", "lease"];
 
 /// What an object in a list or on a line looks like.
@@ -43,7 +43,8 @@ pub(super) struct Fields {
     pub(super) duplicate: Option<&'static str>,
 }
 
-/// The text of a JSON value. What is not a string is kept as written, so that numbers stay exact.
+/// Returns the text of a JSON value, or `None` for null. Values other than strings are kept as
+/// written, so that numbers stay exact.
 pub(super) fn text(json: &str) -> Result<Option<Cow<'_, str>>, String> {
     match json {
         "null" => Ok(None),
@@ -66,7 +67,7 @@ impl Fields {
         }
     }
 
-    /// A field as it is written.
+    /// Returns the raw JSON of a field.
     pub(super) fn json(&self, name: &str) -> Option<&str> {
         self.known.iter().find(|(known, _)| *known == name).map(|(_, json)| &**json)
     }

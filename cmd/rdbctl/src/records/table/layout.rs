@@ -25,11 +25,11 @@ pub(super) struct Start {
 pub(super) struct Layout {
     columns: Vec<Column>,
     key: usize,
-    /// `None`: the value is the whole row.
+    /// The value column, or `None` if the value is the whole row.
     value: Option<usize>,
     collection: Option<usize>,
     encoding: Option<usize>,
-    /// The header has a space after each separator, so spaces around cells are not data.
+    /// Whether the header has a space after each separator. If so, spaces around cells are trimmed.
     is_padded: bool,
 }
 
@@ -186,7 +186,7 @@ impl Layout {
     }
 
     fn cell<'r>(&self, row: &'r Row, place: usize) -> Result<&'r str, String> {
-        let column = self.columns.get(place).expect("places come from the header");
+        let column = self.columns.get(place).expect("column indexes come from the header");
         let missing = || format!("the row has no cell for the column {}", quoted(&column.title));
         let Cell { bytes, is_quoted } = row.cells.get(place).ok_or_else(missing)?;
         let bytes = if self.is_padded && !is_quoted { bytes.trim_ascii() } else { bytes };

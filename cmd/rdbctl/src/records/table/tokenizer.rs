@@ -8,7 +8,8 @@ use std::io::BufRead;
 
 use crate::records::{ROW_BYTES_MAX, at_line};
 
-/// Several times the columns of a spreadsheet. Empty cells take memory too.
+/// The maximum number of cells in a row, several times the columns of a spreadsheet. It bounds
+/// memory, which empty cells take too.
 const CELLS_MAX: usize = 1 << 16;
 
 const QUOTE: u8 = b'"';
@@ -25,7 +26,7 @@ pub(super) struct Cell {
 /// One row. An empty line is a row of one empty cell.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// The line on which it starts.
+    /// The line on which the row starts.
     pub(super) line: u64,
     pub(super) cells: Vec<Cell>,
 }
@@ -144,7 +145,7 @@ impl<R: BufRead> Tokenizer<R> {
         Ok(())
     }
 
-    /// Consumes a line end and returns it, or returns nothing.
+    /// Consumes a line end and returns it. Returns an empty slice if no line end is next.
     fn line_end(&mut self) -> Result<&'static [u8], String> {
         let end: &[u8] = match (self.eat(b'\r')?, self.eat(b'\n')?) {
             (false, false) => return Ok(b""),
