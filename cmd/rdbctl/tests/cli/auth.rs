@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::doors::Doors;
 use crate::process::command;
+use crate::servers::Doors;
 
 #[test]
 fn rights_are_switched_on_given_and_taken() {

@@ -4,8 +4,8 @@ use api::{GroupId, Unavailable};
 use fake::Mishap;
 use serde_json::Value;
 
-use crate::doors::Doors;
 use crate::process::{nobody, ran};
+use crate::servers::Doors;
 
 fn bench(doors: &Doors, flags: &[&str]) -> (i32, String, String) {
     let args = ["bench", "--seconds", "1", "--keys", "10", "-o", "json", "-e", &doors.endpoints];

@@ -9,8 +9,8 @@ use fake::Mishap;
 use serde_json::{Value, json};
 
 use crate::cluster::interrupt;
-use crate::doors::Doors;
 use crate::process::{ran, started};
+use crate::servers::Doors;
 
 fn doors(state: NodeState) -> Doors {
     let doors = Doors::open(1);

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::doors::{Doors, whole};
 use crate::process::{nobody, ran, started};
+use crate::servers::{Doors, whole};
 
 /// Sends SIGINT, as Ctrl-C does.
 pub(crate) fn interrupt(process: u32) {

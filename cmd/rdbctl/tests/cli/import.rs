@@ -10,8 +10,8 @@ use api::limits::VALUE_BYTES_DEFAULT;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::doors::Doors;
 use crate::process::{command, nobody, ran};
+use crate::servers::Doors;
 
 /// A node, and a folder for the command's files and temporary files.
 struct Setup {

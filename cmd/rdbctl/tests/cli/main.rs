@@ -6,17 +6,17 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
-mod answers;
 mod auth;
 mod backup;
 mod bench;
 mod change;
 mod cluster;
 mod dev;
-mod doors;
 mod grammar;
 mod import;
 mod process;
+mod results;
+mod servers;
 mod sharding;
 mod snapshot;
 mod tools;

@@ -7,8 +7,8 @@ use api::Unavailable;
 use api::status::{SnapshotStatus, Status};
 use serde_json::Value;
 
-use crate::doors::{Doors, whole};
 use crate::process::{nobody, ran, started};
+use crate::servers::{Doors, whole};
 
 /// A cluster whose first node has a snapshot of each group up to `index`.
 fn saved(index: u64) -> Status {

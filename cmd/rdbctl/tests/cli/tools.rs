@@ -1,7 +1,7 @@
 //! Tests the global flags, and the commands that need no cluster.
 
-use crate::doors::Doors;
 use crate::process::{command, nobody, problem, ran};
+use crate::servers::Doors;
 
 #[test]
 fn a_version_needs_no_cluster() {
