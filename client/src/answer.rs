@@ -1,4 +1,4 @@
-//! Answer: what a node says, as values.
+//! Parses responses from `/command` into rows, write results and pages.
 
 use reqwest::header::HeaderMap;
 use serde::Deserialize;
@@ -6,41 +6,47 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-/// A row.
+/// A row of a collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Its key.
+    /// The row's key.
     pub key: String,
-    /// Its value. `None`: it has one that this interface cannot show, because it
-    /// is no text, the answer is a replay of one too long to keep, or the caller may not read it.
+    /// The row's value.
+    ///
+    /// `None` means that the row has a value that the response omits: the value is not UTF-8, the
+    /// caller lacks permission to read it, or the response is a replay and the value was too long
+    /// for the cluster to remember.
     pub value: Option<String>,
-    /// Its version. `None` in lists, which do not tell.
+    /// The row's version, which increases whenever the row is written. It is `None` in a [`Page`],
+    /// because scans do not report versions.
     pub version: Option<u64>,
 }
 
-/// What a write left.
+/// The result of a successful write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The row's key.
     pub key: String,
-    /// The row's value, under the same reservations as [`Row::value`].
+    /// The row's value after the write. It is `None` in the same cases as [`Row::value`].
     pub value: Option<String>,
-    /// The row's version.
+    /// The row's version after the write.
     pub version: u64,
-    /// An earlier attempt of the same request had done it.
+    /// Whether an earlier attempt of the same request had already applied the write. If so, this is
+    /// the result of that attempt, and the row may have changed since.
     pub replay: bool,
 }
 
-/// Some rows in order, and where to go on.
+/// One page of the results of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// The rows.
+    /// The rows, in the order of the scan.
     pub rows: Vec<Row>,
-    /// Pass it back to read on; `None` after the last row.
+    /// The position at which the next page starts, or `None` if this is the last page. Repeat the
+    /// call with this cursor to continue.
     pub cursor: Option<String>,
 }
 
-/// An answer of any action.
+/// A parsed response from `/command`, for any action.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) body: Body,
@@ -51,11 +57,11 @@ pub(crate) struct Answer {
     pub(crate) served_by: Option<String>,
     /// The node that leads the group.
     pub(crate) leader: Option<String>,
-    /// The row has a value that is not in the body.
+    /// Whether the row has a value that the body omits.
     pub(crate) value_left_out: bool,
 }
 
-/// Its JSON.
+/// The JSON body of a response from `/command`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Body {
     pub(crate) key: String,
@@ -68,14 +74,14 @@ pub(crate) struct Body {
     pub(crate) collections: Vec<String>,
 }
 
-/// A row in a list.
+/// A row in the response to a scan.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Entry {
     key: String,
     value: String,
 }
 
-/// Parses the body of an answer.
+/// Parses a response body as JSON.
 pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(body).map_err(|error| Error::Garbled { message: error.to_string() })
 }
@@ -95,18 +101,18 @@ impl Answer {
         })
     }
 
-    /// The row in the answer, if there is one.
+    /// Returns the row in the response. An empty key means that there is no row.
     pub(crate) fn row(self) -> Option<Row> {
         let value = self.value();
         let Body { key, .. } = self.body;
         (!key.is_empty()).then_some(Row { key, value, version: self.version })
     }
 
-    /// The row that a write left.
+    /// Interprets the response as the result of a write.
     pub(crate) fn written(self) -> Result<Written, Error> {
         let value = self.value();
         let Some(version) = self.version else {
-            return Err(Error::Garbled { message: "no header Rdb-Version".to_owned() });
+            return Err(Error::Garbled { message: "missing Rdb-Version header".to_owned() });
         };
         Ok(Written { key: self.body.key, value, version, replay: self.replay })
     }

@@ -1,7 +1,7 @@
-//! Attempt: one request to one node, and what became of it.
+//! Sends one request to one endpoint, and classifies the result.
 //!
-//! Only an answer with `Rdb-Applied` is a refusal by a node of ours; an error
-//! page of something in between proves nothing about the write.
+//! Only an error response with an `Rdb-Applied` header is known to come from rdb. Any other error
+//! page, such as that of a load balancer, says nothing about whether a write took effect.
 
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use crate::error::{Error, RATE_LIMITED, is_throttling};
 use crate::retry::Trouble;
 use crate::trace::Step;
 
-/// The longest answer that is read: a page of rows in which all is escaped.
+/// The largest response that the client reads. It fits a page of rows with every byte escaped.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// Failures are wanted as problems, for their codes.
+/// The `Accept` header. It requests errors as problem documents, which include the error code.
 const ACCEPTED: &str = "application/json, application/problem+json";
 
-/// What became of an attempt.
+/// The result of one attempt.
 #[derive(Debug)]
 pub(crate) enum Attempt {
     Answered(Answer),
-    /// The condition did not hold; the answer has the present row.
+    /// The condition did not hold. The response contains the current row.
     Mismatch(Answer),
     Failed(Failed),
 }
@@ -34,7 +34,7 @@ pub(crate) enum Attempt {
 #[derive(Clone, Debug)]
 pub(crate) struct Failed {
     pub(crate) trouble: Trouble,
-    /// 0 if there was no answer.
+    /// The HTTP status, or 0 if there was no response.
     pub(crate) status: u16,
     pub(crate) code: String,
     pub(crate) message: String,
@@ -42,7 +42,7 @@ pub(crate) struct Failed {
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// The part of a problem body that matters here.
+/// The fields of a problem document (RFC 9457) that the client uses.
 #[derive(Deserialize)]
 struct Problem {
     code: String,
@@ -50,14 +50,14 @@ struct Problem {
     retryable: bool,
 }
 
-/// A complete HTTP answer.
+/// A complete HTTP response.
 pub(crate) struct Received {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
 }
 
-/// Makes `post` a request with a JSON body that the node is to answer within `patience`.
+/// Adds a JSON body, the idempotency key and the server-side timeout to `post`.
 pub(crate) fn command(
     post: RequestBuilder,
     body: &[u8],
@@ -72,14 +72,14 @@ pub(crate) fn command(
         .body(body.to_vec())
 }
 
-/// Sends a request and reads its answer, within `patience`.
+/// Sends a request and reads the whole response, both within `timeout`.
 pub(crate) async fn send(request: RequestBuilder, patience: Duration) -> Result<Received, Failed> {
     let sent = request.timeout(patience).header(ACCEPT, ACCEPTED).send().await;
     let mut response = sent.map_err(|error| not_answered(&error))?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| not_answered(&error))? {
         if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-            return Err(lost(0, "the answer is too long"));
+            return Err(lost(0, "the response is too large"));
         }
         body.extend_from_slice(&chunk);
     }
@@ -87,12 +87,12 @@ pub(crate) async fn send(request: RequestBuilder, patience: Duration) -> Result<
     Ok(Received { status: response.status(), headers, body })
 }
 
-/// An answer whose status no node gives there.
+/// Returns the failure for a status code that no node sends on the requested route.
 pub(crate) fn wrong_status(status: StatusCode) -> Failed {
     lost(status.as_u16(), &format!("HTTP {status}"))
 }
 
-/// What an answer says became of the attempt.
+/// Classifies a response from `/command` as a success, a failed condition or an error.
 pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Attempt {
     let content = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let json = content.is_some_and(|content| content.starts_with("application/json"));
@@ -110,12 +110,12 @@ fn answered(headers: &HeaderMap, body: &[u8], as_what: fn(Answer) -> Attempt) ->
     }
 }
 
-/// What an answer that is no success says.
+/// Parses an error response.
 pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failed {
     let applied = match headers.get("rdb-applied").map(|value| value.as_bytes()) {
         Some(b"no") => Applied::No,
         Some(b"unknown") => Applied::Unknown,
-        _ => return lost(status.as_u16(), &format!("HTTP {status} from something in between")),
+        _ => return lost(status.as_u16(), &format!("HTTP {status} from a proxy or other server")),
     };
     let problem = serde_json::from_slice(body).unwrap_or_else(|_| Problem {
         code: "http_error".to_owned(),
@@ -144,7 +144,7 @@ fn lost(status: u16, message: &str) -> Failed {
     Failed { status, ..Failed::new(Trouble::Lost, "no_answer", message) }
 }
 
-/// The error with its causes: the outermost alone says little.
+/// Formats the error with all its sources, because the outermost message rarely names the cause.
 fn cause(error: &reqwest::Error) -> String {
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);
@@ -157,13 +157,13 @@ fn cause(error: &reqwest::Error) -> String {
 }
 
 impl Failed {
-    /// A failure without an HTTP status.
+    /// Creates a failure without an HTTP status.
     pub(crate) fn new(trouble: Trouble, code: &str, message: &str) -> Self {
         let (code, message) = (code.to_owned(), message.to_owned());
         Self { trouble, status: 0, code, message, retry_after: None }
     }
 
-    /// An answer that cannot be read.
+    /// Creates the failure for a response that cannot be parsed.
     pub(crate) fn garbled(message: &str) -> Self {
         Self::new(Trouble::Final(Applied::Unknown), "garbled", message)
     }
@@ -173,16 +173,16 @@ impl Failed {
         self.trouble == Trouble::Busy && is_throttling(&self.code)
     }
 
-    /// What a trace says of it.
+    /// Describes this failure for the trace callback.
     pub(crate) fn step<'s>(&'s self, endpoint: &'s str, again: Option<Duration>) -> Step<'s> {
         Step::Failed { endpoint, code: &self.code, message: &self.message, again }
     }
 
-    /// What the call comes to if no further attempt is made. `unknown`: an
-    /// attempt of the same call may have taken effect.
+    /// Converts the last failure of a call into the call's error. `unknown` says whether any
+    /// attempt of the call may have taken effect.
     pub(crate) fn into_error(self, unknown: bool) -> Error {
         let Self { trouble, status, code, message, .. } = self;
-        // Judged from the request alone, so every attempt was refused alike.
+        // These statuses depend only on the request, so earlier attempts were rejected too.
         let always = matches!(status, 400 | 405 | 413 | 422);
         match trouble {
             Trouble::Final(Applied::No) if always || !unknown => {

@@ -1,4 +1,9 @@
-//! Auth: switches rights on, and shows and changes roles, tokens and certificates.
+//! Enables access control, and manages roles, tokens and certificates.
+//!
+//! A request is authenticated by a token ([`Builder::token`](crate::Builder::token)) or a client
+//! certificate ([`Builder::identity_pem`](crate::Builder::identity_pem)). Each token and
+//! certificate has one [`Role`], whose rules grant permissions on collections and key prefixes. A
+//! request without credentials has the role `anonymous`.
 //!
 //! ```no_run
 //! # async fn example(admin: client::Client) -> Result<(), client::Error> {
@@ -11,7 +16,16 @@
 //! # }
 //! ```
 //!
-//! Tokens are made here, and only their hashes are sent.
+//! To create a token, the client generates the secret locally and sends only its hash.
+//!
+//! A change waits briefly for all nodes to apply it. [`Changed::unconfirmed`] lists the nodes that
+//! may still authorize requests by the previous state.
+//!
+//! # Errors
+//!
+//! Except for [`Client::enable_auth`], every call requires the `admin` permission on `*` and a role
+//! other than `anonymous`. While access control is disabled, the calls fail with
+//! [`Error::Rejected`] and the code `rights_off`.
 
 use std::fmt;
 use std::time::Duration;
@@ -32,14 +46,15 @@ use crate::calls::Client;
 use crate::error::Error;
 use crate::manage::Request;
 
-/// A token that the cluster has taken. Its debug form shows no secret.
+/// A newly created token. The `Debug` output does not include the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NewToken {
-    /// What revokes it.
+    /// The token's public id, for [`Client::revoke_token`].
     pub id: TokenId,
-    /// The secret. Nobody else has it.
+    /// The secret, for [`Builder::token`](crate::Builder::token). The cluster stores only its hash,
+    /// so a lost secret cannot be recovered.
     pub token: String,
-    /// Which nodes may not know it yet.
+    /// The confirmation of the change, which lists the nodes that may not accept the token yet.
     pub changed: Changed,
 }
 
@@ -50,15 +65,39 @@ impl fmt::Debug for NewToken {
 }
 
 impl Client {
-    /// Switches rights on, unless they are, and makes an administrator's token. `closed` also
-    /// takes every right from `anonymous`. The client must have the operator's certificate, or the
-    /// one-time `code` of one of its endpoints.
+    /// Enables access control, and creates a token with the role `admin`.
+    ///
+    /// The caller must either present an operator certificate (`OU=admin`), or pass the one-time
+    /// `code` of one of the endpoints. A node keeps its code in the file `admin-code` in its data
+    /// directory.
+    ///
+    /// If `closed` is true, the role `anonymous` also loses all its permissions, so requests
+    /// without credentials fail from then on.
+    ///
+    /// Access control cannot be disabled again. If it is already enabled, the call adds another
+    /// token, so it can also replace a lost one.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `wrong_code` if no endpoint accepts `code`, or
+    /// `upgrade_pending` while a node may run a release without access control.
     pub async fn enable_auth(&self, closed: bool, code: Option<&str>) -> Result<NewToken, Error> {
         self.new_token("enable", code, |hash| json!({"hash": hash, "closed": closed})).await
     }
 
-    /// Makes a token. Those of one `name` are one principal, and so share idempotency keys and
-    /// limits.
+    /// Creates a token with the given role.
+    ///
+    /// Tokens with the same `name` are one principal, and so share idempotency keys and rate
+    /// limits. To rotate a token, create another with the same name and revoke the old one. Without
+    /// a name, the token is named after its id. The token expires after `ttl`, or never if that is
+    /// `None`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if the role does not exist.
+    ///
+    /// Every call generates a new secret. After [`Error::Unknown`], the cluster may have a token
+    /// whose secret is lost: find it with [`Self::tokens`], revoke it, and create another.
     pub async fn create_token(
         &self,
         role: &str,
@@ -70,57 +109,93 @@ impl Client {
         self.new_token("tokens", None, body).await
     }
 
-    /// All tokens that are not revoked.
+    /// Lists the tokens that have not been revoked, without their secrets. The list may include
+    /// expired tokens.
     pub async fn tokens(&self) -> Result<Vec<Listed>, Error> {
         self.list("tokens").await
     }
 
-    /// Ends a token.
+    /// Revokes a token, so that requests which present it are rejected.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if there is no such token.
     pub async fn revoke_token(&self, id: TokenId) -> Result<Changed, Error> {
         self.auth(Method::DELETE, "tokens", &id.to_string(), Value::Null).await
     }
 
-    /// Makes a role, or gives it these rules and limits beside its others.
+    /// Creates a role, or merges `change` into an existing one.
+    ///
+    /// Each rule in `change` replaces the role's rule for the same collection and prefix, and a
+    /// rule without permissions removes it. The role keeps its other rules and limits. As an
+    /// exception, the first rule for `anonymous` replaces that role's initial full access.
+    ///
+    /// The call is idempotent. The role `admin` cannot be changed.
     pub async fn change_role(&self, name: &str, change: &RoleChange) -> Result<Changed, Error> {
         self.auth(Method::PATCH, "roles", name, json!(change)).await
     }
 
-    /// The same in place of all that it had.
+    /// Creates a role, or replaces all rules and limits of an existing one with those in `change`.
+    ///
+    /// The call is idempotent. The role `admin` cannot be changed.
     pub async fn replace_role(&self, name: &str, change: &RoleChange) -> Result<Changed, Error> {
         self.auth(Method::PUT, "roles", name, json!(change)).await
     }
 
-    /// One role.
+    /// Returns the rules and limits of a role.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if there is no such role.
     pub async fn role(&self, name: &str) -> Result<Named<Role>, Error> {
         self.auth(Method::GET, "roles", name, Value::Null).await
     }
 
-    /// All roles.
+    /// Lists all roles with their rules and limits.
     pub async fn roles(&self) -> Result<Vec<Named<Role>>, Error> {
         self.list("roles").await
     }
 
-    /// Deletes a role that no token and no certificate has.
+    /// Deletes a role.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] if the role does not exist, if a token or certificate still has
+    /// it, or if it is one of the built-in roles `admin` and `anonymous`.
     pub async fn delete_role(&self, name: &str) -> Result<Changed, Error> {
         self.auth(Method::DELETE, "roles", name, Value::Null).await
     }
 
-    /// Gives the clients' certificates of this common name a role.
+    /// Assigns a role to the client certificates whose common name is `name`.
+    ///
+    /// This replaces any role that they had, so the call is idempotent.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if the role does not exist.
     pub async fn put_certificate(&self, name: &str, role: &str) -> Result<Changed, Error> {
         self.auth(Method::PUT, "certs", name, json!({"role": role})).await
     }
 
-    /// All certificates that have a role.
+    /// Lists the common names that have been assigned a role.
     pub async fn certificates(&self) -> Result<Vec<Named<Binding>>, Error> {
         self.list("certs").await
     }
 
-    /// Makes a certificate `anonymous` again.
+    /// Removes the role of the client certificates whose common name is `name`. Their requests then
+    /// have the role `anonymous`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if the name has no role.
     pub async fn delete_certificate(&self, name: &str) -> Result<Changed, Error> {
         self.auth(Method::DELETE, "certs", name, Value::Null).await
     }
 
-    /// Some records of the audit log behind this number, oldest first; none after the last.
+    /// Returns one page of the audit log: records with a number greater than `after`, oldest first.
+    ///
+    /// To read the whole log, start with 0 and continue with the number of the last record, until
+    /// a page is empty. The cluster keeps the latest 100,000 records.
     pub async fn audit(&self, after: u64) -> Result<Vec<Record>, Error> {
         let query = [("after", &*after.to_string())];
         let request =

@@ -1,4 +1,4 @@
-//! Builder: what a client is made of, judged once.
+//! Validates a client's settings, and builds a [`Client`] or a [`Stream`] from them.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,26 +13,43 @@ use crate::retry::Policy;
 use crate::stream::Stream;
 use crate::trace::{Step, Trace};
 
-/// How long a call may take by default, all its attempts together.
+/// The default timeout of a call, including all its attempts.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
-/// How long one attempt may take by default: a node that is gone without a word
-/// costs this once, and an election takes less.
+/// The default timeout of one attempt. It is longer than an election, and a node that hangs delays
+/// a call by this much.
 const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3);
 
-/// How long a connection may take to come about.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Shorter than the nodes' own, so that no request meets a closing connection.
+/// Shorter than the nodes' idle timeout, so that no request is sent on a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often a quiet HTTP/2 connection is asked whether its node is there.
+/// The interval and timeout of HTTP/2 keep-alive pings, which detect an unresponsive node.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What may be on its way to a stream's client: some answers with large values.
+/// The HTTP/2 receive window of a stream. It fits several responses with large values.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 
-/// Makes a [`Client`], or a [`Stream`].
+/// Configures and builds a [`Client`] or a [`Stream`].
+///
+/// Only [`endpoints`](Self::endpoints) is required. Invalid settings are reported by
+/// [`build`](Self::build) and [`stream`](Self::stream).
+///
+/// # Example
+///
+/// ```no_run
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = client::Client::builder()
+///     .endpoints(["https://db1:8443", "https://db2:8443", "https://db3:8443"])
+///     .ca_pem(std::fs::read("ca.crt")?)
+///     .token(&std::fs::read_to_string("app.token")?)
+///     .timeout(std::time::Duration::from_secs(5))
+///     .build()?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Builder {
     endpoints: Vec<String>,
@@ -42,18 +59,18 @@ pub struct Builder {
     settings: Settings,
 }
 
-/// How calls are signed, timed, retried and traced.
+/// The settings for authentication, timeouts, retries and tracing.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) attempt_timeout: Duration,
     pub(crate) policy: Policy,
     pub(crate) trace: Trace,
-    /// The header `Authorization`.
+    /// The value of the `Authorization` header.
     pub(crate) bearer: Option<HeaderValue>,
 }
 
-/// Certificate and key in one PEM. Its debug form shows no key.
+/// A certificate and its private key in one PEM bundle. The `Debug` output hides the key.
 #[derive(Clone)]
 struct Pem(Vec<u8>);
 
@@ -63,52 +80,52 @@ impl fmt::Debug for Pem {
     }
 }
 
-/// Why a client cannot be made; the caller corrects what it set.
+/// The reason why a [`Builder`] could not build a client or a stream.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// There is nobody to ask.
+    /// No endpoint was set.
     #[error("no endpoints: give the address of at least one node")]
     NoEndpoints,
-    /// An endpoint is no address.
-    #[error("endpoint {endpoint:?} is no http or https address")]
+    /// An endpoint is not an `http` or `https` URL with a host.
+    #[error("endpoint {endpoint:?} is not an http or https URL")]
     BadEndpoint {
-        /// As it was given.
+        /// The endpoint, as it was passed to the builder.
         endpoint: String,
     },
-    /// The certificates are no PEM.
-    #[error("the CA certificates cannot be read: {source}")]
+    /// The CA certificates are not valid PEM.
+    #[error("cannot parse the CA certificates: {source}")]
     BadCa {
-        /// What is wrong with them.
+        /// The underlying error.
         source: reqwest::Error,
     },
-    /// There is no certificate in the PEM.
-    #[error("the CA file holds no certificate")]
+    /// The PEM passed to [`Builder::ca_pem`] contains no certificate.
+    #[error("the CA file contains no certificate")]
     NoCa,
-    /// The client's own certificate or its key is no PEM, or is missing.
+    /// The client certificate or its private key is missing or is not valid PEM.
     #[error("the client's certificate and key cannot be read as PEM")]
     BadIdentity {
-        /// What is wrong with them.
+        /// The underlying error.
         source: reqwest::Error,
     },
-    /// A time is zero.
-    #[error("{name} is zero: give how long to wait")]
+    /// A timeout is zero.
+    #[error("{name} must be greater than zero")]
     ZeroTimeout {
-        /// Which.
+        /// The name of the setting: `timeout` or `attempt_timeout`.
         name: &'static str,
     },
-    /// A stream does not skip verification.
-    #[error("a stream always verifies who answers: give the CA's certificate")]
+    /// [`Builder::insecure_skip_verify`] was set, which streams do not support.
+    #[error("a stream cannot skip certificate verification: give the CA certificate instead")]
     Unverified,
-    /// The connection of a stream cannot be set up.
+    /// The gRPC transport of a stream could not be configured.
     #[error("cannot set up gRPC: {source}")]
     Grpc {
-        /// Why.
+        /// The underlying error.
         source: tonic::transport::Error,
     },
-    /// The HTTP client cannot be made.
+    /// The HTTP client could not be created.
     #[error("cannot set up HTTP: {source}")]
     Http {
-        /// Why.
+        /// The underlying error.
         source: reqwest::Error,
     },
 }
@@ -126,85 +143,118 @@ impl Default for Settings {
 }
 
 impl Builder {
-    /// The nodes, or the proxy, to ask: `https://host:port`. Any one will do; with
-    /// several, a call survives the loss of one.
+    /// Sets the URLs of the nodes or the proxy, each as `https://host:port`.
+    ///
+    /// One endpoint is enough, because any node serves any request. With several, a call fails over
+    /// when one is down. Use `http://` for a node that serves plain HTTP. A path in the URL is
+    /// ignored.
     #[must_use]
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.endpoints = endpoints.into_iter().map(Into::into).collect();
         self
     }
 
-    /// The certificates to trust, as PEM. Without: those of the system.
+    /// Sets the CA certificates, in PEM format, that verify the endpoints.
+    ///
+    /// They replace the system's root certificates, which are used by default.
     #[must_use]
     pub fn ca_pem(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.ca_pem = Some(pem.as_ref().to_vec());
         self
     }
 
-    /// The certificate with which the client introduces itself, and its private
-    /// key, both as PEM. Without: it stays anonymous.
+    /// Sets the client certificate and its private key for mutual TLS, both in PEM format.
+    ///
+    /// By default, the client presents no certificate.
     #[must_use]
     pub fn identity_pem(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         self.identity = Some(Pem([certificate.as_ref(), key.as_ref()].join(&b'\n')));
         self
     }
 
-    /// The token that every request shows. Without: it stays anonymous.
+    /// Sets the bearer token that authenticates every request. Surrounding whitespace is removed.
+    ///
+    /// A client with neither a token nor a certificate has the role `anonymous`.
     #[must_use]
     pub fn token(mut self, token: &str) -> Self {
         self.settings.bearer = Some(secret(&format!("Bearer {}", token.trim())));
         self
     }
 
-    /// Trusts whoever answers. Anybody on the way can read and change everything.
+    /// Disables the verification of the endpoints' certificates.
+    ///
+    /// **This is insecure.** Anyone on the network path can then read and change all traffic,
+    /// including tokens. Prefer [`Self::ca_pem`]. Streams do not support this setting.
     #[must_use]
     pub fn insecure_skip_verify(mut self) -> Self {
         self.skip_verify = true;
         self
     }
 
-    /// How long a call may take, all its attempts together.
+    /// Sets the timeout of a call, including all its attempts and the pauses between them.
+    ///
+    /// The default is 10 seconds. It must not be zero.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.settings.timeout = timeout;
         self
     }
 
-    /// How long one attempt may take before another node is asked.
+    /// Sets how long the client waits for one endpoint before it tries the next.
+    ///
+    /// The default is 3 seconds. It must not be zero. Streams ignore this setting.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.settings.attempt_timeout = timeout;
         self
     }
 
-    /// How patient the client is.
+    /// Sets the number of attempts per call and the backoff between them.
+    ///
+    /// To disable retries, set [`Policy::attempts_max`] to 1. A stream still resends calls after a
+    /// lost connection.
     #[must_use]
     pub fn retries(mut self, policy: Policy) -> Self {
         self.settings.policy = policy;
         self
     }
 
-    /// Tells `tell` every step of every call. It must not block.
+    /// Sets a callback that receives a [`Step`] whenever an attempt starts or fails.
+    ///
+    /// It is meant for logging and debugging. It runs on the async runtime, so it must not block.
     #[must_use]
     pub fn trace(mut self, tell: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
         self.settings.trace = Trace::new(tell);
         self
     }
 
-    /// The client.
+    /// Builds the client.
+    ///
+    /// This does not connect, so an unreachable endpoint is reported only by a later call.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no endpoint, or if an endpoint, a certificate or a timeout is invalid.
     pub fn build(self) -> Result<Client, BuildError> {
         let urls = self.urls()?;
         let http = self.http()?;
         Ok(Client::new(http, urls, self.settings))
     }
 
-    /// A connection that carries many calls at once, to one of the endpoints after the
-    /// other. `attempt_timeout` is of no use to it: it waits for answers while its
-    /// connection lives.
+    /// Builds a [`Stream`], which sends many concurrent calls over one connection.
+    ///
+    /// The stream connects on its first call, and uses one endpoint at a time. It ignores
+    /// [`Self::attempt_timeout`]: while the connection is alive, a call waits for its response
+    /// until [`Self::timeout`] expires.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no endpoint, if an endpoint, a timeout or the TLS configuration is
+    /// invalid, or if [`Self::insecure_skip_verify`] is set.
     ///
     /// # Panics
     ///
-    /// Outside a tokio runtime, which runs the task that owns the connection.
+    /// Panics outside a tokio runtime, because it spawns the task that owns the connection.
     pub fn stream(self) -> Result<Stream, BuildError> {
         let urls = self.urls()?;
         if self.skip_verify {
@@ -214,7 +264,7 @@ impl Builder {
         Ok(Stream::open(endpoints, self.settings))
     }
 
-    /// Where the endpoints answer, if all that was set makes sense.
+    /// Validates the timeouts and endpoints, and returns each endpoint's `/command` URL.
     fn urls(&self) -> Result<Vec<Url>, BuildError> {
         let Settings { timeout, attempt_timeout, .. } = self.settings;
         for (name, time) in [("timeout", timeout), ("attempt_timeout", attempt_timeout)] {
@@ -228,7 +278,7 @@ impl Builder {
         self.endpoints.iter().map(|text| command_url(text)).collect()
     }
 
-    /// How a stream gets to an endpoint.
+    /// Configures the gRPC transport to one endpoint.
     fn endpoint(&self, url: &Url) -> Result<Endpoint, BuildError> {
         let bad = |source| BuildError::Grpc { source };
         let endpoint = Endpoint::from_shared(url.origin().ascii_serialization()).map_err(bad)?;
@@ -254,7 +304,7 @@ impl Builder {
     }
 
     fn http(&self) -> Result<reqwest::Client, BuildError> {
-        // reqwest takes the process's provider. Whoever set one already keeps it.
+        // reqwest uses the process-wide crypto provider. One that is already installed stays.
         let _set_already = rustls::crypto::ring::default_provider().install_default();
         let mut http = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
@@ -288,7 +338,8 @@ impl Builder {
     }
 }
 
-/// A header's value that no debug form shows. What cannot stand there is escaped, and so refused.
+/// Returns a header value that `Debug` output hides. Bytes that a header cannot contain are
+/// escaped, so the node rejects the secret as wrong.
 pub(crate) fn secret(text: &str) -> HeaderValue {
     let escaped = text.as_bytes().escape_ascii().to_string();
     let mut value = HeaderValue::try_from(escaped).expect("escaped text is visible ASCII");

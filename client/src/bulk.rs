@@ -1,4 +1,11 @@
-//! Bulk: reads everything out, as rows of any bytes or as the frames of a backup.
+//! Reads data in bulk: the rows of a collection as raw bytes, or a backup of the whole cluster.
+//!
+//! [`Client::pairs`] exports a collection page by page.
+//!
+//! A backup takes three steps. [`Client::cut`] captures the cluster at one instant and writes each
+//! data group to a spool, a temporary file on one node. [`Client::frames`] downloads the spools,
+//! and [`Client::release`] deletes them. These calls require the `admin` permission on `*` if
+//! access control is enabled. `rdbctl backup` uses them to write a backup file.
 
 pub use api::backup::{BackupId, Cut, Spool};
 use api::limits::RANGE_ROWS_MAX;
@@ -13,12 +20,13 @@ use crate::calls::{Client, Range};
 use crate::error::Error;
 use crate::manage::{Request, is_dot_segment};
 
-/// Rows in the order of their keys.
+/// One page of rows from [`Client::pairs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairs {
-    /// Keys and values.
+    /// The key and value of each row, in key order.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// Pass it back to read on; `None` after the last row.
+    /// The position at which the next page starts, or `None` if this is the last page. Repeat the
+    /// call with this cursor to continue.
     pub cursor: Option<String>,
 }
 
@@ -36,7 +44,13 @@ struct Shown {
 }
 
 impl Client {
-    /// A page of the rows from the key `start` on, whatever bytes they hold.
+    /// Returns one page of a collection's rows in key order, starting at the key `start`.
+    ///
+    /// Unlike [`Self::range_by_key`], this also returns rows that are not UTF-8. Pass `None` as
+    /// `cursor` for the first page, and [`Pairs::cursor`] for each later one. The pages are read at
+    /// different times, so they are not a snapshot of the collection.
+    ///
+    /// # Errors
     ///
     /// The collections `.` and `..` cannot be named in a URL and are read through `/command`,
     /// which rejects a page with `not_text` if one of its rows is not UTF-8.
@@ -65,12 +79,30 @@ impl Client {
         Ok(Pairs { rows: rows.map_err(|it| Error::Garbled { message: it.to_string() })?, cursor })
     }
 
-    /// Begins a backup: the cluster at one instant of this call.
+    /// Starts a backup of the cluster as it is at one instant during this call.
+    ///
+    /// Download each of the returned spools with [`Self::frames`], and then call
+    /// [`Self::release`]. A cluster runs at most two backups at a time. A backup that is not read
+    /// expires after a minute, or after five seconds if another backup needs its slot. An abandoned
+    /// backup therefore needs no cleanup, and it is safe to call this again after an error.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless every group has a majority.
     pub async fn cut(&self) -> Result<Cut, Error> {
         self.manage(Request::new("backup", Method::POST, &["backups"])).await
     }
 
-    /// Some frames of one of its spools, from this byte on; none if they are not written yet.
+    /// Reads whole frames from a spool of the backup `id`, starting at the byte `offset`.
+    ///
+    /// Start at offset 0, and advance by the length of each result. An empty result means that the
+    /// node has not written the next frame yet, so try again shortly. The spool ends with a frame
+    /// of length 0. Reading the same offset again is safe.
+    ///
+    /// # Errors
+    ///
+    /// Fails with the code `backup_failed` if the node no longer has the spool. Start a new backup
+    /// in that case.
     pub async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, Error> {
         let [group, node, offset] =
             [spool.group.into(), spool.node, offset].map(|it| it.to_string());
@@ -81,6 +113,8 @@ impl Client {
     }
 
     /// Ends a backup, finished or not, so that the nodes free its slot and its spools at once.
+    ///
+    /// The call is idempotent.
     pub async fn release(&self, id: BackupId) -> Result<(), Error> {
         let path = ["backups", &id.to_string()];
         self.send(Request::new("release", Method::DELETE, &path)).await.map(drop)

@@ -1,4 +1,4 @@
-//! Calls: every action as a method, and the loop that carries them out.
+//! Defines [`Client`] and its methods for rows and collections, which use `POST /command`.
 
 use std::sync::Arc;
 
@@ -12,10 +12,22 @@ use crate::execute::{Shared, random_key};
 use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
 
-/// The consistency of reads that take what the asked node has.
+/// The `consistency` value of a stale read.
 const STALE: &str = "stale";
 
-/// A connection to a cluster. Cheap to clone; clones share connections and budget.
+/// A client for one rdb cluster. Create it with [`Client::builder`].
+///
+/// Cloning is cheap. Clones share their connections and their retry budget, so create one client
+/// and clone it for each task.
+///
+/// Keys are 1 to 480 bytes long. Values must not be empty, and are limited to 1 MiB by default
+/// (see [`Client::limits`]). Both are text; use a [`Stream`](crate::stream::Stream) for other
+/// bytes. A collection is created by its first write, and a missing collection reads as empty.
+///
+/// Unless its documentation says otherwise, a method retries temporary failures by itself, and a
+/// write takes effect at most once per call. Methods list only the errors that are specific to
+/// them. See [errors and retries](crate#errors-and-retries) for the others, and for when it is safe
+/// to repeat a call.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -24,34 +36,37 @@ pub struct Client {
     pub(crate) key: Option<Arc<str>>,
 }
 
-/// What a `cas` expects to find.
+/// The condition under which [`Client::cas`] writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected<'e> {
-    /// No row.
+    /// The row must not exist.
     Absent,
-    /// A row with this value.
+    /// The row must have exactly this value.
     Value(&'e str),
-    /// A row with this version; 0 for no row.
+    /// The row must have this version. Version 0 means that the row must not exist.
     Version(u64),
 }
 
-/// Which rows a range reads. The default is all.
+/// The bounds and page size of a scan. The default selects all rows.
+///
+/// The bounds apply to keys in [`Client::range_by_key`], and to values in [`Client::range`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Range<'r> {
-    /// The first key or value that may be in it.
+    /// The inclusive lower bound. The empty string starts at the first row.
     pub start: &'r str,
-    /// The first that is past it.
+    /// The exclusive upper bound, if any.
     pub end: Option<&'r str>,
-    /// What all in it start with.
+    /// Restricts the scan to keys or values that start with this prefix.
     pub prefix: Option<&'r str>,
-    /// Rows at most. `None`: as many as the cluster gives unasked.
+    /// The maximum number of rows in a page: 1,000 by default, and at most 10,000. Pages are also
+    /// limited to about 1 MiB, so a short page is not necessarily the last.
     pub limit: Option<usize>,
-    /// Where the last page ended.
+    /// The [`Page::cursor`] of the previous page, or `None` for the first page.
     pub cursor: Option<&'r str>,
 }
 
 impl Client {
-    /// Starts to make a client.
+    /// Returns a builder with the default settings.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
@@ -62,41 +77,106 @@ impl Client {
         Self { shared: Arc::new(shared), stale: false, waits_when_throttled: false, key: None }
     }
 
-    /// The same client, whose reads take what the asked node has, however old.
+    /// Returns a client whose reads of rows may be stale.
+    ///
+    /// A node serves a stale read from its own replica without contacting the leader, so the read
+    /// succeeds even if the group has no majority. A healthy node is about one heartbeat behind at
+    /// most, but a partitioned node may return arbitrarily old data.
+    ///
+    /// This affects [`Self::get`], [`Self::get_value`], [`Self::locate`], [`Self::range`],
+    /// [`Self::range_by_key`] and [`Self::find`]. Writes work as usual.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { stale: true, ..self.clone() }
     }
 
-    /// Returns a client for bulk work, whose calls slow down at a limit of the caller's role
-    /// instead of failing. They wait as `Retry-After` says, as often as needed, and that time
-    /// does not count against the timeout. Drop a call to stop waiting.
+    /// Returns a client that waits at a limit of the caller's role instead of failing, which suits
+    /// bulk work.
+    ///
+    /// A throttled call waits as `Retry-After` says, as often as needed, and its timeout restarts
+    /// after each wait. Drop the call to stop waiting. A write whose outcome is already unknown
+    /// keeps its deadline, because the cluster remembers idempotency keys only for a limited time.
     #[must_use]
     pub fn wait_when_throttled(&self) -> Self {
         Self { waits_when_throttled: true, ..self.clone() }
     }
 
-    /// The same client for exactly one write, under the caller's own idempotency
-    /// key: repeated later under the same key, even by another process, that
-    /// write still takes effect at most once. 1 to 255 visible ASCII characters.
+    /// Returns a client that sends its write with the given idempotency key.
+    ///
+    /// For ten minutes, repeating the write with the same key returns the first result instead of
+    /// applying the write again, even from another process with the same principal. This makes it
+    /// safe to repeat a call after [`Error::Unknown`] or a crash.
+    ///
+    /// The key must be 1 to 255 visible ASCII characters. Use each key for exactly one write: a
+    /// different write with the same key may fail with the code `idempotency_key_reused`. Reads
+    /// ignore the key.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// let payment = client.with_idempotency_key("payment-4711");
+    /// let mut result = payment.increment("balances", "alice", 100).await;
+    /// if matches!(result, Err(client::Error::Unknown { .. })) {
+    ///     // The balance grows by 100 only once, even if the first call took effect.
+    ///     result = payment.increment("balances", "alice", 100).await;
+    /// }
+    /// println!("new balance: {:?}", result?.value);
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn with_idempotency_key(&self, key: &str) -> Self {
         Self { key: Some(key.into()), ..self.clone() }
     }
 
-    /// Writes `value` under `key`.
+    /// Writes `value` under `key`, replacing any existing value.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] if the key or the value is empty or too long.
     pub async fn put(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
         self.write("put", collection, payload).await?.written()
     }
 
-    /// Adds `value` to the collection's set of values. The row's key is its hash.
+    /// Adds `value` to the collection under a key derived from it, so that the collection acts as a
+    /// set.
+    ///
+    /// The key is a hash of the collection's name and the value, and is returned in
+    /// [`Written::key`]. Adding a value that is already present changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `value_key_conflict` if a different value was
+    /// written under that key.
     pub async fn put_value(&self, collection: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { value: Some(value), ..Payload::default() };
         self.write("put", collection, payload).await?.written()
     }
 
-    /// Writes `value` under `key` if what is there is what is expected.
+    /// Writes `value` under `key` if the row matches `expected`, as one atomic compare-and-set.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Conflict`] with the current row if it does not match. If you repeat a call
+    /// after [`Error::Unknown`] without an idempotency key, the conflict may be with your own
+    /// earlier write.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// use client::{Error, Expected};
+    ///
+    /// match client.cas("owners", "job-7", "worker-1", Expected::Absent).await {
+    ///     Ok(written) => println!("claimed at version {}", written.version),
+    ///     Err(Error::Conflict { present }) => println!("already claimed: {present:?}"),
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn cas(
         &self,
         collection: &str,
@@ -113,27 +193,46 @@ impl Client {
         self.write("cas", collection, payload).await?.written()
     }
 
-    /// Adds `value` to the end of the row's value; an absent row counts as empty.
-    /// The answer has the whole new value.
+    /// Atomically appends `value` to the row's value, and returns the whole new value.
+    ///
+    /// A missing row counts as empty. Use [`Self::with_idempotency_key`] if you may repeat the
+    /// call, because each call appends again.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `too_large` if the new value would be too long.
     pub async fn append(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
         self.write("append", collection, payload).await?.written()
     }
 
-    /// Adds `by` to the whole number that the row holds as text; an absent row counts as 0.
-    /// The answer has the sum.
+    /// Atomically adds `by` to the decimal integer in the row, and returns the sum as its value.
+    ///
+    /// A missing row counts as 0, and `by` may be negative. Use [`Self::with_idempotency_key`] if
+    /// you may repeat the call, because each call adds again.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_a_number` if the value is not an `i64`, or
+    /// `overflow` if the sum does not fit into one.
     pub async fn increment(&self, collection: &str, key: &str, by: i64) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), by: Some(by), ..Payload::default() };
         self.write("increment", collection, payload).await?.written()
     }
 
-    /// Removes the row under `key` and gives it back.
+    /// Deletes the row under `key`. Returns the deleted row, or `None` if there was none.
     pub async fn delete(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(self.write("delete", collection, payload).await?.row())
     }
 
-    /// Removes the row under `key` if it has this version.
+    /// Deletes the row under `key` if it has the given version, and returns the deleted row.
+    ///
+    /// Version 0 matches a missing row, and the result is then `None`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Conflict`] with the current row if the version does not match.
     pub async fn delete_version(
         &self,
         collection: &str,
@@ -145,26 +244,40 @@ impl Client {
         Ok(self.write("delete", collection, payload).await?.row())
     }
 
-    /// Removes a value that was put without a key.
+    /// Deletes a value that was added with [`Self::put_value`]. Returns the deleted row, or `None`
+    /// if there was none.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `value_key_conflict` if a different value was
+    /// written under the value's key.
     pub async fn delete_value(&self, collection: &str, value: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { value: Some(value), ..Payload::default() };
         Ok(self.write("delete", collection, payload).await?.row())
     }
 
-    /// The row under `key`.
+    /// Returns the row under `key`, or `None` if the row or the collection does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_text` if the value is not UTF-8. Read such a
+    /// row with [`Stream::get`](crate::stream::Stream::get).
     pub async fn get(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(self.read("get", collection, payload).await?.row())
     }
 
-    /// The row under `key`, and where it lives.
+    /// Reads the row under `key` like [`Self::get`], and also reports its shard, its group and the
+    /// node that responded.
     pub async fn locate(&self, collection: &str, key: &str) -> Result<Located, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(Located::of(self.read("get", collection, payload).await?))
     }
 
-    /// What each endpoint has of the row under `key`, in the order they were
-    /// given, however old. All are asked at once and none twice.
+    /// Reads the row under `key` from every endpoint with a stale read, to compare replicas.
+    ///
+    /// All endpoints are queried concurrently and without retries. Returns one result per
+    /// endpoint, in the order of [`Builder::endpoints`].
     pub async fn locate_everywhere(&self, collection: &str, key: &str) -> Vec<Held> {
         let payload = Payload {
             collection: Some(collection),
@@ -176,31 +289,74 @@ impl Client {
         let post = |url| command(shared.http.post(url), &body, &random_key(), shared.patience());
         let all = shared.ask_all("get", post, |it| match judge(it.status, &it.headers, &it.body) {
             Attempt::Answered(answer) => Ok(Ok(Located::of(answer))),
-            Attempt::Mismatch(_) => Err(Failed::garbled("a conflict, though nothing was expected")),
+            Attempt::Mismatch(_) => Err(Failed::garbled("unexpected conflict for a read")),
             Attempt::Failed(failed) => Err(failed),
         });
         all.await.map(|(endpoint, located)| Held { endpoint, located }).collect()
     }
 
-    /// The row of a value that was put without a key.
+    /// Looks up a value that was added with [`Self::put_value`]. Returns its row, or `None` if the
+    /// value is not in the collection.
+    ///
+    /// To search rows that were written under a key, use [`Self::find`].
     pub async fn get_value(&self, collection: &str, value: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { value: Some(value), ..Payload::default() };
         Ok(self.read("get", collection, payload).await?.row())
     }
 
-    /// Rows in the order of their keys.
+    /// Returns one page of the rows whose keys are in `range`, in key order.
+    ///
+    /// Each page is a separate read, so a scan is not a snapshot of the collection.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `bad_cursor` if the cursor belongs to another
+    /// scan, or `not_text` if a row is not UTF-8. [`Self::pairs`] can read such rows.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// use client::Range;
+    ///
+    /// let mut cursor: Option<String> = None;
+    /// loop {
+    ///     let range = Range { prefix: Some("a"), cursor: cursor.as_deref(), ..Range::default() };
+    ///     let page = client.range_by_key("users", range).await?;
+    ///     for row in &page.rows {
+    ///         println!("{}", row.key);
+    ///     }
+    ///     cursor = page.cursor;
+    ///     if cursor.is_none() {
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn range_by_key(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
         let payload = Payload { key: Some(range.start), ..range.payload() };
         Ok(self.read("range", collection, payload).await?.page())
     }
 
-    /// Rows in the order of their values.
+    /// Returns one page of the rows whose values are in `range`, ordered by value and then by key.
+    ///
+    /// The first search by value in a collection builds an index, which makes later writes to the
+    /// collection slower. Paging works as in [`Self::range_by_key`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::NotApplied`] with the code `indexing` if the index is not ready in time.
+    /// The build continues, so repeat the call later.
     pub async fn range(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
         let payload = Payload { value: Some(range.start), ..range.payload() };
         Ok(self.read("range", collection, payload).await?.page())
     }
 
-    /// The rows that hold exactly `value`, whatever their keys, from `cursor` on.
+    /// Returns one page of the rows whose value is exactly `value`, in key order.
+    ///
+    /// `limit` and `cursor` work as in [`Range`]. This call uses the same index as
+    /// [`Self::range`], and has the same cost and errors.
     pub async fn find(
         &self,
         collection: &str,
@@ -212,18 +368,22 @@ impl Client {
         Ok(self.read("find", collection, payload).await?.page())
     }
 
-    /// The names of all collections, in byte order.
+    /// Returns the names of the collections, in byte order.
+    ///
+    /// With access control, the list has only those in which the caller may read or write.
     pub async fn list_collections(&self) -> Result<Vec<String>, Error> {
         let request = Request { action: "list collections", payload: Payload::default() };
         Ok(self.call(&request, true).await?.body.collections)
     }
 
-    /// Makes sure the collection exists.
+    /// Creates a collection, or does nothing if it exists.
     pub async fn create_collection(&self, collection: &str) -> Result<(), Error> {
         self.write("create collection", collection, Payload::default()).await.map(drop)
     }
 
-    /// Drops the collection with all its rows.
+    /// Drops a collection with all its rows.
+    ///
+    /// The collection disappears at once, and its disk space is freed in the background.
     pub async fn drop_collection(&self, collection: &str) -> Result<(), Error> {
         self.write("drop collection", collection, Payload::default()).await.map(drop)
     }

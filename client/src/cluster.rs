@@ -1,4 +1,7 @@
-//! Cluster: shows and changes nodes, groups, shards and the cluster's settings.
+//! Inspects and changes the cluster's nodes, groups, shards and settings.
+//!
+//! An admin operation returns once the cluster has accepted it, and the work continues in the
+//! background. This example drains a node and waits for the result:
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
@@ -10,6 +13,9 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! With access control, inspecting the cluster requires the `monitor` permission on `*`, and
+//! changing it requires `admin` on `*`.
 
 #[doc(hidden)]
 pub use api::cluster::Order;
@@ -29,8 +35,11 @@ use crate::error::Error;
 use crate::manage::Request;
 
 impl Client {
-    /// Nodes, groups and settings. All endpoints are asked and the newest answer counts,
-    /// because a node that is cut off keeps answering with what it knew.
+    /// Returns the cluster's nodes, groups, settings and pending work.
+    ///
+    /// A partitioned node keeps serving an outdated overview. The client therefore queries all
+    /// endpoints, and returns the newest overview by [`freshness`]. It waits only briefly for the
+    /// others once one has responded. The call works without a majority, and is not linearizable.
     pub async fn overview(&self) -> Result<Overview, Error> {
         let overviews = self.poll_endpoints(&["cluster"]).await;
         if let Some(newest) = overviews.into_iter().max_by_key(freshness) {
@@ -39,11 +48,24 @@ impl Client {
         self.manage(Request::new("overview", Method::GET, &["cluster"])).await
     }
 
-    /// Has the cluster take an order, or with `dry_run` say what it would do. Returns before the
-    /// work is done: [`Overview::has_done`] tells when it is.
+    /// Submits an admin operation, and returns the plan for executing it.
     ///
-    /// An order may be repeated, but each call with [`AdminOp::AddGroup`] asks for one more group.
-    /// To repeat that safely after [`Error::Unknown`], use [`Client::with_idempotency_key`].
+    /// The call returns before the work is done, and the work continues even if the client exits.
+    /// To wait for it, poll [`Self::overview`] until [`Overview::has_done`] returns true. With
+    /// `dry_run`, the cluster only validates the operation and returns the plan.
+    ///
+    /// An operation is safe to repeat, except that each call with [`AdminOp::AddGroup`] adds one
+    /// more group. To repeat that one after [`Error::Unknown`], use [`Self::with_idempotency_key`]
+    /// for both calls.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with one of these codes:
+    ///
+    /// * `change_refused` if the operation is unsafe or a value is out of range.
+    /// * `no_such_node` or `no_such_group` if its target does not exist. A repeated removal can
+    ///   also fail this way.
+    /// * `upgrade_pending` if a node may run a release that does not support the operation.
     pub async fn order(&self, order: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
         let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
         if let AdminOp::RemoveGroup { last: Some(id), .. } = order {
@@ -76,7 +98,14 @@ impl Client {
         .await
     }
 
-    /// The configuration with this number. Without one, or with one not reached yet, the latest.
+    /// Returns a version of the shard map, which assigns each shard to a group.
+    ///
+    /// Returns the latest map if `number` is `None` or greater than the latest number.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `no_such_map` if the cluster no longer keeps the
+    /// map with this number.
     pub async fn map(&self, number: Option<u64>) -> Result<Map, Error> {
         let number = number.map(|number| number.to_string());
         let query = number.as_deref().map(|number| ("number", number));
@@ -87,14 +116,16 @@ impl Client {
         .await
     }
 
-    /// The shards that move, as one node knows them.
+    /// Returns the running and waiting shard moves with their progress, as one node sees them.
     pub async fn moves(&self) -> Result<Moves, Error> {
         self.manage(Request::new("moves", Method::GET, &["moves"])).await
     }
 }
 
-/// Orders the overviews of several nodes: by the changes that each knows of, those of the map
-/// included, then by how many nodes it hears.
+/// Returns a sort key for the overviews of different nodes. The newest has the greatest key.
+///
+/// The key compares the number of topology and shard map changes that the node has seen, and then
+/// the number of nodes that it can reach.
 #[must_use]
 pub fn freshness(overview: &Overview) -> (u64, usize) {
     let changes = overview.version.saturating_add(overview.config);

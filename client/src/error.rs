@@ -1,4 +1,4 @@
-//! Error: why has a call no answer, and did it take effect?
+//! The error type of all calls, which says whether a failed write may have taken effect.
 
 use api::Applied;
 
@@ -12,60 +12,80 @@ pub(crate) fn is_throttling(code: &str) -> bool {
     matches!(code, RATE_LIMITED | "over_share")
 }
 
-/// Why a call has no answer. Each variant names who acts next.
+/// The reason why a call failed.
+///
+/// The client has already retried any temporary failure. The variant says whether a write may have
+/// taken effect, and what to do next. A read never fails with [`Error::Unknown`].
+///
+/// Error codes are stable, so programs can match on them. Messages are meant for people and may
+/// change. `docs/reference/errors.md` lists the codes that nodes send. The client adds
+/// `unreachable` if it could not connect, `no_answer` if no response from a node arrived, and
+/// `http_error` if an error response has no readable body.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The condition does not hold; nothing changed. The caller decides anew.
+    /// The condition of a conditional write does not hold, and nothing changed.
     #[error("the condition does not hold")]
     Conflict {
-        /// The row that is there, if there is one.
+        /// The current row, or `None` if there is no row with this key.
         present: Option<Row>,
     },
-    /// The cluster will not do this, now or later; nothing changed. The caller
-    /// corrects the request, or the operator a limit.
-    #[error("refused ({code}): {message}")]
+    /// The cluster rejected the request, and nothing changed.
+    ///
+    /// Repeating the call does not help until the cause is fixed. Typical causes are an invalid
+    /// request, a missing permission, or a limit that an operator has to raise.
+    #[error("rejected ({code}): {message}")]
     Rejected {
         /// The HTTP status.
         status: u16,
-        /// The reason's stable name.
+        /// The error code, such as `bad_request` or `forbidden`.
         code: String,
-        /// What is wrong and what to do.
+        /// A description of the problem and how to fix it.
         message: String,
     },
-    /// No node did it in time; nothing changed. The caller tries again later.
+    /// No node could execute the request in time, and nothing changed.
+    ///
+    /// It is safe to repeat the call later.
     #[error("not applied ({code}): {message}")]
     NotApplied {
-        /// The last reason's stable name.
+        /// The error code of the last failure, such as `no_leader` or `unreachable`.
         code: String,
-        /// The last reason.
+        /// A description of the last failure.
         message: String,
     },
-    /// It may have taken effect, or may yet. The caller reads what is there.
+    /// The write may have taken effect, or may still take effect later.
+    ///
+    /// Repeating the call may apply the write twice, unless both calls use the same
+    /// [idempotency key](crate::Client::with_idempotency_key). Without one, read the row and decide
+    /// from its value or version.
     #[error("outcome unknown ({code}): {message}")]
     Unknown {
-        /// The last reason's stable name.
+        /// The error code of the last failure, such as `outcome_unknown` or `no_answer`.
         code: String,
-        /// The last reason.
+        /// A description of the last failure.
         message: String,
     },
-    /// It took effect, but the answer is not one of a node of ours; whoever
-    /// runs what stands between looks at that.
-    #[error("the answer makes no sense: {message}")]
+    /// The client could not parse the response. A write may have taken effect.
+    ///
+    /// Check that the endpoint is an rdb node, and that no proxy alters its responses.
+    #[error("invalid response: {message}")]
     Garbled {
-        /// What is wrong with it.
+        /// A description of what is wrong with the response.
         message: String,
     },
 }
 
 impl Error {
-    /// Whether the call was not applied because the caller's role has reached its rate limit or
-    /// its share of a queue. The same call succeeds at a slower pace.
+    /// Returns whether the call was not applied because the caller's role reached its rate limit
+    /// or its share of a queue. The same call succeeds if the caller slows down.
     #[must_use]
     pub fn is_throttled(&self) -> bool {
         matches!(self, Self::NotApplied { code, .. } if is_throttling(code))
     }
 
-    /// Whether a write that failed like this may have taken effect.
+    /// Returns whether a write that failed with this error may have taken effect.
+    ///
+    /// The result is [`Applied::Unknown`] for [`Error::Unknown`] and [`Error::Garbled`], and
+    /// [`Applied::No`] for all other errors.
     #[must_use]
     pub fn applied(&self) -> Applied {
         match self {

@@ -22,23 +22,25 @@ use crate::retry::{Budget, Decision, Progress};
 use crate::trace::Step;
 
 /// The shortest and the longest wait of [`Client::wait_when_throttled`] between two attempts.
-/// The upper bound lets it notice that the role's limit was raised.
+/// The upper bound lets a call notice that the role's limit was raised.
 const THROTTLE_WAIT_MIN: Duration = Duration::from_millis(250);
 const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// The state that all clones of a [`Client`] share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) http: reqwest::Client,
     pub(crate) urls: Vec<Url>,
     settings: Settings,
-    /// The node that answered last: asked for what has no known leader.
+    /// The endpoint that responded last. A call starts there unless the row's leader is known.
     preferred: AtomicUsize,
     leaders: Leaders,
-    /// Held for an addition only, never across an await.
+    /// Locked only to update the balance, never across an await.
     budget: Mutex<Budget>,
 }
 
 impl Client {
+    /// Sends a request to `/command`, with retries. `reads` is true if it changes nothing.
     pub(crate) async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Answer, Error> {
         let (shared, body) = (&*self.shared, request.json());
         let post = |url, key: &str, patience| command(shared.http.post(url), &body, key, patience);
@@ -56,7 +58,11 @@ impl Client {
         self.retry(request.action, reads, shared.endpoint(&request.payload), post, read).await
     }
 
-    /// Makes attempts, from `endpoint` on, until one is answered or none can help any more.
+    /// Tries the endpoints in turn, starting at `endpoint`, until the call ends or the policy gives
+    /// up.
+    ///
+    /// `request` builds an attempt from the URL, the idempotency key and the timeout. `read`
+    /// interprets the response: its outer error may be retried, and its inner result ends the call.
     pub(crate) async fn retry<T>(
         &self,
         what: &str,
@@ -66,7 +72,7 @@ impl Client {
         mut read: impl FnMut(usize, Received) -> Result<Result<T, Error>, Failed>,
     ) -> Result<T, Error> {
         let shared = &*self.shared;
-        // Made once: every attempt is the same request to whoever gets it (E1).
+        // All attempts share one key, so that any node recognizes them as one request (E1).
         let mut key: Arc<str> = match &self.key {
             Some(key) if !reads => Arc::clone(key),
             _ => random_key().into(),
@@ -96,7 +102,7 @@ impl Client {
             }
             attempts += 1;
             shared.leaders.lost(endpoint);
-            // Remembered for good: a later, certain refusal says nothing of this one (E2).
+            // Never reset: rejecting a later attempt does not undo an earlier one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
             let (policy, progress) = (shared.settings.policy, shared.progress(attempts, deadline));
             let again = match policy.decide_with(failed.trouble, failed.retry_after, progress) {
@@ -114,7 +120,7 @@ impl Client {
     }
 }
 
-/// Interprets one endpoint's answer. The outer error is also reported to the trace.
+/// Interprets one endpoint's response. The outer error is also reported to the trace.
 type Read<T> = fn(Received) -> Result<Result<T, Error>, Failed>;
 
 /// Each endpoint's address and result, in the order of the endpoints.
@@ -122,7 +128,7 @@ type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
 
 impl Shared {
     pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
-        // Clients that start together should not all ask the first node.
+        // Start at a random endpoint, so that clients spread over the nodes.
         let preferred = AtomicUsize::new(rand::random_range(0..urls.len()));
         let budget = Mutex::default();
         let leaders = Leaders::among(urls.len());
@@ -137,7 +143,8 @@ impl Shared {
         self.preferred.store(endpoint, Ordering::Relaxed);
     }
 
-    /// Whom to ask first.
+    /// Picks the endpoint for the first attempt: the row's leader if it is known. Stale reads do
+    /// not need the leader.
     fn endpoint(&self, payload: &Payload<'_>) -> usize {
         let any = || self.preferred();
         match (payload.collection, payload.key, payload.consistency) {
@@ -148,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// Remembers who answered, and whom to ask for the row's neighbours.
+    /// Records which endpoint responded, and which node leads the row's shard.
     fn answered(&self, endpoint: usize, answer: &Answer) {
         self.prefer(endpoint);
         if let (Some(shard), Some(name), Some(leader)) =
@@ -159,10 +166,10 @@ impl Shared {
     }
 
     fn url(&self, endpoint: usize) -> Url {
-        self.urls.get(endpoint).expect("endpoints go by their place in the list").clone()
+        self.urls.get(endpoint).expect("an endpoint is an index into the URLs").clone()
     }
 
-    /// How long one attempt may take.
+    /// Returns the timeout for a request that is sent only once.
     pub(crate) fn patience(&self) -> Duration {
         self.settings.attempt_timeout.min(self.settings.timeout)
     }
@@ -178,8 +185,8 @@ impl Shared {
         self.ask_all(path, |url| self.http.request(method.clone(), at_path(url)), read).await
     }
 
-    /// Asks all endpoints at once, without retries. Only for requests that may be repeated
-    /// freely, so a failure is never reported as an unknown outcome.
+    /// Sends a request to all endpoints concurrently, without retries. The request must be safe to
+    /// repeat, because a failure is never reported as an unknown outcome.
     pub(crate) async fn ask_all<T>(
         &self,
         what: &str,

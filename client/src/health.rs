@@ -1,7 +1,7 @@
-//! Health: does each endpoint run, and should it get requests?
+//! Checks whether each endpoint is alive, and whether it is ready for requests.
 //!
-//! Every endpoint is asked once. An answer in another format than a node's is an error: a
-//! proxy's error page does not mean "not ready".
+//! A response that is not in a node's format is an error. The error page of a proxy, for example,
+//! is not reported as "not ready".
 
 use reqwest::{Method, StatusCode};
 
@@ -9,45 +9,48 @@ use crate::attempt::{Received, wrong_status};
 use crate::calls::Client;
 use crate::error::Error;
 
-/// What an endpoint is asked.
+/// The kind of health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// Is the process alive?
+    /// Checks that the process is running, with `GET /livez`.
     Live,
-    /// Should it get requests?
+    /// Checks that the node is ready to serve requests, with `GET /readyz`.
     Ready,
 }
 
-/// What an endpoint said of its health.
+/// One endpoint's result from [`Client::healths`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
     /// The endpoint, as `https://host:port`.
     pub endpoint: String,
-    /// What it said, or why it said nothing.
+    /// The node's report, or the reason why there is none. A node that responds but is not ready
+    /// gives `Ok`, with [`Checkup::well`] set to false.
     pub checkup: Result<Checkup, Error>,
 }
 
 /// A node's report on its health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkup {
-    /// Whether the answer is yes.
+    /// Whether the node passed the probe.
     pub well: bool,
-    /// What it looked at. Nothing for [`Probe::Live`].
+    /// The individual checks that the node ran. The list is empty for [`Probe::Live`].
     pub checks: Vec<Check>,
 }
 
-/// One thing a node looked at.
+/// The result of one readiness check, such as that of the node's storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Its name.
+    /// The name of the check.
     pub name: String,
-    /// What is wrong with it, if something is.
+    /// The reason why the check failed, or `None` if it passed.
     pub failure: Option<String>,
 }
 
 impl Client {
-    /// Each endpoint's word on its health, in the order they were given. All are
-    /// asked at once and none twice.
+    /// Runs a health check on every endpoint.
+    ///
+    /// All endpoints are queried concurrently and without retries. Returns one result per
+    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints).
     pub async fn healths(&self, probe: Probe) -> Vec<Health> {
         let path = match probe {
             Probe::Live => "/livez",
@@ -59,7 +62,7 @@ impl Client {
     }
 }
 
-/// What an answer says of a node's health.
+/// Parses a response from `/livez` or `/readyz`.
 pub(crate) fn checkup(status: StatusCode, text: &str) -> Result<Checkup, Error> {
     let well = match status {
         StatusCode::OK => true,
@@ -72,11 +75,11 @@ pub(crate) fn checkup(status: StatusCode, text: &str) -> Result<Checkup, Error> 
         (true, "ok" | "ready") if !failing => Ok(Checkup { well, checks }),
         (false, "not ready") if failing => Ok(Checkup { well, checks }),
         (false, _) => Err(wrong_status(status).into_error(false)),
-        (true, _) => Err(Error::Garbled { message: "these are not a node's words".to_owned() }),
+        (true, _) => Err(Error::Garbled { message: "not an rdb health report".to_owned() }),
     }
 }
 
-/// The checks, and what stands after them.
+/// Parses the leading lines that are checks, and returns them with the remaining text.
 fn read(text: &str) -> (Vec<Check>, &str) {
     let mut checks = Vec::new();
     let mut rest = text;

@@ -1,7 +1,7 @@
-//! Hostile: any bytes in place of a node's answer.
+//! Fuzz tests for the parsers of responses.
 //!
-//! What answers may be a proxy or somebody's web server. Nothing it says may
-//! turn a write that may have happened into one that did not.
+//! A response may come from a proxy or an unrelated web server. No such response may cause a write
+//! with an unknown outcome to be reported as not applied.
 
 use api::Applied;
 use api::snapshot::SnapshotRequested;
@@ -14,7 +14,7 @@ use crate::answer::Answer;
 use crate::attempt::{Attempt, judge, refused};
 use crate::health::checkup;
 
-/// A list of empty texts takes eight times its bytes, in a vector that doubles.
+/// A list of empty strings takes eight times its JSON size, in a vector that grows by doubling.
 const JSON_MEMORY: fn(usize) -> usize = |bytes| 64 * bytes + 16_384;
 
 const JSON_WORDS: [&str; 10] =
@@ -44,8 +44,8 @@ fn fuzz_client_answers() {
     });
 }
 
-/// Status and headers as well: two bytes of status, then lines of headers, an
-/// empty line, the body.
+/// Fuzzes the status and headers too. The input is two bytes of status, one line per header, an
+/// empty line, and the body.
 #[test]
 fn fuzz_client_attempts() {
     let of = |status: u16, rest: &str| [&status.to_be_bytes()[..], rest.as_bytes()].concat();

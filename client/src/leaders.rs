@@ -1,47 +1,47 @@
-//! Leaders: whom to ask about a row, as far as answers told.
+//! Caches which endpoint leads each shard, as reported by earlier responses.
 //!
-//! Every node answers for all rows, but one that does not lead the row's group passes
-//! the request on. What is known here saves that hop. Nothing depends on it: it may be
-//! old, or missing, or wrong.
+//! Any node serves any row, but a node that does not lead the row's group forwards the request.
+//! The cache saves that hop. It is only a hint: an outdated, missing or wrong entry never changes
+//! a result. [`Client`](crate::Client) keeps its own cache, so applications need not use this
+//! module.
 
 use parking_lot::Mutex;
 
 use api::ShardId;
 use api::limits::SHARDS;
 
-/// Who leads the group of each shard. Endpoints go by their place in the client's list.
+/// A cache of each shard's leader. An endpoint is identified by its index in the client's list.
 #[derive(Debug)]
 pub struct Leaders {
-    /// Held for a look or an entry only, never across an await.
+    /// Locked for one lookup or update, never across an await.
     table: Mutex<Table>,
 }
 
 #[derive(Debug)]
 struct Table {
-    /// Who answered last at each endpoint.
+    /// The name of the node that last responded at each endpoint.
     names: Vec<Option<String>>,
-    /// Where to ask for the rows of each shard.
+    /// The endpoint to try first for each shard.
     shards: Vec<Option<usize>>,
 }
 
 impl Leaders {
-    /// Nothing is known yet of so many endpoints.
+    /// Creates an empty cache for the given number of endpoints.
     #[must_use]
     pub fn among(endpoints: usize) -> Self {
         let table = Table { names: vec![None; endpoints], shards: vec![None; SHARDS.into()] };
         Self { table: Mutex::new(table) }
     }
 
-    /// The endpoint to ask for `key` of the collection, if one is known to be better than
-    /// the others.
+    /// Returns the endpoint to try first for this row, or `None` if the cache has no preference.
     #[must_use]
     pub fn endpoint(&self, collection: &str, key: &[u8]) -> Option<usize> {
         let shard = api::shard::of_key(collection, key);
         self.table.lock().shards.get(usize::from(shard.0)).copied().flatten()
     }
 
-    /// An answer came from `endpoint`, where the node `served_by` is; `leader` leads the
-    /// shard's group.
+    /// Records a response: the node `served_by` responded at `endpoint`, and reported that the node
+    /// `leader` leads the group of `shard`.
     pub fn told(&self, endpoint: usize, served_by: &str, shard: ShardId, leader: &str) {
         let mut table = self.table.lock();
         let Table { names, shards } = &mut *table;
@@ -51,14 +51,14 @@ impl Leaders {
             *name = Some(served_by.to_owned());
         }
         let its = |name: &Option<String>| name.as_deref() == Some(leader);
-        // An endpoint that has not answered yet may be the leader, so try it.
+        // An endpoint that has not responded yet may be the leader, so try it.
         let found = names.iter().position(its).or_else(|| names.iter().position(Option::is_none));
         if let Some(known) = shards.get_mut(usize::from(shard.0)) {
             *known = found;
         }
     }
 
-    /// `endpoint` did not answer: forgets that it leads any shard.
+    /// Records that an attempt at `endpoint` failed, and forgets that it leads any shard.
     pub fn lost(&self, endpoint: usize) {
         let mut table = self.table.lock();
         for known in &mut table.shards {

@@ -1,4 +1,7 @@
-//! The client library: every action of `/command` as an async call.
+//! An async client for rdb, a strongly consistent, sharded key-value store.
+//!
+//! Build a [`Client`] once, and clone it for each task that needs one. Calls must run on a tokio
+//! runtime.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -14,24 +17,57 @@
 //! # }
 //! ```
 //!
-//! A call is retried through other nodes until it has an answer or its time is
-//! over. [`Error`] says whether a failed write took effect.
+//! # Overview
 //!
-//! [`stream::Stream`] suits thousands of calls a second: one connection carries them all, with
-//! keys and values of any bytes.
-//! [`cluster`] changes nodes and groups, and [`auth`] the rights. [`bulk`] reads everything out.
+//! * [`Client`] reads and writes rows whose keys and values are text, with one HTTP request per
+//!   call.
+//! * [`stream::Stream`] sends thousands of calls a second over one gRPC connection. Its keys and
+//!   values may be any bytes.
+//! * [`cluster`] inspects and changes nodes, groups and shards. [`auth`] manages roles, tokens and
+//!   certificates.
+//! * [`bulk`] exports collections and takes backups.
+//! * [`status`], [`health`] and [`snapshots`] query every endpoint separately.
+//!
+//! Any node serves any key, so the client does not need to know where a row is stored. It does
+//! learn which node leads a row's group and then prefers that node ([`leaders`]). This saves one
+//! hop and never changes a result.
+//!
+//! # Errors and retries
+//!
+//! If an attempt fails for a temporary reason, such as an election or a lost connection, the client
+//! tries again at the next endpoint. It stops when the call's [timeout](Builder::timeout) expires
+//! or a limit of the [`retry`] policy is reached. These retries are safe for every write, because
+//! the cluster recognizes the attempts of one call and applies them at most once.
+//!
+//! If the call still fails, the [`Error`] says whether you can repeat it:
+//!
+//! | error | took effect | what to do |
+//! |---|---|---|
+//! | [`Error::Conflict`] | no | decide again, based on the row in the error |
+//! | [`Error::Rejected`] | no | fix the cause; repeating the call does not help |
+//! | [`Error::NotApplied`] | no | repeat the call later |
+//! | [`Error::Unknown`] | maybe | see below |
+//! | [`Error::Garbled`] | maybe | check the endpoint, and any proxy in front of it |
+//!
+//! A read can always be repeated. A repeated write is a new request, so after an unknown outcome it
+//! may be applied a second time. To avoid that, send the write through
+//! [`Client::with_idempotency_key`] from the start, and repeat it with the same key.
+//!
+//! Dropping the future of a call stops its retries, but a write that was already sent may still
+//! take effect.
+//!
+//! # Consistency
+//!
+//! Reads are linearizable: a read sees every write that was acknowledged before the read began.
+//! Scans are linearizable per shard, so two shards may be read at different instants.
+//! [`Client::stale`] gives up this guarantee for reads that need no majority.
 //!
 //! # Invariants
 //!
-//! * E1: all attempts of one call carry the same `Idempotency-Key`, or sequence
-//!   number, made before the first, so that a call takes effect at most once.
-//! * E2: a call that failed after an attempt without an answer is never
-//!   reported as not applied.
-//!
-//! # Not here
-//!
-//! Any need to know where rows are: every node answers for all keys. That a client asks
-//! the row's leader once it knows it ([`leaders`]) saves a hop and decides nothing.
+//! * E1: all attempts of one call carry the same `Idempotency-Key` or sequence number, which is
+//!   chosen before the first attempt. A call therefore takes effect at most once.
+//! * E2: a write that fails after one of its attempts got no response is never reported as not
+//!   applied.
 
 mod answer;
 mod attempt;

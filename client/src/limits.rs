@@ -11,13 +11,15 @@ use crate::manage::Request;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Limits {
-    /// The size of the largest value that can be written.
+    /// The size in bytes of the largest value that can be written.
     pub value_bytes_max: usize,
 }
 
 impl Client {
-    /// Returns the strictest limits among the endpoints that respond: each node has its own
-    /// settings.
+    /// Returns the strictest limits among the endpoints that respond.
+    ///
+    /// Each node has its own settings, so the client queries all endpoints. It waits only briefly
+    /// for the others once one has responded.
     pub async fn limits(&self) -> Result<Limits, Error> {
         match self.try_limits().await {
             Some(limits) => Ok(limits),

@@ -1,27 +1,27 @@
-//! Locate: where does a row live, and which version of it does each node have?
+//! The results of the calls that report where a row is stored, and what each node has of it.
 
 use crate::answer::{Answer, Row};
 use crate::error::Error;
 
-/// A row, and where the answer says that it lives.
+/// A row and its location, as returned by [`Client::locate`](crate::Client::locate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Located {
-    /// The row, if there is one.
+    /// The row, or `None` if it does not exist.
     pub row: Option<Row>,
-    /// Its shard; `None` if there is no such collection.
+    /// The shard of the key, or `None` if the collection does not exist.
     pub shard: Option<u16>,
-    /// The shard's group; `None` if there is no such collection.
+    /// The group that owns the shard, or `None` if the collection does not exist.
     pub group: Option<u32>,
-    /// The node that answered.
+    /// The name of the node that responded.
     pub served_by: Option<String>,
 }
 
-/// What an endpoint has of a row.
+/// One endpoint's result from [`Client::locate_everywhere`](crate::Client::locate_everywhere).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The endpoint, as `https://host:port`.
     pub endpoint: String,
-    /// What it has, or why it did not say.
+    /// The row as this endpoint returned it, or the reason why the read failed.
     pub located: Result<Located, Error>,
 }
 

@@ -1,4 +1,4 @@
-//! Manage: a request to a route below `/v1`, which nodes of earlier releases may lack.
+//! Sends requests to the routes under `/v1`, which nodes of older releases may not have.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,28 +20,28 @@ use crate::calls::Client;
 use crate::error::Error;
 use crate::retry::Trouble;
 
-/// How often a node without these routes is asked. A proxy may pick another node next time.
+/// The most attempts at one node that lacks the route. A proxy may pick another node each time.
 const OLD_ANSWERS_MAX: u32 = 3;
 
 /// How long other endpoints may take to respond to a poll after the first one has.
 const STRAGGLERS_MAX: Duration = Duration::from_millis(300);
 
-/// The code with which newer nodes, too, refuse changes while an old one is left.
+/// The error code that newer nodes also use to reject changes while an older node remains.
 const UPGRADE_PENDING: &str = "upgrade_pending";
 
 /// The bytes that are percent-encoded in a path segment: all but RFC 3986's unreserved ones.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// One request.
+/// A request to a route under `/v1`.
 pub(crate) struct Request<'r> {
-    /// What traces call it.
+    /// The name of the request in traces.
     pub(crate) what: &'r str,
     pub(crate) method: Method,
     pub(crate) path: &'r [&'r str],
     pub(crate) query: &'r [(&'r str, &'r str)],
-    /// Null for none.
+    /// The JSON body, or `Value::Null` to send none.
     pub(crate) body: Value,
-    /// The one-time code of one of the endpoints.
+    /// The one-time admin code of one of the endpoints.
     pub(crate) code: Option<&'r str>,
 }
 
@@ -52,7 +52,7 @@ impl<'r> Request<'r> {
 }
 
 impl Client {
-    /// Sends a request, and reads its answer as JSON.
+    /// Sends a request with retries, and parses the response as JSON.
     pub(crate) async fn manage<T: DeserializeOwned>(&self, it: Request<'_>) -> Result<T, Error> {
         json(&self.send(it).await?)
     }
@@ -74,7 +74,7 @@ impl Client {
         Vec::new()
     }
 
-    /// Retries a request under one idempotency key. Returns the body of its answer.
+    /// Sends a request with retries under one idempotency key, and returns the response body.
     pub(crate) async fn send(&self, request: Request<'_>) -> Result<Vec<u8>, Error> {
         let Request { what, method, path, query, body, code } = request;
         if let Some(name) = path.iter().find(|name| is_dot_segment(name)) {
@@ -102,25 +102,26 @@ impl Client {
         let reads = query.contains(&("dry_run", "true")) || method.is_safe();
         let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
         match (result, refusals.last) {
-            // A node's own reason says more than a dead or old endpoint that came last.
+            // Prefer a node's own error to that of a dead or outdated endpoint that came last.
             (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
             (result, _) => result,
         }
     }
 }
 
-/// The refusals that one call has met.
+/// The error responses that one call has received.
 #[derive(Default)]
 struct Refusals {
-    /// How often each node answered that it has no such route.
+    /// How often each node responded that it does not have the route.
     old: BTreeMap<String, u32>,
-    /// The last other one.
+    /// The last error response of any other kind.
     last: Option<Failed>,
-    /// How many may still be the one whose code it has.
+    /// The number of endpoints that have not rejected the admin code yet. Only one accepts it.
     endpoints: usize,
 }
 
 impl Refusals {
+    /// Records an error response, and classifies it for the retry policy.
     fn note(&mut self, it: &Received) -> Failed {
         let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
         let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
@@ -136,9 +137,8 @@ impl Refusals {
         *answers += 1;
         let retryable = *answers < OLD_ANSWERS_MAX || self.last.is_some();
         let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
-        let message = format!(
-            "an older release runs on {names}, which does not know this request: upgrade every node"
-        );
+        let message =
+            format!("the older release that runs on {names} lacks this route: upgrade every node");
         let trouble = Trouble::refused(Applied::No, false, retryable);
         Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
     }
@@ -149,7 +149,7 @@ pub(crate) fn is_dot_segment(name: &str) -> bool {
     matches!(name, "." | "..")
 }
 
-/// The endpoint's URL of a path below `/v1`.
+/// Returns the URL of `path` under `/v1` at the endpoint `url`.
 pub(crate) fn at(mut url: Url, path: &[&str]) -> Url {
     // `Url::path_segments_mut` would drop tab, CR and LF instead of encoding them.
     let segments = path.iter().map(|name| utf8_percent_encode(name, RESERVED).to_string());

@@ -1,15 +1,15 @@
-//! Request: the body of a command.
+//! The JSON body of a request to `/command`.
 
 use serde::Serialize;
 
-/// One request, as JSON.
+/// An action and its arguments.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Request<'r> {
     pub(crate) action: &'static str,
     pub(crate) payload: Payload<'r>,
 }
 
-/// Its payload. What is absent is not sent.
+/// The arguments of an action. Fields that are `None` are not sent.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Payload<'r> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -18,7 +18,7 @@ pub(crate) struct Payload<'r> {
     pub(crate) key: Option<&'r str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value: Option<&'r str>,
-    /// Outer `None`: not sent. Inner: null, which means that there is no row.
+    /// `None` omits the field. `Some(None)` sends `null`, which requires that the row is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expected: Option<Option<&'r str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,6 +39,6 @@ pub(crate) struct Payload<'r> {
 
 impl Request<'_> {
     pub(crate) fn json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a request is texts and numbers")
+        serde_json::to_vec(self).expect("strings and numbers always serialize")
     }
 }

@@ -1,45 +1,49 @@
-//! Retry: is a failed attempt made again, where, and after which pause?
+//! Decides whether to retry a failed attempt, and how long to back off first.
 //!
-//! Pure: values in, a decision out. Every call is safe to repeat, because
-//! reads change nothing and writes carry one idempotency key; so the question
-//! is only what helps and what the cluster can bear.
+//! Most applications need only [`Policy`], which they pass to
+//! [`Builder::retries`](crate::Builder::retries). The module does no I/O and reads no clock.
+//!
+//! Every attempt is safe to retry, because reads change nothing and all attempts of a write carry
+//! the same idempotency key. The policy therefore only considers whether a retry can succeed, and
+//! how much load it adds to the cluster.
 //!
 //! # Limits
 //!
-//! [`Policy::attempts_max`] attempts per call, and a [`Budget`] per client: when
-//! everything fails, retries may be no more than a fraction of the calls.
+//! A call makes at most [`Policy::attempts_max`] attempts. Each client also has a [`Budget`], which
+//! limits retries to a fraction of the calls during a long outage.
 
 use std::time::Duration;
 
 use api::Applied;
 
-/// Why an attempt has no answer that ends the call.
+/// The kind of failure of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// No connection came about: nothing was sent.
+    /// The client could not connect, so nothing was sent.
     Unreachable,
-    /// The request was sent, or may have been, and no sensible answer came back.
+    /// The request may have been sent, but no response from a node arrived.
     Lost,
-    /// The node refused for now: no leader, stopping, outcome unknown.
+    /// The node reported a temporary error, for example that there is no leader, that it is
+    /// stopping, or that the outcome is unknown.
     Unavailable(Applied),
-    /// A queue is full.
+    /// The node did not apply the request because a queue is full or a rate limit is reached.
     Busy,
-    /// The same request will be refused again.
+    /// The error is permanent: a retry would fail in the same way.
     Final(Applied),
 }
 
 impl Trouble {
-    /// Classifies a node's refusal.
+    /// Classifies a node's error response.
     pub(crate) fn refused(applied: Applied, is_busy: bool, retryable: bool) -> Self {
         match (is_busy, retryable) {
-            // What a proxy repeats may have taken effect before it met a full queue.
+            // If a proxy retried the request, an earlier attempt may have taken effect.
             (true, _) if applied == Applied::No => Self::Busy,
             (_, true) => Self::Unavailable(applied),
             (_, false) => Self::Final(applied),
         }
     }
 
-    /// Whether the attempt may have taken effect.
+    /// Returns whether the attempt may have taken effect.
     #[must_use]
     pub fn applied(self) -> Applied {
         match self {
@@ -50,39 +54,54 @@ impl Trouble {
     }
 }
 
-/// How far a call has come.
+/// The state of a call after a failed attempt, as input for [`Policy::decide`].
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// Attempts made, all of which failed.
+    /// The number of attempts so far, all of which failed.
     pub attempts: u32,
-    /// Nodes there are to ask.
+    /// The number of endpoints that the client has.
     pub endpoints: u32,
-    /// Time left for the call.
+    /// The time left until the call's deadline.
     pub remaining: Duration,
-    /// A random number in `0.0..1.0`: keeps clients from retrying in step.
+    /// A random number in `0.0..1.0`, which keeps clients from retrying at the same time.
     pub jitter: f64,
 }
 
-/// What follows a failed attempt.
+/// What to do after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Another attempt at the next node, after a pause.
+    /// Retry at the next endpoint after this pause.
     Again(Duration),
-    /// The call has failed.
+    /// Stop retrying and fail the call.
     GiveUp,
 }
 
-/// How patient a client is.
+/// The limits on a call's attempts, and the exponential backoff between them.
+///
+/// A call first tries each endpoint once without a pause, unless the cluster is busy. After that,
+/// it pauses before each attempt, and the pause doubles with each round over the endpoints. Jitter
+/// shortens each pause by up to half.
+///
+/// # Example
+///
+/// ```no_run
+/// use client::retry::Policy;
+///
+/// let policy = Policy { attempts_max: 5, ..Policy::default() };
+/// let builder = client::Client::builder().retries(policy);
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
-    /// Attempts of one call.
+    /// The maximum number of attempts per call, including the first. The default is 30.
     pub attempts_max: u32,
-    /// The pause after every node was asked once; each further round doubles it.
+    /// The first pause. The default is 25 ms.
     pub pause_min: Duration,
-    /// The longest pause: about as long as an election takes.
+    /// The longest pause. The default is 800 ms, which is about as long as an election takes.
     pub pause_max: Duration,
-    /// Less time than this is not worth another attempt: cut short, it would
-    /// make an outcome that is known (`not_applied`) an unknown one.
+    /// The least time that must remain for another attempt. The default is 100 ms.
+    ///
+    /// An attempt that the deadline interrupts would turn a write that is known not to be applied
+    /// into one with an unknown outcome.
     pub attempt_min: Duration,
 }
 
@@ -98,20 +117,20 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Decides what follows `trouble`.
+    /// Decides whether to retry after an attempt failed with `trouble`, and after what pause.
     #[must_use]
     pub fn decide(&self, trouble: Trouble, progress: Progress) -> Decision {
         let rounds = progress.attempts / progress.endpoints.max(1);
         let pause = match trouble {
             Trouble::Final(_) => return Decision::GiveUp,
-            // Another node may well do better at once.
+            // Another endpoint may succeed right away.
             Trouble::Unreachable | Trouble::Lost | Trouble::Unavailable(_) if rounds == 0 => {
                 Duration::ZERO
             }
             Trouble::Unreachable | Trouble::Lost | Trouble::Unavailable(_) => {
                 self.pause(rounds, progress.jitter)
             }
-            // All nodes forward to the same leader, whose queue it most likely is.
+            // The full queue is probably the leader's, and all nodes forward to the same leader.
             Trouble::Busy => self.pause(progress.attempts, progress.jitter),
         };
         let late = progress.remaining < pause + self.attempt_min;
@@ -144,7 +163,7 @@ impl Policy {
         }
     }
 
-    /// Between half and all of the `round`th pause.
+    /// Returns the backoff for `round`, scaled by `jitter` to between 50% and 100%.
     fn pause(&self, round: u32, jitter: f64) -> Duration {
         let doublings = round.saturating_sub(1).min(16);
         let whole = self.pause_min.saturating_mul(1 << doublings).min(self.pause_max);
@@ -152,16 +171,19 @@ impl Policy {
     }
 }
 
-/// Retries a client may still make, all calls together.
+/// A token bucket that limits the retries of all calls of one client.
+///
+/// The bucket starts full, with 2,000 tokens. Each call adds half a token and each retry takes one,
+/// so a long outage causes at most one retry per two calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     tokens: f64,
 }
 
-/// Enough for every call in flight to survive one election.
+/// The capacity of the bucket: enough for every call in flight to survive one election.
 const TOKENS_MAX: f64 = 2_000.0;
 
-/// What a call adds: in the long run so many retries per call.
+/// The tokens that each call adds, which is the long-run limit of retries per call.
 const TOKENS_PER_CALL: f64 = 0.5;
 
 impl Default for Budget {
@@ -171,12 +193,12 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// A call begins.
+    /// Adds the tokens for one new call.
     pub fn earn(&mut self) {
         self.tokens = (self.tokens + TOKENS_PER_CALL).min(TOKENS_MAX);
     }
 
-    /// Takes what one retry costs, if it is there.
+    /// Takes the token for one retry. Returns false if there is none, and the call must then fail.
     pub fn spend(&mut self) -> bool {
         let enough = self.tokens >= 1.0;
         if enough {

@@ -1,8 +1,8 @@
-//! Snapshots: asks each endpoint's node to take some.
+//! Requests snapshots from the node behind each endpoint.
 //!
-//! Every endpoint is asked once. Behind a proxy that asks one node, and the
-//! answer says which. A node answers before it takes the snapshots; they are
-//! there when its status says so.
+//! A proxy passes the request to one node only, and the response names that node. A node responds
+//! before it takes the snapshots. A snapshot is complete once the node's [status](crate::status)
+//! shows one with at least the [`Goal::index`] of its group.
 
 #[doc(hidden)]
 pub use api::snapshot::Noted;
@@ -14,18 +14,21 @@ use crate::attempt::refused;
 use crate::calls::Client;
 use crate::error::Error;
 
-/// What an endpoint said when it was asked for snapshots.
+/// One endpoint's result from [`Client::ask_snapshots`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
     /// The endpoint, as `https://host:port`.
     pub endpoint: String,
-    /// What will be taken, or why nothing will.
+    /// The snapshots that the node will take, or the reason why the request failed.
     pub noted: Result<SnapshotRequested, Error>,
 }
 
 impl Client {
-    /// Asks each endpoint's node to take snapshots, in the order they were given.
-    /// All are asked at once and none twice.
+    /// Requests that each endpoint's node take a snapshot of each of its replicas.
+    ///
+    /// All endpoints are contacted concurrently and without retries. Returns one result per
+    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). Repeating the
+    /// call is safe, and costs nothing if no entry was applied in between.
     pub async fn ask_snapshots(&self) -> Vec<Asked> {
         let all = self.shared.ask_path(Method::POST, "/v1/snapshots", |it| match it.status {
             StatusCode::ACCEPTED => Ok(json(&it.body)),

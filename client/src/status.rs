@@ -1,8 +1,7 @@
-//! Status: what does each node know of the cluster?
+//! Reads each node's own view of the cluster.
 //!
-//! Every endpoint is asked once and speaks for itself: the differences between
-//! the nodes' answers are what one looks for. A proxy answers with whichever
-//! node it picks.
+//! The results are not merged, because the differences between nodes are what reveals a partition
+//! or a lagging replica. A proxy returns the status of whichever node it picks.
 
 pub use api::status::{
     AuthStatus, Diagnostics, ELECTIONS_WINDOW, GroupStatus, NodeStatus, PeerLatency, ReplicaState,
@@ -21,25 +20,29 @@ use crate::error::Error;
 
 const PATH: &str = "/v1/status";
 
-/// What an endpoint said when it was asked for the status.
+/// One endpoint's result from [`Client::statuses`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// The endpoint, as `https://host:port`.
     pub endpoint: String,
-    /// What it said, or why it said nothing.
+    /// The node's status, or the reason why the request failed.
     pub status: Result<Status, Error>,
 }
 
 impl Client {
-    /// What each endpoint knows of the cluster, in the order they were given. All
-    /// are asked at once and none twice: who does not answer is part of the answer.
+    /// Returns the status of every endpoint.
+    ///
+    /// All endpoints are queried concurrently and without retries. Returns one result per
+    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). An endpoint
+    /// that does not respond has an error in [`Seen::status`].
     pub async fn statuses(&self) -> Vec<Seen> {
         let responses = self.shared.ask_path(Method::GET, PATH, parse::<Status>).await;
         responses.map(|(endpoint, status)| Seen { endpoint, status }).collect()
     }
 
-    /// Like [`statuses`](Self::statuses), and adds each node's diagnostics. They are empty if the
-    /// endpoint gives no status, or runs an older release.
+    /// Returns the status of every endpoint like [`Self::statuses`], with the node's diagnostics.
+    ///
+    /// The diagnostics are empty if the endpoint returns no status or runs an older release.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
         let responses = self.shared.ask_path(Method::GET, PATH, parse::<Value>).await;
         let all = responses.map(|(endpoint, body)| match body.and_then(split) {

@@ -1,4 +1,4 @@
-//! Stream: thousands of calls a second over one connection.
+//! Sends thousands of calls a second over one gRPC connection.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -13,12 +13,19 @@
 //! # }
 //! ```
 //!
-//! Any number of tasks share a [`Stream`]. Their calls travel in batches, are carried out
-//! at once, and are answered as they are done: of two writes of one row that are on their
-//! way together, either may be the last. Await the first to order them.
+//! Any number of tasks can share a [`Stream`]. It sends their calls in batches, and the node
+//! executes them concurrently and responds in any order. Two concurrent writes to one row may
+//! therefore take effect in either order. To order them, await the first before you start the
+//! second.
 //!
-//! When the connection breaks, what was not answered is sent again through another
-//! endpoint, and takes effect once.
+//! # Errors and retries
+//!
+//! If the connection breaks, the stream resends all unfinished calls to the next endpoint. Each
+//! call has a sequence number that the cluster uses to apply it at most once.
+//!
+//! A call fails with the same [errors](crate#errors-and-retries) as a call of a
+//! [`Client`](crate::Client). Streams have no idempotency keys, so if you repeat a write after
+//! [`Error::Unknown`], it may be applied twice.
 
 mod driver;
 mod order;
@@ -42,10 +49,16 @@ use crate::error::Error;
 use driver::Driver;
 use order::{Order, Troubles};
 
-/// Calls that wait for the connection. Beyond, a call waits to be one of them.
+/// The capacity of the queue to the connection's task. When it is full, new calls wait.
 const ORDERS_MAX: usize = 1024;
 
-/// A connection that carries many calls at once. Cheap to clone; clones share it.
+/// A connection that carries many concurrent calls. Create it with
+/// [`Builder::stream`](crate::Builder::stream).
+///
+/// Keys and values may be any bytes, and a value may be empty. Cloning is cheap, and clones share
+/// the connection. It closes when all clones have been dropped and no call is outstanding.
+///
+/// See the [module documentation](crate::stream) for ordering, errors and retries.
 #[derive(Clone, Debug)]
 pub struct Stream {
     orders: mpsc::Sender<Order>,
@@ -57,32 +70,35 @@ pub struct Stream {
 /// A row's value and version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The value.
+    /// The row's value.
     pub value: Bytes,
-    /// The version.
+    /// The row's version, which increases whenever the row is written.
     pub version: u64,
 }
 
-/// What a write left.
+/// The result of a successful write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The row's version.
+    /// The row's version after the write.
     pub version: u64,
-    /// The row's value after an append or an increment. `None`: the caller knows it or may not
-    /// read it, or the answer is a repetition of one too long to keep.
+    /// The row's new value, after an append or an increment.
+    ///
+    /// It is `None` after a put, if the caller lacks permission to read it, or if the response is a
+    /// replay and the value was too long for the cluster to remember.
     pub value: Option<Bytes>,
-    /// An earlier sending of the same call had done it.
+    /// Whether an earlier attempt of the same call had already applied the write. If so, this is
+    /// the result of that attempt.
     pub replay: bool,
 }
 
-/// What must hold of a row for a write to happen.
+/// The condition under which [`Stream::put_if`] writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// There is none.
+    /// The row must not exist.
     Absent,
-    /// It has this version.
+    /// The row must have this version. Version 0 means that the row must not exist.
     Version(u64),
-    /// It holds exactly these bytes.
+    /// The row must have exactly this value.
     Value(Bytes),
 }
 
@@ -92,19 +108,26 @@ impl Stream {
         let (orders, waiting) = mpsc::channel(ORDERS_MAX);
         let troubles = Arc::default();
         let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&troubles));
-        // Ends when the last clone is gone and all calls are answered.
+        // The task ends when the last clone is dropped and all calls are complete.
         tokio::spawn(driver.run());
         Self { orders, timeout, fails_when_throttled: false, troubles }
     }
 
-    /// Returns a handle for callers that set their own pace. At a limit of the caller's role its
-    /// calls fail at once ([`Error::is_throttled`]), and do not use up the stream's retries.
+    /// Returns a handle to the same connection for callers that limit their own rate.
+    ///
+    /// At a limit of the caller's role, its calls fail at once (see [`Error::is_throttled`]) and do
+    /// not use up the stream's retry budget. A write whose outcome is already unknown is still
+    /// retried.
     #[must_use]
     pub fn fail_when_throttled(&self) -> Self {
         Self { fails_when_throttled: true, ..self.clone() }
     }
 
-    /// Writes `value` under `key`.
+    /// Writes `value` under `key`, replacing any existing value.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] if the key is empty, or if the key or the value is too long.
     pub async fn put(
         &self,
         collection: &str,
@@ -114,7 +137,12 @@ impl Stream {
         self.put_with(collection, key.into(), value.into(), None).await
     }
 
-    /// Writes `value` under `key` if the condition holds.
+    /// Writes `value` under `key` if `condition` holds, as one atomic compare-and-set.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Conflict`] with the current row if the condition does not hold. That row is
+    /// text: its key is converted lossily, and its value is `None` unless it is UTF-8.
     pub async fn put_if(
         &self,
         collection: &str,
@@ -130,7 +158,13 @@ impl Stream {
         self.put_with(collection, key.into(), value.into(), Some(condition)).await
     }
 
-    /// Adds `value` to the end of the row's value; an absent row counts as empty.
+    /// Atomically appends `value` to the row's value, and returns the whole new value.
+    ///
+    /// A missing row counts as empty.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `too_large` if the new value would be too long.
     pub async fn append(
         &self,
         collection: &str,
@@ -142,7 +176,14 @@ impl Stream {
         written(&key, self.call(action).await?)
     }
 
-    /// Adds `by` to the whole number that the row holds as text; an absent row counts as 0.
+    /// Atomically adds `by` to the decimal integer in the row, and returns the sum as its value.
+    ///
+    /// A missing row counts as 0, and `by` may be negative.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_a_number` if the value is not an `i64`, or
+    /// `overflow` if the sum does not fit into one.
     pub async fn increment(
         &self,
         collection: &str,
@@ -154,8 +195,10 @@ impl Stream {
         written(&key, self.call(action).await?)
     }
 
-    /// Removes the row under `key` and gives it back. Its value is missing from the answer
-    /// to a repetition if it was too long to keep.
+    /// Deletes the row under `key`. Returns the deleted row, or `None` if there was none.
+    ///
+    /// The returned value is empty if the caller lacks permission to read it, or if the response is
+    /// a replay and the value was too long for the cluster to remember.
     pub async fn delete(
         &self,
         collection: &str,
@@ -172,7 +215,9 @@ impl Stream {
         }
     }
 
-    /// The row under `key`.
+    /// Returns the row under `key`, or `None` if the row or the collection does not exist.
+    ///
+    /// The read is linearizable.
     pub async fn get(&self, collection: &str, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
         let (collection, key) = (collection.to_owned(), key.into());
         let action = Action::Get(kv::GetRequest { collection, key, stale: false });
@@ -206,13 +251,13 @@ impl Stream {
         });
         match answered.await {
             Ok(Some(answer)) => answer,
-            // The runtime ends, or the time is over.
+            // The runtime is shutting down, or the deadline has passed.
             Ok(None) | Err(_) => Err(ticket.give_up(&self.troubles)),
         }
     }
 }
 
-/// What a put or an append left.
+/// Converts the response to a put, an append or an increment.
 fn written(key: &[u8], answered: Answered) -> Result<Written, Error> {
     let Answered::Written(answer) = answered else { return Err(mixed_up()) };
     if answer.result() == Done::Mismatch {
@@ -229,5 +274,5 @@ fn written(key: &[u8], answered: Answered) -> Result<Written, Error> {
 }
 
 fn mixed_up() -> Error {
-    Error::Garbled { message: "the answer belongs to another kind of request".to_owned() }
+    Error::Garbled { message: "the response type does not match the request".to_owned() }
 }

@@ -1,35 +1,33 @@
-//! Trace: what does a call do on its way to an answer?
-//!
-//! For logging and debugging only.
+//! Reports the attempts of each call to a callback, for logging and debugging.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A step of a call.
+/// An event during a call, as passed to the callback of [`Builder::trace`](crate::Builder::trace).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'s> {
-    /// An endpoint is asked.
+    /// The client is sending a request to an endpoint. A stream reports this when it connects.
     Asked {
-        /// Its address, as `https://host:port`.
+        /// The endpoint, as `https://host:port`.
         endpoint: &'s str,
-        /// What it is asked for: an action, or a path.
+        /// The name of the request: an action such as `put`, or a path.
         what: &'s str,
     },
-    /// It did not do what it was asked.
+    /// An attempt failed.
     Failed {
-        /// Its address, as `https://host:port`.
+        /// The endpoint, as `https://host:port`.
         endpoint: &'s str,
-        /// The reason's stable name.
+        /// The error code, as in [`Error`](crate::Error).
         code: &'s str,
-        /// The reason.
+        /// A description of the failure.
         message: &'s str,
-        /// The pause before the next attempt; `None`: there will be none.
+        /// The pause before the next attempt, or `None` if the client gives up.
         again: Option<Duration>,
     },
 }
 
-/// Who wants to know of every step.
+/// The trace callback, if one is set.
 #[derive(Clone, Default)]
 pub(crate) struct Trace(Option<Arc<Tell>>);
 
@@ -49,6 +47,6 @@ impl Trace {
 
 impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Trace(told)" } else { "Trace(silent)" })
+        f.write_str(if self.0.is_some() { "Trace(enabled)" } else { "Trace(disabled)" })
     }
 }

@@ -1,8 +1,8 @@
-//! Driver: the task that owns a stream's connection.
+//! The task that owns a stream's connection.
 //!
-//! It numbers calls, sends them in batches, hands out answers, and keeps every call until
-//! it has one: when a connection is lost, the next endpoint gets all that is open, under
-//! the same numbers and the time at which each was sent first.
+//! It gives each call a sequence number, sends calls in batches, and delivers the responses. It
+//! keeps each call until its response arrives. If the connection is lost, it resends all open calls
+//! to the next endpoint, with their original sequence numbers and send times.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -27,59 +27,59 @@ use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
 use crate::stream::order::{Order, Troubles};
 use crate::trace::{Step, Trace};
 
-/// Calls on their way at once: as many as a node carries out of one stream.
+/// The most open calls at a time. A node executes no more than this for one stream.
 const OPEN_MAX: usize = 1024;
 
-/// Calls and bytes in one message, unless one call alone is larger.
+/// The most calls and bytes in one message. A larger call is still sent.
 const BATCH_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// Messages that may wait for the connection.
+/// The most batches that may be queued for the connection.
 const BATCHES_WAITING: usize = 1;
 
-/// How long a node may take to greet.
+/// The timeout for the node's greeting: its first message, which carries its clock.
 const GREETING_MAX: Duration = Duration::from_secs(2);
 
-/// The longest message: a value of the hard maximum, plus the answers batched with it.
+/// The largest message: a value of the hard maximum, plus the responses batched with it.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// Owns the connection.
+/// The state of the task that owns the connection.
 pub(super) struct Driver {
     endpoints: Vec<Endpoint>,
-    /// The endpoint in use, modulo their number.
+    /// The index of the endpoint in use, modulo the number of endpoints.
     current: usize,
     orders: mpsc::Receiver<Order>,
     policy: Policy,
     budget: Budget,
     trace: Trace,
     troubles: Arc<Troubles>,
-    /// What nodes call this client, on whichever connection.
+    /// The random `rdb-client` name, which identifies this stream across connections.
     name: AsciiMetadataValue,
     bearer: Option<HeaderValue>,
-    /// The last number that was given to a call.
+    /// The last sequence number that was assigned.
     sequence: u64,
     open: BTreeMap<u64, Open>,
-    /// Those of them that the present connection has not got yet.
+    /// The open calls that have not been sent on the current connection.
     unsent: VecDeque<u64>,
-    /// Those that are to be sent again, and when.
+    /// The open calls that are backing off, with the time of their retry.
     later: BTreeSet<(Instant, u64)>,
 }
 
-/// A call without an answer.
+/// A call that has no final response yet.
 struct Open {
     order: Order,
-    /// When it was sent first, by a node's clock. 0: never.
+    /// When the call was first sent, by a node's clock. It is 0 until then.
     sent_at_ms: u64,
     refusals: u32,
-    /// Some sending of it may have taken effect.
+    /// Whether an earlier attempt may have taken effect.
     unknown: bool,
 }
 
-/// A connection.
+/// An established gRPC stream to one node.
 struct StreamLink {
     outbox: mpsc::Sender<kv::StreamRequests>,
     inbox: Streaming<kv::StreamAnswers>,
-    /// What the node's clock said, and when.
+    /// The node's clock in its greeting, and the local time at which the greeting arrived.
     greeted: (u64, Instant),
 }
 
@@ -92,7 +92,7 @@ impl Driver {
     ) -> Self {
         let name = format!("{:032x}", rand::random::<u128>());
         let name = name.parse().expect("digits are ASCII");
-        // Clients that start together should not all ask the first node.
+        // Start at a random endpoint, so that clients spread over the nodes.
         let current = rand::random_range(0..endpoints.len().max(1));
         Self {
             endpoints,
@@ -111,7 +111,7 @@ impl Driver {
         }
     }
 
-    /// Serves calls until nobody can make one any more.
+    /// Serves calls and reconnects as needed, until all `Stream` handles are dropped.
     pub(super) async fn run(mut self) {
         let mut failures = 0;
         loop {
@@ -139,7 +139,7 @@ impl Driver {
             let progress = self.progress(failures, Duration::MAX);
             sleep(match self.policy.decide(Trouble::Unreachable, progress) {
                 Decision::Again(pause) => pause,
-                // Calls give up, each at its own time; their connection does not.
+                // Each call has its own deadline, but the driver never stops reconnecting.
                 Decision::GiveUp => self.policy.pause_max,
             })
             .await;
@@ -161,13 +161,14 @@ impl Driver {
             let greeting = inbox.message().await?;
             Ok::<_, Status>((inbox, greeting))
         };
-        let late = |_| Status::deadline_exceeded("the node does not greet");
+        let late = |_| Status::deadline_exceeded("timed out waiting for the node's first message");
         let (inbox, greeting) = timeout(GREETING_MAX, greeting).await.map_err(late)??;
         let greeting = greeting.ok_or_else(hung_up)?;
         Ok(StreamLink { outbox, inbox, greeted: (greeting.now_ms, Instant::now()) })
     }
 
-    /// Sends and answers calls until the connection fails. `Break`: no caller is left.
+    /// Sends calls and delivers responses. Returns `Continue` to reconnect to the next endpoint,
+    /// or `Break` if no caller is left.
     async fn converse(&mut self, mut link: StreamLink) -> ControlFlow<()> {
         let mut fresh = Vec::new();
         let mut called = true;
@@ -186,7 +187,7 @@ impl Driver {
                         return ControlFlow::Continue(());
                     }
                 }
-                // Before sending, so that calls which come together travel together.
+                // Receive before sending, so that calls that arrive together share a batch.
                 count = self.orders.recv_many(&mut fresh, free), if called && free > 0 => {
                     called = count > 0;
                     fresh.drain(..).for_each(|order| self.admit(order));
@@ -204,7 +205,7 @@ impl Driver {
         }
     }
 
-    /// Takes a call in.
+    /// Assigns a sequence number to a new call, and queues it for sending.
     fn admit(&mut self, order: Order) {
         self.budget.earn();
         self.sequence += 1;
@@ -213,7 +214,7 @@ impl Driver {
         self.unsent.push_back(self.sequence);
     }
 
-    /// The next calls to send, without those that their callers gave up.
+    /// Builds the next batch, and drops the calls whose callers have given up.
     fn batch(&mut self, now_ms: u64) -> kv::StreamRequests {
         let (mut requests, mut bytes) = (Vec::new(), 0);
         while requests.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
@@ -234,11 +235,11 @@ impl Driver {
         kv::StreamRequests { requests }
     }
 
-    /// Hands out answers. Returns whether to stay with this node.
+    /// Delivers responses to their callers. Returns whether to stay with this node.
     fn answered(&mut self, answers: kv::StreamAnswers) -> bool {
         let mut fit = true;
         for kv::StreamAnswer { sequence, result } in answers.answers {
-            // Given up meanwhile, or answered on another connection.
+            // The caller has given up, or the call was completed on another connection.
             let Some(open) = self.open.remove(&sequence) else { continue };
             match result {
                 Some(Answered::Refused(refused)) => {
@@ -251,7 +252,7 @@ impl Driver {
         fit
     }
 
-    /// Retries or fails a refused call. Returns whether to stay with this node.
+    /// Retries or fails a rejected call. Returns whether to stay with this node.
     fn refused(&mut self, sequence: u64, mut open: Open, refused: kv::Refused) -> bool {
         let kv::Refused { code, message, unknown, retryable, status, .. } = refused;
         let applied = if unknown && open.order.writes() { Applied::Unknown } else { Applied::No };
@@ -277,7 +278,7 @@ impl Driver {
         matches!(trouble, Trouble::Busy)
     }
 
-    /// Fails all open calls if a node does not let this client in: the others would not either.
+    /// Fails all open calls if a node denies access, because the other nodes would deny it too.
     fn end_if_denied(&mut self, denial: &Status) {
         let status = match denial.code() {
             Code::Unauthenticated => 401,
@@ -290,7 +291,7 @@ impl Driver {
         }
     }
 
-    /// Fails the calls that ask for it if a limit of the caller's role rejected the connection.
+    /// Fails the calls with `fails_when_throttled` if a role's limit rejected the connection.
     fn end_if_throttled(&mut self, status: &Status) {
         let failed = Failed::new(Trouble::Busy, code_of(status), status.message());
         if !failed.is_throttled() {
@@ -307,20 +308,20 @@ impl Driver {
         }
     }
 
-    /// Notes why the connection is gone, or did not come about.
+    /// Records why the connection was lost or could not be established.
     fn lost(&self, code: &'static str, status: &Status) {
         let failed = Failed::new(Trouble::Lost, code, status.message());
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), Some(Duration::ZERO)));
         self.troubles.note(code, failed.message);
     }
 
-    /// Makes all that is open ready for a new connection. What was refused keeps its pause.
+    /// Queues all open calls for a new connection. Calls that are backing off keep their pause.
     fn begin_anew(&mut self) {
         let refused: BTreeSet<u64> = self.later.iter().map(|(_, sequence)| *sequence).collect();
         self.unsent.clear();
         for (sequence, open) in &mut self.open {
             if !refused.contains(sequence) {
-                // No answer came to what was sent, so it may have run (E2).
+                // A write that was sent and got no response may have taken effect (E2).
                 open.unknown |= open.order.has_begun() && open.order.writes();
                 self.unsent.push_back(*sequence);
             }
@@ -339,14 +340,15 @@ impl Driver {
 }
 
 impl Open {
-    /// A call with an unknown outcome is always retried: only its own number makes that safe.
+    /// A call with an unknown outcome is always retried here, because a retry is safe only with the
+    /// same sequence number.
     fn fails_when_throttled(&self) -> bool {
         self.order.fails_when_throttled && !self.unknown
     }
 }
 
 impl StreamLink {
-    /// An estimate of the node's clock. It lags by the greeting's travel time, so calls look
+    /// Estimates the node's clock. The estimate lags by the greeting's travel time, so calls look
     /// older than they are, never younger.
     fn now_ms(&self) -> u64 {
         let (then_ms, at) = self.greeted;
@@ -354,11 +356,11 @@ impl StreamLink {
     }
 }
 
-/// The node's error code, or an empty string.
+/// Returns the node's error code, or an empty string if there is none.
 fn code_of(status: &Status) -> &str {
     status.metadata().get("rdb-code").and_then(|code| code.to_str().ok()).unwrap_or_default()
 }
 
 fn hung_up() -> Status {
-    Status::unavailable("the node hung up")
+    Status::unavailable("the node closed the stream")
 }

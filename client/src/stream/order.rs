@@ -1,7 +1,7 @@
-//! Order: a call on its way from its caller to the connection and back.
+//! The state that a caller and the connection's task share for one call.
 //!
-//! The caller that gives up and the task that sends race on one atomic. If the caller wins, the
-//! call is reported as not applied and is never sent.
+//! A caller that gives up races with the task that sends the call, and one atomic decides the race.
+//! If the caller wins, the call is reported as not applied and is never sent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -14,28 +14,28 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 
-/// It was never sent.
+/// The call has not been sent yet.
 const WAITING: u8 = 0;
-/// It may have been carried out.
+/// The call was sent, so it may have taken effect.
 const SENT: u8 = 1;
-/// Its caller gave up before it was sent.
+/// The caller gave up before the call was sent.
 const GIVEN_UP: u8 = 2;
 
 type Answer = Result<Answered, Error>;
 
-/// A call, as the connection has it.
+/// The driver's half of a call.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) action: Action,
-    /// When its caller stops waiting.
+    /// When the caller stops waiting.
     pub(super) deadline: Instant,
-    /// The caller handles the limits of its role, so they cause no retry.
+    /// Whether the call fails at a limit of the caller's role instead of being retried.
     pub(super) fails_when_throttled: bool,
     stage: Arc<AtomicU8>,
     done: oneshot::Sender<Answer>,
 }
 
-/// A call, as its caller has it.
+/// The caller's half of a call.
 #[derive(Debug)]
 pub(super) struct Ticket {
     writes: bool,
@@ -43,7 +43,7 @@ pub(super) struct Ticket {
     answer: oneshot::Receiver<Answer>,
 }
 
-/// Why there was no connection last: its code and words.
+/// The code and message of the last connection failure. A new connection clears it.
 #[derive(Debug, Default)]
 pub(super) struct Troubles(Mutex<Option<(&'static str, String)>>);
 
@@ -57,19 +57,20 @@ impl Order {
         (order, ticket)
     }
 
-    /// Whether it may change anything.
+    /// Returns whether the call is a write.
     pub(super) fn writes(&self) -> bool {
         !matches!(self.action, Action::Get(_))
     }
 
-    /// Marks the call as sent, unless its caller gave up. From then on it may take effect.
+    /// Marks the call as sent. Returns false if the caller has given up, and the call must then not
+    /// be sent.
     pub(super) fn begin(&self) -> bool {
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         let begun = self.stage.compare_exchange(WAITING, SENT, success, failure);
         begun != Err(GIVEN_UP) && !self.done.is_closed()
     }
 
-    /// Whether it was sent.
+    /// Returns whether the call has been marked as sent.
     pub(super) fn has_begun(&self) -> bool {
         self.stage.load(Ordering::Acquire) == SENT
     }
@@ -80,16 +81,17 @@ impl Order {
 }
 
 impl Ticket {
-    /// What came of it. `None`: the connection's task is gone.
+    /// Waits for the result. Returns `None` if the driver has dropped the call.
     pub(super) async fn answer(&mut self) -> Option<Answer> {
         (&mut self.answer).await.ok()
     }
 
-    /// What its caller may say without an answer.
+    /// Abandons the call, and returns its error: `Unknown` for a write that was sent, and otherwise
+    /// `NotApplied`.
     pub(super) fn give_up(&self, troubles: &Troubles) -> Error {
         let trouble = troubles.0.lock().clone();
         let (code, message) =
-            trouble.unwrap_or_else(|| ("no_answer", "no answer in time".to_owned()));
+            trouble.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         let unsent = self.stage.compare_exchange(WAITING, GIVEN_UP, success, failure);
         let code = code.to_owned();

@@ -1,4 +1,4 @@
-//! Every action, and what comes back.
+//! Tests each action of `/command` and its result.
 
 use api::Applied;
 use api::service::Consistency;

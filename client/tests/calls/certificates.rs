@@ -1,4 +1,4 @@
-//! Certificates: who the client trusts, and how it introduces itself.
+//! Tests server certificate verification and client certificates.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 
-/// An authority and what it signs for `localhost`.
+/// A CA that issues certificates for `localhost`.
 struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -28,15 +28,15 @@ impl Authority {
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
-    /// A certificate and its key, as PEM.
+    /// Issues a certificate, and returns it with its key, both as PEM.
     fn signs(&self) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
 
-    /// A door that lets in only who has a certificate of this authority, and
-    /// says `ok` to everything. Returns its address.
+    /// Starts a server that requires a client certificate from this CA, and responds `ok` to every
+    /// request. Returns its URL.
     fn guards_a_door(&self) -> String {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
@@ -62,8 +62,8 @@ impl Authority {
                     let answer = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
                     let _answered = stream.write_all(answer.as_bytes());
                 } else {
-                    // Whatever is left unread would reset the connection before
-                    // the other side has read why it is turned away.
+                    // Closing with unread data would reset the connection before the client has
+                    // read the TLS alert.
                     let _until_it_leaves = std::io::copy(&mut stream.sock, &mut std::io::sink());
                 }
             }
@@ -72,7 +72,7 @@ impl Authority {
     }
 }
 
-/// Why there is no answer; empty if there is one.
+/// Returns the error message of a liveness probe, or an empty string if the probe succeeds.
 async fn trouble(builder: Builder) -> String {
     let healths = builder.build().unwrap().healths(Probe::Live).await;
     healths[0].checkup.as_ref().err().map(ToString::to_string).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Cluster: several doors to one node in memory, and a way to lose answers.
+//! Test fixtures: several servers in front of one in-memory node, and endpoints that misbehave.
 
 #![allow(unreachable_pub, reason = "pub reads as 'for the tests' here")]
 
@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Doors that lead to the same rows.
+/// Several servers that share the same rows.
 pub struct Cluster {
     pub fake: Arc<Fake>,
     pub doors: Vec<SocketAddr>,
@@ -37,7 +37,7 @@ impl Cluster {
         cluster
     }
 
-    /// Stops one door and waits until it is closed.
+    /// Stops one server, and waits until its port is closed.
     pub async fn close(&self, door: usize) {
         self.stops[door].cancel();
         while TcpStream::connect(self.doors[door]).await.is_ok() {
@@ -58,19 +58,19 @@ pub fn builder(addresses: &[SocketAddr]) -> Builder {
     Client::builder().endpoints(addresses.iter().map(|address| format!("http://{address}")))
 }
 
-/// What stands between client and door and loses answers.
+/// A TCP proxy that loses responses by closing the connection.
 pub struct Thief {
     pub address: SocketAddr,
     pub stolen: Arc<AtomicUsize>,
 }
 
 impl Thief {
-    /// Passes requests on to `door` and swallows the first `steals` answers.
+    /// Forwards requests to `server`, and drops the first `drops` responses.
     pub async fn before(door: SocketAddr, steals: usize) -> Self {
         Self::of_long_answers(door, 0, steals).await
     }
 
-    /// The same, but only what is as long as that comes away.
+    /// Like [`Self::before`], but drops only reads of at least `bytes` bytes.
     pub async fn of_long_answers(door: SocketAddr, bytes: usize, steals: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -114,7 +114,7 @@ async fn pass(
     }
 }
 
-/// Answers every request with these bytes.
+/// Starts a server that responds to every request with these bytes.
 pub async fn impostor(answer: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -128,7 +128,7 @@ pub async fn impostor(answer: &'static str) -> SocketAddr {
     address
 }
 
-/// An address that nobody listens on.
+/// Returns an address on which nothing listens.
 pub async fn nobody() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }

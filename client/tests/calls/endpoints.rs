@@ -1,4 +1,4 @@
-//! Endpoints: each asked by itself, and every step told.
+//! Tests the calls that query each endpoint separately, and the trace callback.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Calls: the client against the server on real sockets, with a node in memory.
+//! Tests the client against the real server on loopback sockets, backed by an in-memory node.
 
 #![allow(
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! Names reach the node unchanged when they are part of a URL.
+//! Tests that names reach the node unchanged when they are part of a URL.
 
 use client::Error;
 use client::cluster::AdminOp;

@@ -1,4 +1,4 @@
-//! Orders: changes of the cluster, through endpoints that are dead, old or behind.
+//! Tests admin operations, including through endpoints that are dead, outdated or lagging.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use fake::Mishap;
 
 use crate::cluster::{Cluster, builder, impostor, nobody};
 
-/// What release 0.1.0 answers at an unknown path.
+/// The response of release 0.1.0 for an unknown path.
 const OLD: &str =
     "HTTP/1.1 404 Not Found\r\nrdb-served-by: n7\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
@@ -53,7 +53,7 @@ async fn the_newest_overview_counts() {
     ahead.fake.becomes(NodeState::Draining);
     ahead.fake.becomes(NodeState::Drained);
     let client = builder(&[behind.doors[0], ahead.doors[0], behind.doors[1]]).build().unwrap();
-    // On a busy machine an answer may come too late to count.
+    // On a busy machine, a response may arrive too late to be included.
     let versions = [client.overview().await, client.overview().await].map(|it| it.unwrap().version);
     assert!(versions.contains(&2), "{versions:?}");
 }

@@ -1,4 +1,4 @@
-//! Retries: through other doors, with one effect, and honest about the outcome.
+//! Tests that retries fail over, apply a write once, and report its outcome correctly.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -116,7 +116,7 @@ async fn an_error_page_of_something_in_between_proves_nothing() {
     let client = builder(&[impostor(page).await]).retries(policy).build().unwrap();
     let error = client.put("c", "k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error}");
-    // A read changes nothing, whoever answers.
+    // A read is never unknown, whichever server responds.
     assert_eq!(client.get("c", "k").await.unwrap_err().applied(), Applied::No);
     let nonsense = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
     let client = builder(&[impostor(nonsense).await]).build().unwrap();

@@ -1,4 +1,4 @@
-//! Streams: many calls on one connection, with one effect each whatever becomes of it.
+//! Tests streams: calls share one connection, and each takes effect once even if it breaks.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -62,7 +62,7 @@ async fn thousands_of_calls_share_a_connection() {
 #[tokio::test]
 async fn what_a_lost_connection_had_takes_effect_once() {
     let cluster = Cluster::start(1).await;
-    // A greeting is shorter, many answers are longer.
+    // The greeting is shorter than 500 bytes, and a batch of responses is longer.
     let thief = Thief::of_long_answers(cluster.doors[0], 500, 3).await;
     let stream = builder(&[thief.address]).stream().unwrap();
     let appends = (0..500).map(|n| {

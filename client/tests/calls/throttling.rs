@@ -1,4 +1,4 @@
-//! Calls under the rate limits of a role.
+//! Tests calls under the rate limits of a role.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, builder, impostor};
 
-/// A client whose role may move 1,000 bytes a second.
+/// Returns a builder for a client whose role may transfer 1,000 bytes a second.
 fn limited(cluster: &Cluster) -> Builder {
     let rules = json!([{"collection": "c", "prefix": "", "allow": ["read", "write"]}]);
     let role = json!({"rules": rules, "limits": {"bytes_per_second": 1_000}});
