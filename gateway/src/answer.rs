@@ -1,7 +1,7 @@
-//! Answer: reads a node's answer into memory, however slowly the client takes it.
+//! Reads a node's whole response into memory, however slowly the client reads it.
 //!
-//! All answers of a node share one connection, which the node would cut if one of them stalled.
-//! Also, a request can be retried only while its client has seen no part of an answer.
+//! All responses of a node share one connection, which the node would close if one of them stalled.
+//! Also, a request can be retried only while its client has seen no part of a response.
 
 use std::convert::Infallible;
 
@@ -18,19 +18,19 @@ use crate::Body;
 use crate::buffer::Buffer;
 use crate::link::Attempt;
 
-/// What the proxy gets.
+/// A response for the proxy.
 pub(crate) type Answer = Response<Body>;
 
-/// An answer that comes in pieces.
+/// A response that is being assembled from chunks.
 #[derive(Debug)]
 pub(crate) struct PartialAnswer {
     head: Response<()>,
-    /// `None`: the memory budget ran out.
+    /// The body so far, or `None` if it has exceeded the memory budget.
     body: Option<Buffer>,
     trailers: HeaderMap,
 }
 
-/// Reads the answer to a request that has its own HTTP/2 stream.
+/// Reads the response to a request that has its own HTTP/2 stream.
 pub(crate) async fn take(
     answer: Response<Incoming>,
     budget: &MemoryBudget,
@@ -51,7 +51,7 @@ impl PartialAnswer {
         Self { head, body: Some(Buffer::default()), trailers: HeaderMap::new() }
     }
 
-    /// Reads the head from the first piece. `None`: it is malformed.
+    /// Starts a response from the head in its first chunk. Returns `None` if that is malformed.
     pub(crate) fn begin(first: &Piece) -> Option<Self> {
         let mut head = Response::new(());
         *head.status_mut() = StatusCode::from_u16(first.status.try_into().ok()?).ok()?;
@@ -59,7 +59,7 @@ impl PartialAnswer {
         Some(Self::new(head))
     }
 
-    /// Adds a piece's data and trailers. `None`: it is malformed.
+    /// Adds a chunk's data and trailers. Returns `None` if the trailers are malformed.
     pub(crate) fn add(&mut self, piece: &Piece, budget: &MemoryBudget) -> Option<()> {
         self.add_data(&piece.body, budget);
         if !piece.trailers.is_empty() {
@@ -74,7 +74,7 @@ impl PartialAnswer {
         }
     }
 
-    /// The result, once the last piece was added.
+    /// Completes the response after its last chunk was added.
     pub(crate) fn whole(mut self) -> Attempt {
         let Some(body) = self.body else { return Attempt::TooLong };
         let body = Bytes::from_owner(body);
@@ -83,7 +83,7 @@ impl PartialAnswer {
         }
         // Over HTTP/1.1, only trailers that the head announces are sent.
         let names: Vec<_> = self.trailers.keys().map(HeaderName::as_str).collect();
-        let names = HeaderValue::try_from(names.join(", ")).expect("names are ASCII");
+        let names = HeaderValue::try_from(names.join(", ")).expect("header names are ASCII");
         self.head.headers_mut().insert(TRAILER, names);
         let frames = [Frame::data(body), Frame::trailers(self.trailers)];
         let frames = tokio_stream::iter(frames.map(Ok::<_, Infallible>));

@@ -1,12 +1,12 @@
-//! Asked: a request that may be sent more than once.
+//! Buffers a client's request so that it can be sent more than once.
 //!
 //! The request has the same id at every node: its arrival time and a random number. The cluster
-//! applies an id once, and refuses one that is too old to be remembered.
+//! applies an id at most once, and rejects an id that is too old to be deduplicated.
 //!
 //! A short body is buffered. A long one is streamed, and cannot be sent again once a node has
 //! begun to read it.
 //!
-//! gRPC calls are treated alike, except that nodes of earlier releases ignore their ids.
+//! gRPC calls are handled the same way, except that nodes of older releases ignore their ids.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -30,16 +30,16 @@ use crate::refusal::{self, Refusal};
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
 
-/// The longest body that shares a stream with others, which it would hold up.
+/// The longest body that is sent on the shared stream. A longer one would delay other requests.
 const SHARING_BYTES_MAX: usize = 32 << 10;
 
-/// How long a client may take to send one: as long as a node would wait for it.
+/// The timeout for receiving a body from a client. It equals that of a node.
 const BODY_MAX: Duration = Duration::from_secs(30);
 
-/// Longer than a node works on a request (`limits.request_timeout`, 10 s at most).
+/// The timeout for a node's response. It exceeds `limits.request_timeout`, which is at most 10 s.
 const ANSWER_MAX: Duration = Duration::from_secs(12);
 
-/// A request of a client.
+/// A client's request that has no response yet.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
     method: Method,
@@ -50,14 +50,15 @@ pub(crate) struct PendingRequest {
 
 #[derive(Debug)]
 enum PendingBody {
-    /// Clones share it.
+    /// A buffered body. All attempts share its bytes.
     Whole(Bytes),
-    /// `None`: some node has it.
+    /// A body that can be sent only once. It is `None` after it was passed to a node.
     Streamed(Option<Body>),
 }
 
 impl PendingRequest {
-    /// Takes the request from the proxy. A body that `budget` cannot cover is streamed.
+    /// Receives a request from the proxy and assigns its id. The body is streamed if it does not
+    /// fit into `budget`.
     pub(crate) async fn receive(
         request: Request<Arriving>,
         budget: &MemoryBudget,
@@ -75,7 +76,7 @@ impl PendingRequest {
         {
             headers.insert(PROXY_HOST, host);
         }
-        // These apply to one hop only, or have another form in HTTP/2.
+        // These headers apply to one hop only, or are expressed differently in HTTP/2.
         for of_connection in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING] {
             headers.remove(of_connection);
         }
@@ -84,12 +85,12 @@ impl PendingRequest {
         Ok(Self { method: head.method, uri: to_a_node(head.uri), headers, body })
     }
 
-    /// Whether it is a call over gRPC.
+    /// Whether the request is a gRPC call.
     pub(crate) fn is_grpc(&self) -> bool {
         is_grpc(&self.uri)
     }
 
-    /// Whether its route is one that nodes of earlier releases lack.
+    /// Whether the request is for a route that nodes of older releases do not have.
     pub(crate) fn is_new_route(&self) -> bool {
         let path = self.uri.path();
         let route = path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
@@ -112,12 +113,12 @@ impl PendingRequest {
             )
     }
 
-    /// Notes that some node may carry it out, or has.
+    /// Marks the request as a retry of an attempt that a node may have executed, or still may.
     pub(crate) fn may_have_run(&mut self) {
         self.headers.insert(PROXY_REPEAT, HeaderValue::from_static("true"));
     }
 
-    /// Whether that was noted.
+    /// Whether an earlier attempt may have been executed.
     pub(crate) fn is_repeat(&self) -> bool {
         self.headers.contains_key(PROXY_REPEAT)
     }
@@ -127,7 +128,7 @@ impl PendingRequest {
         self.body = PendingBody::Streamed(None);
     }
 
-    /// What goes to a node. `None`: one has begun to read it, and there is no other copy.
+    /// Builds the HTTP request for one attempt. Returns `None` if the body cannot be sent again.
     pub(crate) fn request(&mut self) -> Option<Request<Body>> {
         let body = match &mut self.body {
             PendingBody::Whole(body) => Body::new(Full::new(body.clone())),
@@ -140,7 +141,7 @@ impl PendingRequest {
         Some(request)
     }
 
-    /// The request as a message of the shared stream. `None`: it is too long for that.
+    /// Builds a message for the shared stream. Returns `None` if the body is long or streamed.
     pub(crate) fn sharing(&self) -> Option<gateway::Request> {
         let PendingBody::Whole(body) = &self.body else { return None };
         (body.len() <= SHARING_BYTES_MAX).then(|| gateway::Request {
@@ -152,7 +153,7 @@ impl PendingRequest {
         })
     }
 
-    /// How long a node may take to answer, including the time to receive a streamed body.
+    /// Returns the timeout of one attempt, which includes the time to receive a streamed body.
     pub(crate) fn patience(&self) -> Duration {
         match self.body {
             PendingBody::Whole(_) => ANSWER_MAX,
@@ -160,7 +161,7 @@ impl PendingRequest {
         }
     }
 
-    /// Whether [`Self::request`] has something to give.
+    /// Whether the body is still available for another attempt.
     pub(crate) fn can_be_sent(&self) -> bool {
         !matches!(self.body, PendingBody::Streamed(None))
     }
@@ -199,23 +200,24 @@ impl PendingBody {
     }
 }
 
-/// Whether a request to this address is a call over gRPC, whatever else it says.
+/// Whether the path is that of a gRPC call. The request's headers do not matter.
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
     [kv::PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
 }
 
+/// Generates a request id from the current time and a random number.
 fn name() -> HeaderValue {
-    // A clock before 1970 is wrong anyway, and nodes say so.
+    // A clock before 1970 gives the time 0, which nodes reject with a clock error.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let name = format!("{}-{:032x}", now.as_millis(), rand::random::<u128>());
     HeaderValue::try_from(name).expect("digits are ASCII")
 }
 
-/// The same path, in the form that HTTP/2 wants.
+/// Adds the scheme and authority that HTTP/2 requires.
 fn to_a_node(uri: Uri) -> Uri {
     let mut parts = uri.into_parts();
     parts.scheme = Some(Scheme::HTTPS);
     parts.authority = Some(Authority::from_static("node"));
     parts.path_and_query.get_or_insert(PathAndQuery::from_static("/"));
-    Uri::from_parts(parts).expect("all parts are there")
+    Uri::from_parts(parts).expect("scheme, authority and path are set")
 }

@@ -1,9 +1,9 @@
-//! Buffer: a body in memory, charged to the memory budget until its last clone is dropped.
+//! A body in memory, charged to the memory budget until its last clone is dropped.
 
 use api::budget::{MemoryBudget, Reservation};
 use bytes::BytesMut;
 
-/// Bytes together with their share of the budget.
+/// Bytes together with their reservation in the memory budget.
 #[derive(Debug, Default)]
 pub(crate) struct Buffer<B = BytesMut> {
     pub(crate) bytes: B,
@@ -11,8 +11,8 @@ pub(crate) struct Buffer<B = BytesMut> {
 }
 
 impl Buffer {
-    /// Appends a piece if the budget allows. The piece is copied, so that the larger network
-    /// buffer that it is part of can be freed.
+    /// Appends a chunk if the budget allows it, and returns whether it did. The chunk is copied, so
+    /// that the larger network buffer that contains it can be freed.
     pub(crate) fn add(&mut self, piece: &[u8], budget: &MemoryBudget) -> bool {
         let fits = budget.grow(&mut self.reservation, piece.len());
         if fits {
@@ -22,7 +22,7 @@ impl Buffer {
     }
 }
 
-/// For [`bytes::Bytes::from_owner`].
+/// Required by [`bytes::Bytes::from_owner`].
 impl<B: AsRef<[u8]>> AsRef<[u8]> for Buffer<B> {
     fn as_ref(&self) -> &[u8] {
         self.bytes.as_ref()

@@ -1,34 +1,34 @@
-//! Gateway: keeps a request until some node has answered it.
+//! Retries the proxy's requests on another node when a node fails.
 //!
-//! The gateway sits between the proxy and the nodes, any of which can serve any request. It
-//! gives each request an id. If a node dies, hangs or stops before it answers, the request goes
-//! to another node with the same id. The cluster applies an id once, so the client notices
-//! nothing.
+//! The gateway sits between the proxy and the nodes, any of which can serve any request. It gives
+//! each request an id. If a node dies, hangs or stops before it responds, the gateway sends the
+//! request to another node with the same id. The cluster applies an id at most once, so the client
+//! does not notice the failure.
 //!
 //! * `link`: the persistent connection to one node, and its health checks.
 //! * `stream`: multiplexes small requests over one stream of that connection.
-//! * `nodes`: follows the list of nodes, and picks the node for the next attempt.
-//! * `asked`: a request, kept so that it can be sent again.
+//! * `nodes`: tracks the list of nodes, and picks the node for the next attempt.
+//! * `request`: buffers a request so that it can be sent again.
 //! * `relay`: the retry loop.
-//! * `answer`: reads a node's answer into memory.
+//! * `response`: reads a node's response into memory.
 //! * `buffer`: bytes that are charged to the memory budget.
-//! * `refusal`: the gateway's own error answers.
+//! * `error`: the gateway's own error responses.
 //!
 //! # Invariants
 //!
-//! * H7: a request that was lost with its node has the same id at the next one, which is told
-//!   that it may have been carried out.
+//! * H7: a request that was lost with its node keeps its id on the next node, and is marked as
+//!   possibly executed.
 //! * H8: a request that crashes nodes reaches at most three of them.
 //!
 //! # Limits
 //!
-//! 1 MiB of a body that is sent again, and 256 MiB of bodies and answers together. The proxy
-//! bounds how many requests there are and how long clients take for them.
+//! Only a body of up to 1 MiB can be sent again. Buffered requests and responses take at most
+//! 256 MiB together. The proxy limits the number of requests and how long a client may take.
 //!
-//! # Not here
+//! # Scope
 //!
-//! Requests are passed on without being parsed or validated. The path only decides the format of
-//! the gateway's own errors, and marks gRPC calls, whose ids older nodes ignore.
+//! The gateway neither parses nor validates requests. It uses the path only to choose the format of
+//! its own errors, and to recognize gRPC calls and routes that older nodes handle differently.
 
 mod answer;
 mod asked;
@@ -57,17 +57,17 @@ use tracing::error;
 pub use link::Node;
 use relay::Relay;
 
-/// More than the proxy accepts.
+/// The largest request head. It exceeds the proxy's own limit.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// After an error of accepting: descriptors come back as connections end.
+/// The pause after a failed accept, during which closing connections can free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Serves the connections of the proxy, until dropped.
+/// Serves the proxy's connections until the future is dropped.
 ///
 /// Each new connection to a node presents the current certificate in `tls`. Anyone who can
-/// connect to `listener` is trusted as the proxy. A node that leaves `nodes` gets no more
-/// requests, and answers those that it has.
+/// connect to `listener` is trusted as the proxy. A node that is removed from `nodes` gets no new
+/// requests, but completes those in flight.
 pub async fn serve(
     listener: &UnixListener,
     mut nodes: watch::Receiver<Vec<Node>>,
@@ -88,14 +88,14 @@ pub async fn serve(
                 tokio::spawn(converse(stream, Arc::clone(&relay)));
             }
             Err(error) => {
-                error!(%error, "accept no connections of the proxy for a moment");
+                error!(%error, "cannot accept a connection from the proxy; retrying shortly");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-/// One connection of the proxy. It lasts as long as the proxy likes.
+/// Serves one connection from the proxy, without an idle timeout.
 async fn converse(stream: UnixStream, relay: Arc<Relay>) {
     let answer = service_fn(move |request| {
         let relay = Arc::clone(&relay);
@@ -108,6 +108,6 @@ async fn converse(stream: UnixStream, relay: Arc<Relay>) {
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-    // The proxy hung up or sent invalid HTTP. It sees either for itself.
+    // An error means that the proxy disconnected or sent invalid HTTP, which it notices itself.
     let _ended = http.serve_connection(TokioIo::new(stream), answer).await;
 }

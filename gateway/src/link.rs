@@ -1,4 +1,4 @@
-//! Link: the persistent connection to one node, and its health checks.
+//! The persistent connection to one node, and its health checks.
 //!
 //! One HTTP/2 connection carries all requests to a node, and most of them share one stream. It
 //! is opened in advance, so that failing over from a dead node needs no handshake.
@@ -27,10 +27,10 @@ use crate::answer::{self, Answer};
 use crate::asked::PendingRequest;
 use crate::stream::Stream;
 
-/// How long a connection may take to come about.
+/// The timeout for establishing a connection, including its handshakes.
 const CONNECT_MAX: Duration = Duration::from_secs(4);
 
-/// Between two attempts to connect.
+/// The pause between two attempts to connect.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Interval and timeout of HTTP/2 pings. They detect a frozen or unreachable node.
@@ -45,12 +45,12 @@ const CHECK_MAX: Duration = Duration::from_secs(2);
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const WINDOW_BYTES: u32 = 16 << 20;
 
-/// A node, as the operator calls it.
+/// A node that the operator has listed for the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its name, which its certificate has to have.
+    /// The node's name, which its certificate must contain.
     pub name: String,
-    /// Where it serves clients: host and port. The host is looked up for each connection.
+    /// The node's client address, as `host:port`. The host is resolved for each connection.
     pub address: String,
 }
 
@@ -59,9 +59,9 @@ pub struct Node {
 pub(crate) struct NodeLink {
     pub(crate) node: Node,
     tls: Arc<Reloading<ClientConfig>>,
-    /// Memory for answers.
+    /// The memory budget for responses.
     budget: MemoryBudget,
-    /// The connection, while there is one. Held for a copy only.
+    /// The current connection, if there is one. Locked only to clone or replace it.
     session: Mutex<Option<Arc<Session>>>,
     /// The result of the last `/readyz` check.
     is_ready: AtomicBool,
@@ -71,22 +71,22 @@ pub(crate) struct NodeLink {
 #[derive(Debug)]
 struct Session {
     connection: SendRequest<Body>,
-    /// `None`: the node is of an earlier release.
+    /// `None` if the stream could not be opened, as with a node of an older release.
     stream: Option<Stream>,
 }
 
 /// The result of sending a request to one node.
 #[derive(Debug)]
 pub(crate) enum Attempt {
-    /// It has answered.
+    /// The node responded.
     Answer(Answer),
-    /// It has answered, but the answer does not fit the memory budget.
+    /// The node responded, but the response does not fit the memory budget.
     TooLong,
-    /// Nothing of the request was sent.
+    /// No part of the request was sent.
     Unsent,
-    /// The connection broke before there was an answer.
+    /// The connection broke before the response arrived.
     Lost,
-    /// There was no answer in time.
+    /// The node did not respond in time.
     Late,
 }
 
@@ -105,7 +105,7 @@ impl NodeLink {
         self.session.lock().is_some()
     }
 
-    /// Asks the node.
+    /// Sends the request to the node, and waits for the response.
     pub(crate) async fn ask(&self, asked: &mut PendingRequest) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
@@ -154,7 +154,7 @@ impl NodeLink {
         }
     }
 
-    /// Keeps the connection open, until dropped.
+    /// Keeps the node connected, and reconnects as needed, until the future is dropped.
     pub(crate) async fn maintain(self: Arc<Self>) {
         let mut said = String::new();
         loop {
@@ -164,7 +164,7 @@ impl NodeLink {
                     info!(node = self.node.name, "connected to a node");
                     said.clear();
                     self.monitor(Arc::new(session), ended).await;
-                    info!(node = self.node.name, "the connection to a node has ended");
+                    info!(node = self.node.name, "disconnected from a node");
                 }
                 Err(error) => {
                     let reason = handshake::reason(&error, "--ca");
@@ -179,10 +179,10 @@ impl NodeLink {
         }
     }
 
-    /// Connects, with the task that ends when the connection does.
+    /// Connects to the node. The returned task ends when the connection does.
     async fn connect(&self) -> io::Result<(Session, JoinHandle<()>)> {
         if let Err(error) = self.tls.reload_if_changed() {
-            warn!(%error, "new certificates cannot be used, the old ones stay");
+            warn!(%error, "cannot load the new certificates; keeping the old ones");
         }
         let name = ServerName::try_from(self.node.name.clone()).map_err(io::Error::other)?;
         let tcp = TcpStream::connect(&self.node.address).await?;
@@ -202,8 +202,8 @@ impl NodeLink {
         Ok((Session { connection, stream }, ended))
     }
 
-    /// Offers the connection for requests and checks readiness until it ends. When the node
-    /// stops accepting requests this returns at once; those in flight are still answered.
+    /// Makes the connection available for requests, and polls readiness until it ends. This also
+    /// returns once the node has ended the shared stream. Requests in flight still complete.
     async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
         *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
@@ -230,6 +230,6 @@ impl Session {
 
 async fn says_it_is_ready(mut connection: SendRequest<Body>) -> bool {
     let request = Request::get("https://node/readyz").body(Body::empty());
-    let answer = connection.send_request(request.expect("constants make a request")).await;
+    let answer = connection.send_request(request.expect("a constant request is valid")).await;
     answer.is_ok_and(|answer| answer.status() == StatusCode::OK)
 }

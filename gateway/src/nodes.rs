@@ -1,7 +1,7 @@
-//! Nodes: whom to ask, and whom next?
+//! Tracks the list of nodes, and picks the node for each attempt.
 //!
-//! The leader named in the last answer is tried first, which saves forwarding. This is only an
-//! optimisation: any node serves any request.
+//! The leader named in the last response is tried first, which saves forwarding. This is only an
+//! optimization: any node serves any request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::link::{Node, NodeLink};
 
-/// Names the leader of a row's group.
+/// The response header that names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
 
 /// The nodes, in the order in which the operator listed them.
@@ -23,7 +23,8 @@ const LEADER: &str = "rdb-leader";
 pub(crate) struct Nodes {
     /// Written only when the list changes. Held to pick a link, not to use it.
     links: RwLock<Vec<Maintained>>,
-    /// Who led last. After a change of the list it may be wrong until the next answer.
+    /// The index of the last known leader. After the list changes, it may be wrong until the next
+    /// response.
     leader: AtomicUsize,
     tls: Arc<Reloading<ClientConfig>>,
     budget: MemoryBudget,
@@ -44,12 +45,12 @@ impl Drop for Maintained {
 }
 
 impl Nodes {
-    /// None yet.
+    /// Creates an empty list.
     pub(crate) fn new(tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
         Self { links: RwLock::default(), leader: AtomicUsize::new(0), tls, budget }
     }
 
-    /// Begins to connect to those that are new. Those that stay keep their connections.
+    /// Replaces the list. New nodes start to connect, and unchanged nodes keep their connections.
     pub(crate) fn set(&self, nodes: &[Node]) {
         let mut links = self.links.write();
         links.retain(|kept| nodes.contains(&kept.link.node));
@@ -66,12 +67,12 @@ impl Nodes {
         self.links.read().len()
     }
 
-    /// Who leads, as far as is known.
+    /// Returns the index of the last known leader.
     pub(crate) fn leader(&self) -> usize {
         self.leader.load(Ordering::Relaxed)
     }
 
-    /// Takes note of whom an answer calls the leader.
+    /// Records the leader that a response names.
     pub(crate) fn note_leader(&self, answer: &HeaderMap) {
         let Some(named) = answer.get(LEADER) else { return };
         let is_named = |kept: &Maintained| kept.link.node.name.as_bytes() == named.as_bytes();
@@ -84,7 +85,7 @@ impl Nodes {
         }
     }
 
-    /// The first ready node from `index` on, or else the first connected one. If no node is
+    /// Returns the first ready node from `index` on, or else the first connected one. If no node is
     /// ready, all disks may be nearly full, and reads and deletes must still get through.
     pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
         let links = self.links.read();

@@ -1,4 +1,4 @@
-//! Refusal: the gateway's own errors, in the format of the request's route or as a gRPC status.
+//! The gateway's own errors, rendered in the format of the request's route or as a gRPC status.
 
 use api::wire::error::{Format, Problem};
 use http_body_util::Full;
@@ -10,14 +10,14 @@ use tonic::{Code, Status};
 use crate::Body;
 use crate::answer::Answer;
 
-/// Whether the request took effect: `no` or `unknown`.
+/// The header that says whether the request took effect: `no` or `unknown`.
 const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
 
-/// The error's stable name, over HTTP and over gRPC.
+/// The headers that carry the error code over HTTP and over gRPC.
 pub(crate) const ERROR: HeaderName = HeaderName::from_static("rdb-error");
 pub(crate) const GRPC_ERROR: HeaderName = HeaderName::from_static("rdb-code");
 
-/// Why a request has no answer of a node.
+/// An error that the gateway returns in place of a node's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     status: StatusCode,
@@ -29,13 +29,13 @@ pub(crate) struct Refusal {
     text: &'static str,
 }
 
-/// The client hung up in the middle of its request.
+/// The client disconnected in the middle of its request.
 pub(crate) const CUT_SHORT: Refusal = Refusal {
     status: StatusCode::BAD_REQUEST,
     code: Code::Cancelled,
     name: "bad_request",
     applied: "no",
-    text: "the request's body ends early",
+    text: "the request body is incomplete",
 };
 
 /// The client took too long to send its request.
@@ -44,7 +44,7 @@ pub(crate) const TOO_SLOW: Refusal = Refusal {
     code: Code::DeadlineExceeded,
     name: "body_timeout",
     applied: "no",
-    text: "the request's body did not arrive within 30 s",
+    text: "the request body did not arrive within 30 s",
 };
 
 /// Nothing was sent to any node.
@@ -53,40 +53,39 @@ pub(crate) const UNREACHABLE: Refusal = Refusal {
     code: Code::Unavailable,
     name: "no_node",
     applied: "no",
-    text: "no node can be reached; nothing has happened: try again",
+    text: "no node is reachable, so the request was not applied; try again",
 };
 
-/// Whoever had the request is gone, and nobody else could answer.
+/// The connection to the node that had the request was lost, and no retry succeeded.
 pub(crate) const LOST: Refusal = Refusal {
     status: StatusCode::BAD_GATEWAY,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
     applied: "unknown",
-    text: "outcome unknown: the node that had the request is gone; repeat under the same \
-           Idempotency-Key",
+    text: "outcome unknown: lost the connection to the node; retry with the same Idempotency-Key",
 };
 
-/// Whoever has the request does not answer.
+/// The node that has the request did not respond in time.
 pub(crate) const LATE: Refusal = Refusal {
     status: StatusCode::GATEWAY_TIMEOUT,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
     applied: "unknown",
-    text: "outcome unknown: no answer within 12 s; repeat under the same Idempotency-Key",
+    text: "outcome unknown: no response within 12 s; retry with the same Idempotency-Key",
 };
 
-/// There is an answer, and no memory for it.
+/// The node's response does not fit the memory budget.
 pub(crate) const TOO_LONG: Refusal = Refusal {
     status: StatusCode::SERVICE_UNAVAILABLE,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
     applied: "unknown",
-    text: "outcome unknown: too many long answers at once; repeat under the same \
+    text: "outcome unknown: too many large responses in flight; retry with the same \
            Idempotency-Key",
 };
 
 impl Refusal {
-    /// The response to an HTTP request.
+    /// Renders the error as the response to an HTTP request.
     pub(crate) fn http(self, format: Format) -> Answer {
         let problem = Problem {
             title: self.status.canonical_reason().unwrap_or("Error"),
@@ -110,7 +109,7 @@ impl Refusal {
         answer
     }
 
-    /// The response to a gRPC call.
+    /// Renders the error as the response to a gRPC call.
     pub(crate) fn grpc(self) -> Answer {
         let trailers = MetadataMap::from_headers(self.headers(GRPC_ERROR));
         Status::with_metadata(self.code, self.text, trailers).into_http()

@@ -1,4 +1,4 @@
-//! Relay: tries one node after another until a request has an answer.
+//! The retry loop: tries one node after another until a request gets a response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::link::Attempt;
 use crate::nodes::Nodes;
 use crate::refusal::{self, Refusal};
 
-/// Bytes of requests and answers in memory at once.
+/// The memory budget for all buffered requests and responses.
 const BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// How long a lost request is retried. Nodes remember its id for longer.
@@ -34,11 +34,11 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 /// The pause after each round over all nodes.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The headers with the error code (HTTP, gRPC), and the codes of a node that serves nothing.
+/// The headers with the error code (HTTP, gRPC), and the codes of a node that is not serving.
 const ERRORS: [HeaderName; 2] = [refusal::ERROR, refusal::GRPC_ERROR];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
-/// Passes requests on.
+/// Forwards requests to the nodes.
 #[derive(Debug)]
 pub(crate) struct Relay {
     pub(crate) nodes: Nodes,
@@ -51,7 +51,7 @@ impl Relay {
         Self { nodes: Nodes::new(tls, budget.clone()), budget }
     }
 
-    /// A node's answer to the request, or the gateway's own error.
+    /// Returns a node's response to the request, or the gateway's own error.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
         let is_grpc = asked::is_grpc(request.uri());
         let format = Format::of(request.uri().path(), request.headers());
@@ -67,7 +67,7 @@ impl Relay {
         let start = Instant::now();
         let mut index = self.nodes.leader();
         let mut attempts = 0;
-        // What is to be said if no other node does better.
+        // The result to return if no later attempt succeeds.
         let mut last = Err(refusal::UNREACHABLE);
         let mut losses = 0;
         let mut unrouted = 0;
@@ -116,13 +116,13 @@ impl Relay {
     }
 }
 
-/// A 404 of a route that exists has an error code.
+/// Whether the node does not have the route. A 404 from an existing route has an error code.
 fn lacks_route(answer: &Answer) -> bool {
     answer.status() == StatusCode::NOT_FOUND
         && !ERRORS.into_iter().any(|error| answer.headers().contains_key(error))
 }
 
-/// Whether another node may serve what this one does not: it has just come up, or stops.
+/// Whether the node is starting or stopping, so that another node may serve the request.
 fn is_unavailable(answer: &Answer) -> bool {
     let mut errors = ERRORS.into_iter().filter_map(|error| answer.headers().get(error));
     errors.any(|error| UNAVAILABLE.contains(&error.as_bytes()))

@@ -1,7 +1,7 @@
-//! Stream: requests of many clients on one stream to a node.
+//! Multiplexes the requests of many clients over one gRPC stream to a node.
 //!
-//! An HTTP/2 stream per request costs both sides more than most requests do. On a shared
-//! stream, all requests that are ready leave in one write, and so do answers.
+//! An HTTP/2 stream per request costs both sides more than most requests do. On a shared stream,
+//! all requests that are ready are sent in one write, and so are responses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,10 +22,11 @@ use crate::Body;
 use crate::answer::PartialAnswer;
 use crate::link::Attempt;
 
-/// Requests that may wait for the connection.
+/// The most requests that may be queued for the connection.
 const REQUESTS_WAITING: usize = 256;
 
-/// The gateway's end of a stream. It ends when it is dropped, and what it has is answered.
+/// The gateway's end of a shared stream. Dropping it closes the stream, but the requests in flight
+/// still complete.
 #[derive(Debug)]
 pub(crate) struct Stream {
     outbox: mpsc::Sender<Request>,
@@ -33,21 +34,21 @@ pub(crate) struct Stream {
     takes_calls: bool,
 }
 
-/// Requests without an answer.
+/// The requests that are waiting for a response.
 #[derive(Debug, Default)]
 struct InFlight(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Nothing more is answered.
+    /// Whether the stream has ended, so that no more responses will arrive.
     has_ended: bool,
-    /// The last number that was given to a request.
+    /// The last request number that was assigned.
     number: u64,
     waiting: HashMap<u64, oneshot::Sender<Attempt>>,
 }
 
 impl Stream {
-    /// Opens one over the connection.
+    /// Opens a stream on the connection, and spawns the task that reads its responses.
     pub(crate) async fn open(
         connection: SendRequest<Body>,
         budget: MemoryBudget,
@@ -61,7 +62,7 @@ impl Stream {
         let headers = requests.metadata_mut().as_mut();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(MANY));
         let node = NodeClient::with_origin(send, Uri::from_static("https://node"));
-        // Nodes bound their answers, and the memory budget bounds them here.
+        // Nodes limit the size of their responses, and the memory budget limits it here.
         let mut node = node.max_decoding_message_size(usize::MAX);
         let answers = node.relay(requests).await?;
         let takes_calls = answers.metadata().as_ref().contains_key(TAKES_CALLS);
@@ -70,17 +71,17 @@ impl Stream {
         Ok(Self { outbox, open, takes_calls })
     }
 
-    /// Whether calls over gRPC may share it. A node of an earlier release does not take them.
+    /// Whether the node accepts gRPC calls on this stream. Nodes of older releases do not.
     pub(crate) fn takes_calls(&self) -> bool {
         self.takes_calls
     }
 
-    /// Whether it answers nothing more.
+    /// Whether the stream has ended, so that no more responses will arrive.
     pub(crate) fn has_ended(&self) -> bool {
         self.open.0.lock().has_ended
     }
 
-    /// Asks the node.
+    /// Sends a request, and waits for the response.
     pub(crate) async fn ask(&self, mut request: Request) -> Attempt {
         let Ok(permit) = self.outbox.reserve().await else { return Attempt::Unsent };
         let Some((number, answer)) = self.open.admit() else { return Attempt::Unsent };
@@ -91,7 +92,8 @@ impl Stream {
 }
 
 impl InFlight {
-    /// A number for a request, and where its answer will be. `None`: there will be none.
+    /// Registers a request, and returns its number and the receiver for its result. Returns `None`
+    /// if the stream has ended.
     fn admit(&self) -> Option<(u64, oneshot::Receiver<Attempt>)> {
         let mut state = self.0.lock();
         if state.has_ended {
@@ -105,13 +107,13 @@ impl InFlight {
     }
 
     fn answer(&self, number: u64, attempt: Attempt) {
-        // `None`: the node has answered twice.
+        // There is no entry if the node has responded twice.
         let Some(waiting) = self.0.lock().waiting.remove(&number) else { return };
         // The client may have given up.
         let _gone = waiting.send(attempt);
     }
 
-    /// Tells all who wait that they have lost their node.
+    /// Ends the stream. Dropping the senders makes every waiting request return `Attempt::Lost`.
     fn end(&self) {
         let mut state = self.0.lock();
         state.has_ended = true;
@@ -119,7 +121,7 @@ impl InFlight {
     }
 }
 
-/// Hands out answers until there are no more.
+/// Assembles and delivers responses until the stream ends or a chunk is malformed.
 async fn read(mut answers: Streaming<Piece>, open: Arc<InFlight>, budget: MemoryBudget) {
     let mut begun: HashMap<u64, PartialAnswer> = HashMap::new();
     while let Ok(Some(piece)) = answers.message().await {
@@ -154,7 +156,7 @@ mod tests {
 
     const PIECE_BYTES: usize = 32 << 10;
 
-    /// A stream to a node that answers with as many pieces as the path says.
+    /// Opens a stream to a node that responds with as many chunks as the request's path says.
     async fn stream(budget: &MemoryBudget) -> Stream {
         let (here, there) = tokio::io::duplex(1 << 20);
         let relayed = relayed::service(|request: HttpRequest<Bytes>| async move {
@@ -178,7 +180,7 @@ mod tests {
         let answer = match attempt {
             Attempt::Answer(answer) => answer,
             Attempt::TooLong => return (503, Bytes::new()),
-            _ => panic!("no answer"),
+            _ => panic!("no response"),
         };
         (answer.status().as_u16(), answer.into_body().collect().await.unwrap().to_bytes())
     }
@@ -194,7 +196,7 @@ mod tests {
         let short = async { assert_eq!(ask(&stream, 0).await, (200, Bytes::new())) };
         tokio::select! {
             biased;
-            () = long => panic!("the short answer waits"),
+            () = long => panic!("the short response waited for the long one"),
             () = short => {}
         }
         assert_eq!(ask(&stream, 255).await.1.len(), 255 * PIECE_BYTES);
