@@ -1,10 +1,10 @@
-//! Address: `host:port`, if the host is this machine's loopback interface. Pure.
+//! Parses `host:port` addresses, and accepts only those on the loopback interface.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-const OTHER_HOSTS: &str = "this command serves plain HTTP, so it takes only localhost, 127.0.0.1 \
+const OTHER_HOSTS: &str = "this command serves plain HTTP, so it accepts only localhost, 127.0.0.1 \
     and [::1]. For several machines, run `rdb node` with certificates on each \
-    (docs/operations.md): it has the same routes";
+    (docs/operations/cluster.md); it serves the same routes";
 
 pub(crate) fn loopback(text: &str) -> Result<SocketAddr, String> {
     let split = text.trim().rsplit_once(':');

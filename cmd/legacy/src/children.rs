@@ -1,4 +1,4 @@
-//! Children: the processes that a command starts, which end with it on SIGINT or SIGTERM.
+//! Tracks child processes, and stops them when the command gets SIGINT or SIGTERM.
 
 use std::process::{self, Command};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,11 +12,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Failure;
 
-/// After a signal this stays locked, so that the command starts nothing more, and does not act on
-/// the end of a child.
+/// The pids of the running children. After a signal the lock is never released, so that the command
+/// neither starts another child nor reacts to the exit of one.
 static RUNNING: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
-/// A process that is stopped when this is dropped, and on a signal.
+/// A child process that is stopped when this is dropped, or when the command gets a signal.
 pub(crate) struct Child(pub(crate) process::Child);
 
 impl Child {
@@ -27,7 +27,7 @@ impl Child {
         Ok(child)
     }
 
-    /// The exit status, if it has ended.
+    /// Returns the exit status if the process has exited.
     pub(crate) fn try_wait(&mut self) -> io::Result<Option<process::ExitStatus>> {
         let mut running = running();
         let status = self.0.try_wait()?;
@@ -50,7 +50,7 @@ impl Drop for Child {
     }
 }
 
-/// From now on a signal stops the children, and then ends the process with 130.
+/// Installs a handler for SIGINT and SIGTERM that stops the children and exits with code 130.
 pub(crate) fn stop_on_signal() -> Result<(), Failure> {
     let listen = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -70,10 +70,11 @@ pub(crate) fn stop_on_signal() -> Result<(), Failure> {
             process::exit(Exit::Interrupted.code().into());
         })
     };
-    listen().map(drop).map_err(Failure::cannot("wait for signals"))
+    listen().map(drop).map_err(Failure::cannot("install the signal handlers"))
 }
 
-/// Delays the effect of a signal until `work` is done. It must not start a [`Child`].
+/// Defers the handling of a signal until `work` is done. `work` must not start a [`Child`], which
+/// would deadlock.
 pub(crate) fn uninterrupted<T>(work: impl FnOnce() -> T) -> T {
     let _running = running();
     work()

@@ -1,4 +1,4 @@
-//! Dkv: `dkv` is one node of a cluster with one data group.
+//! The `dkv` command, which runs one node of a cluster with a single data group.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,18 +8,18 @@ use clap::Parser;
 use crate::machine::{self, Machine, Node};
 use crate::{Failure, address, programs};
 
-const EXAMPLE: &str = r#"Example, and the same for b and c with their ports:
+const EXAMPLE: &str = r#"Example for node a (start b and c likewise, with their own ports):
   DKV_NODE_ID=a DKV_RPC_PORT=7070 DKV_REST_PORT=7071 DKV_DB_PATH=a.db \
   DKV_CLUSTER=a@127.0.0.1:7070,b@127.0.0.1:8080,c@127.0.0.1:9090 dkv
   curl localhost:7071/v0/kv -d '{"key":"aGVsbG8=","value":"d29ybGQ="}'
 
-The cluster is founded once all its nodes run. Any node takes any request."#;
+The cluster bootstraps once all its nodes are running. Any node serves any request."#;
 
-/// Runs a node of rdb with the variables of dkv.
+/// Runs an rdb node that is configured by dkv's environment variables.
 #[derive(Parser)]
 #[command(name = "dkv", version, after_help = EXAMPLE, max_term_width = 100)]
 struct Args {
-    /// This node's id. One that is a number gets `node-` in front.
+    /// This node's id. A numeric id gets the prefix `node-`.
     #[arg(long, env = "DKV_NODE_ID")]
     node_id: String,
     /// The port for gRPC.
@@ -31,26 +31,26 @@ struct Args {
     /// The data directory.
     #[arg(long, env = "DKV_DB_PATH")]
     db_path: PathBuf,
-    /// All nodes, as id@host:port with their ports for gRPC.
+    /// All nodes of the cluster, as comma-separated id@host:port with their gRPC ports.
     #[arg(long, env = "DKV_CLUSTER", value_delimiter = ',', value_parser = member, required = true)]
     cluster: Vec<(String, SocketAddr)>,
-    /// error, warn, info, debug or trace.
+    /// The log level: error, warn, info, debug or trace.
     #[arg(long, env = "DKV_LOG_LEVEL", default_value = "info")]
     log_level: String,
 }
 
 fn member(text: &str) -> Result<(String, SocketAddr), String> {
-    let (id, address) = text.split_once('@').ok_or("it is not id@host:port")?;
+    let (id, address) = text.split_once('@').ok_or("expected id@host:port")?;
     Ok((name(id), address::loopback(address)?))
 }
 
-/// No certificate can have a number for its name.
+/// Converts a dkv id to a node name. A number is not a valid name in a certificate.
 fn name(id: &str) -> String {
     let id = id.trim();
     if id.parse::<u64>().is_ok() { format!("node-{id}") } else { id.to_owned() }
 }
 
-/// Becomes the node.
+/// Parses the command line, and replaces this process with `rdb node`.
 pub fn run() -> Result<(), Failure> {
     let Args { node_id, rpc_port, rest_port, db_path, cluster, log_level } = Args::parse();
     let name = &name(&node_id);
@@ -74,7 +74,7 @@ pub fn run() -> Result<(), Failure> {
     node.args(["--https-also-listen", &rpc.to_string()]);
     node.args(["--https-advertised", &advertised.join(",")]);
     node.args(["--log-level", &format!("{level},openraft=error")]);
-    // Every node lists all, so none can found a second cluster beside one that it does not know.
+    // Every node lists all members, so none can bootstrap a second cluster. No delay is needed.
     node.args(["--cluster-groups", "1", "--cluster-founding-delay", "0s"]);
     programs::replace_by(&mut node)
 }

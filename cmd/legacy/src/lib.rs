@@ -1,10 +1,12 @@
-//! The commands of dkv and Ravel, as their manuals give them.
+//! Implements the commands of dkv and Ravel, with the flags that their manuals document.
 //!
-//! Each translates its flags into settings, and becomes `rdb node`. What changes the cluster is
-//! a run of `rdbctl`. Nothing is decided here: what those refuse, these refuse.
+//! Each command translates its flags into rdb settings and executes `rdb node`. Changes to the
+//! cluster run `rdbctl`. The commands have no policy of their own: they reject whatever those two
+//! programs reject.
 //!
-//! Their clients speak plain HTTP, so everything stays on the loopback interface of one machine.
-//! There, `machine` has what the manuals have no flags for: certificates and peer ports.
+//! Clients of dkv and Ravel use plain HTTP, so all nodes listen on the loopback interface of one
+//! machine. The `machine` module supplies what the manuals have no flags for: certificates and peer
+//! ports.
 
 mod address;
 mod children;
@@ -20,7 +22,7 @@ use std::process::ExitCode;
 use api::exit::Exit;
 use api::terminal::{Text, escape};
 
-/// Why a command failed, and the exit code that says so.
+/// The exit code and error message of a failed command.
 #[derive(Debug)]
 pub struct Failure(u8, String);
 
@@ -29,7 +31,7 @@ impl Failure {
         Self(Exit::Usage.code(), message.to_string())
     }
 
-    /// For `map_err`.
+    /// Returns a closure for `map_err` that reports "cannot `what`", followed by the error.
     fn cannot<E: Display>(what: impl Display) -> impl FnOnce(E) -> Self {
         move |error| Self(Exit::Failure.code(), format!("cannot {what}: {error}"))
     }
@@ -41,7 +43,7 @@ impl From<disk::Fault> for Failure {
     }
 }
 
-/// Reports a failure, and gives the exit code.
+/// Prints the error, if there is one, and returns the exit code.
 #[must_use]
 pub fn end(result: Result<(), Failure>) -> ExitCode {
     let Err(Failure(code, message)) = result else { return ExitCode::SUCCESS };

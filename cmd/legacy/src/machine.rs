@@ -1,7 +1,7 @@
-//! Machine: the private directory that the nodes of one user share, and a node's settings.
+//! Manages the state directory that one user's nodes share, and builds the `rdb node` command.
 //!
-//! It has the authority, a certificate for each name, and a file for each client port that
-//! names the peer port which goes with it.
+//! The directory holds the CA, a certificate for each node name, and one file per client port that
+//! records the peer port assigned to it.
 
 use std::fs::{self, DirBuilder, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -14,12 +14,13 @@ use disk::fault::OrFault;
 
 use crate::{Failure, programs};
 
-/// Below those that the system gives to outgoing connections.
+/// The peer ports to choose from. They are below the system's ephemeral port range.
 const PEER_PORTS: Range<u16> = 17_400..18_400;
 
+/// The state directory: `$XDG_STATE_HOME/rdb`, or `~/.local/state/rdb` by default.
 pub(crate) struct Machine(PathBuf);
 
-/// What every node has.
+/// The settings that every node needs.
 pub(crate) struct Node<'a> {
     pub(crate) name: &'a str,
     pub(crate) data: &'a Path,
@@ -38,21 +39,22 @@ impl Machine {
             .recursive(true)
             .mode(0o700)
             .create(&path)
-            .or_fault("make directory", &path)?;
-        let made = path.metadata().or_fault("look at directory", &path)?;
+            .or_fault("create directory", &path)?;
+        let made = path.metadata().or_fault("stat directory", &path)?;
         if made.uid() != nix::unistd::geteuid().as_raw() || made.mode() & 0o077 != 0 {
             let path = path.display();
             return Err(Failure::usage(format!(
-                "{path} holds keys, so it must be yours alone: chmod 700 {path}"
+                "{path} contains private keys, so only you may own and access it: chmod 700 {path}"
             )));
         }
         Ok(Self(path))
     }
 
-    /// Where the node with this client port meets other nodes. Whoever asks first chooses.
+    /// Returns the peer address of the node with this client port. The first process to need it
+    /// picks a free port and records it for the others.
     pub(crate) fn peers_of(&self, port: u16) -> Result<SocketAddr, Failure> {
         let folder = self.0.join("peer-ports");
-        fs::create_dir_all(&folder).or_fault("make directory", &folder)?;
+        fs::create_dir_all(&folder).or_fault("create directory", &folder)?;
         let lock = File::open(&folder).or_fault("open directory", &folder)?;
         lock.lock().or_fault("lock directory", &folder)?;
         let read = |file: &Path| fs::read_to_string(file).ok()?.trim().parse::<u16>().ok();
@@ -63,19 +65,19 @@ impl Machine {
         let files = folder.read_dir().or_fault("list directory", &folder)?;
         let taken = Vec::from_iter(files.flatten().filter_map(|file| read(&file.path())));
         let is_free = |it: &u16| !taken.contains(it) && TcpListener::bind(address(*it)).is_ok();
-        let chosen = PEER_PORTS.clone().find(is_free).ok_or("all are taken");
+        let chosen = PEER_PORTS.clone().find(is_free).ok_or("all ports are in use");
         let chosen = chosen.map_err(Failure::cannot(format!("find a port in {PEER_PORTS:?}")))?;
         disk::file::write_durably(&file, format!("{chosen}\n").as_bytes())?;
         Ok(address(chosen).into())
     }
 
-    /// The command that runs the node, whose certificate is there afterwards.
+    /// Creates the node's certificate if needed, and returns the command that runs the node.
     pub(crate) fn node(&self, node: Node<'_>) -> Result<Command, Failure> {
         let Node { name, data, clients, peers, mut seeds } = node;
         if data.is_file() {
             return Err(Failure::usage(format!(
-                "{} is a file, and rdb keeps a directory there; name another path, and bring \
-                 old rows over with `rdbctl import`",
+                "{} is a file, but rdb needs a directory; choose another path, and load \
+                 existing rows with `rdbctl import`",
                 data.display()
             )));
         }
@@ -97,7 +99,7 @@ impl Machine {
     }
 }
 
-/// A shell leaves a `~` in quotes as it is.
+/// Expands a leading `~`, which a shell leaves unchanged inside quotes.
 pub(crate) fn expanded(path: &Path) -> Result<PathBuf, Failure> {
     path.strip_prefix("~").map_or_else(|_| Ok(path.to_owned()), |rest| Ok(home()?.join(rest)))
 }

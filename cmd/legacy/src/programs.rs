@@ -1,4 +1,4 @@
-//! Programs: `rdb` and `rdbctl`, from beside this one, or else from the `PATH`.
+//! Runs `rdb` and `rdbctl`, from this program's directory or else from the `PATH`.
 
 use std::io::{self, Read};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ pub(crate) fn command(name: &str) -> Command {
     Command::new(beside.ok().filter(|path| path.is_file()).unwrap_or_else(|| name.into()))
 }
 
-/// A run of `rdbctl` that asks these nodes.
+/// Returns an `rdbctl` command that uses these nodes as its endpoints.
 pub(crate) fn rdbctl(nodes: &[SocketAddr], args: &[&str]) -> Command {
     let urls = Vec::from_iter(nodes.iter().map(|node| format!("http://{node}")));
     let mut command = command("rdbctl");
@@ -23,7 +23,7 @@ pub(crate) fn rdbctl(nodes: &[SocketAddr], args: &[&str]) -> Command {
     command
 }
 
-/// Runs a program to its end, and returns its stdout. What it says on stderr is for the user.
+/// Runs a program to completion, and returns its stdout. Its stderr goes to the user by default.
 pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>, Failure> {
     let ran = output(command.stdout(Stdio::piped()));
     let (status, stdout) = ran.map_err(missing(command))?;
@@ -37,11 +37,11 @@ pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>, Failure> {
 
 fn output(command: &mut Command) -> io::Result<(ExitStatus, Vec<u8>)> {
     let (mut child, mut stdout) = (Child::spawn(command)?, Vec::new());
-    child.0.stdout.take().expect("it is piped").read_to_end(&mut stdout)?;
+    child.0.stdout.take().expect("stdout is piped").read_to_end(&mut stdout)?;
     Ok((child.0.wait()?, stdout))
 }
 
-/// This process becomes the program, so that signals and the exit code are that one's.
+/// Replaces this process with the program, which then gets the signals and sets the exit code.
 pub(crate) fn replace_by(command: &mut Command) -> Result<(), Failure> {
     let error = command.exec();
     Err(missing(command)(error))
@@ -49,5 +49,5 @@ pub(crate) fn replace_by(command: &mut Command) -> Result<(), Failure> {
 
 pub(crate) fn missing(command: &Command) -> impl FnOnce(io::Error) -> Failure + use<> {
     let program = command.get_program().display();
-    Failure::cannot(format!("run {program}, which must be beside this program or on the PATH"))
+    Failure::cannot(format!("run {program}, which must be in this program's directory or the PATH"))
 }

@@ -1,4 +1,7 @@
-//! Ravel: its admin is a [`controller`], its replicas are [`node`]s, and its clusters are groups.
+//! Ravel's commands.
+//!
+//! Ravel's cluster admin maps to a [`controller`], each of its replicas to a [`node`], and each of
+//! its clusters to a data group.
 
 pub mod controller;
 mod kill;
@@ -10,11 +13,11 @@ use std::net::SocketAddr;
 use crate::Failure;
 use crate::machine::Machine;
 
-/// Replicas of every group.
+/// The number of replicas of every group.
 const REPLICAS: &str = "3";
 
-/// The name and peer address of the controller that founds the cluster, by its gRPC address.
-/// Only the first by name founds one, and every other name sorts behind this.
+/// Returns the name and peer address of the controller that bootstraps the cluster, given its gRPC
+/// address. Only the node whose name sorts first bootstraps, and `admin-` sorts before all others.
 fn founder(machine: &Machine, grpc: SocketAddr) -> Result<(String, SocketAddr), Failure> {
     Ok((format!("admin-{}", grpc.port()), machine.peers_of(grpc.port())?))
 }

@@ -1,4 +1,4 @@
-//! The `dkv` process. See the library beside it.
+//! The entry point of `dkv`, which is implemented in `legacy::dkv`.
 
 fn main() -> std::process::ExitCode {
     legacy::end(legacy::dkv::run())

@@ -1,4 +1,4 @@
-//! The `ravel_cluster_admin` process. See the library beside it.
+//! The entry point of `ravel_cluster_admin`, which is implemented in `legacy::ravel::controller`.
 
 fn main() -> std::process::ExitCode {
     legacy::end(legacy::ravel::controller::run())

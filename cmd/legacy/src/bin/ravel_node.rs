@@ -1,4 +1,4 @@
-//! The `ravel_node` process. See the library beside it.
+//! The entry point of `ravel_node`, which is implemented in `legacy::ravel::node`.
 
 fn main() -> std::process::ExitCode {
     legacy::end(legacy::ravel::node::run())

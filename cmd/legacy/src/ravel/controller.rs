@@ -1,4 +1,6 @@
-//! Controller: `ravel_cluster_admin` founds a cluster without data groups, and takes no replicas.
+//! The `ravel_cluster_admin` command, which runs a controller: a node that holds no rows.
+//!
+//! The first controller bootstraps a cluster without data groups.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,25 +19,25 @@ const EXAMPLES: &str = "Examples:
 
 Requests get 503 until `ravel_node start -l` has added a group.";
 
-/// Runs a controller of rdb with the flags of Ravel's cluster admin.
+/// Runs an rdb controller with the flags of Ravel's cluster admin.
 #[derive(Parser)]
 #[command(name = "ravel_cluster_admin", version, after_help = EXAMPLES, max_term_width = 100)]
 struct Args {
-    /// Where clients reach it.
+    /// The address on which to serve clients.
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
     http: SocketAddr,
-    /// Where `ravel_node` reaches it.
+    /// The address that `ravel_node` connects to.
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
     grpc: SocketAddr,
-    /// Its data directory.
+    /// The data directory.
     #[arg(long = "backupPath", value_name = "DIR")]
     backup_path: PathBuf,
-    /// For a further controller: the --grpc of the first.
+    /// Join an existing cluster, given the --grpc address of its first controller.
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
     join: Option<SocketAddr>,
 }
 
-/// Becomes the controller.
+/// Parses the command line, and replaces this process with `rdb node`.
 pub fn run() -> Result<(), Failure> {
     let Args { http, grpc, backup_path, join } = Args::parse();
     let machine = Machine::open()?;

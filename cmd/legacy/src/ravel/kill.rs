@@ -1,6 +1,6 @@
-//! Kill: drains a node, removes it, and only then deletes its directory.
+//! `ravel_node kill`: drains a node, removes it, and only then deletes its directory.
 //!
-//! A stopped node is started for that, since it may have the only copy of some rows.
+//! A stopped node is started for the drain, because it may hold the only copy of some rows.
 
 use std::process::Stdio;
 use std::thread;
@@ -15,10 +15,10 @@ use super::storage::{Config, Storage};
 use crate::children::{self, Child};
 use crate::{Failure, programs, say};
 
-/// How long a node may take to start, or to end.
+/// How long to wait for a node to start or to exit.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The node, while it runs only to be drained.
+/// A node that was started only to be drained.
 struct Started(Child);
 
 #[derive(Deserialize)]
@@ -40,9 +40,9 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
     }
     if storage.data().exists() && started.as_mut().map_or(Ok(true), |it| it.is_member(&config))? {
         remove(&config, force)?;
-        wait("the removed node to end", || Ok(!storage.is_in_use()))?;
+        wait("the removed node to exit", || Ok(!storage.is_in_use()))?;
     }
-    // Half a data directory could not be started to try again.
+    // A node cannot start from a half-deleted directory, so the command could not be repeated.
     children::uninterrupted(|| storage.delete())?;
     say(format_args!("removed {}, and deleted its files in {directory}", config.name));
     Ok(())
@@ -58,7 +58,7 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
     if is_last && force {
         let Status { cluster_id } = json(&ask(&["status", "-o", "json"])?)?;
         let groups: Vec<Group> = json(&ask(&["group", "list", "-o", "json"])?)?;
-        // A group is done only once all are leaving.
+        // No removal completes until all groups are leaving, so request all and then wait for each.
         for flags in [&["--no-wait"][..], &[]] {
             for gid in groups.iter().filter(|it| it.gid > 0).map(|it| it.gid.to_string()) {
                 ask(&[&["group", "remove", &gid, "--last", "--confirm", &cluster_id], flags]
@@ -75,14 +75,15 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
 }
 
 fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(text).map_err(Failure::cannot("read the answer of rdbctl"))
+    serde_json::from_slice(text).map_err(Failure::cannot("parse the output of rdbctl"))
 }
 
 fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
     let until = Instant::now() + PATIENCE;
     while !is_done()? {
         if Instant::now() > until {
-            let message = format!("waited in vain for {what}; does ravel_cluster_admin run?");
+            let message =
+                format!("timed out waiting for {what}; check that ravel_cluster_admin is running");
             return Err(Failure(Exit::Unavailable.code(), message));
         }
         thread::sleep(Duration::from_millis(100));
@@ -91,10 +92,10 @@ fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool, Failure>) -> Resul
 }
 
 impl Started {
-    /// Waits until it serves. `false`: it has ended, because it was removed before.
+    /// Waits until the node is ready. Returns false if it exits because it was already removed.
     fn is_member(&mut self, config: &Config) -> Result<bool, Failure> {
         let mut ended = None;
-        wait("the node to serve", || {
+        wait("the node to become ready", || {
             ended = self.0.try_wait().map_err(Failure::cannot("wait for the node"))?;
             let mut health = programs::rdbctl(&[config.grpcaddr], &["health", "--timeout", "1s"]);
             Ok(ended.is_some() || programs::run(health.stderr(Stdio::null())).is_ok())
@@ -103,7 +104,8 @@ impl Started {
             None => Ok(true),
             Some(status) if status.code() == Some(Exit::Removed.code().into()) => Ok(false),
             Some(status) => Err(Failure::cannot("start the node")(format!(
-                "{status}; `ravel_node start` says why, and `rdbctl node remove {}` gives it up",
+                "{status}; run `ravel_node start` to see why, or `rdbctl node remove {}` to remove \
+                 the node without draining it",
                 config.name
             ))),
         }

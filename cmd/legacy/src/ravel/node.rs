@@ -1,4 +1,4 @@
-//! Node: `ravel_node start` joins the controller's cluster, and with `--leader` adds a group.
+//! The `ravel_node` command. `start` joins the controller's cluster, and `--leader` adds a group.
 
 use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
@@ -26,29 +26,29 @@ const EXAMPLES: &str = "Examples:
   ravel_node start -y node.yaml
   ravel_node kill -s=/tmp/replica1";
 
-/// Runs or removes a node of rdb with the flags of Ravel's replica server.
+/// Runs or removes an rdb node with the flags of Ravel's replica server.
 #[derive(Parser)]
 #[command(name = "ravel_node", version, after_help = EXAMPLES, max_term_width = 100)]
 enum Verb {
-    /// Run a node until SIGTERM or Ctrl-C. Its data stays.
-    #[command(after_help = "Flags come before the YAML file, and both before the last start's.")]
+    /// Run a node until SIGTERM or Ctrl-C. Its data is kept.
+    #[command(after_help = "Flags override the YAML file, and both override the saved settings.")]
     Start {
         #[command(flatten)]
         flags: Start,
-        /// A file with the keys storagedir, grpcaddr, raftaddr, adminrpcaddr and leader.
+        /// A YAML file with the keys storagedir, grpcaddr, raftaddr, adminrpcaddr and leader.
         #[arg(short, long, value_name = "FILE")]
         yaml: Option<PathBuf>,
     },
-    /// Move this node's replicas to others, remove it, and delete its directory.
+    /// Move this node's replicas to other nodes, remove it, and delete its directory.
     Kill {
-        /// Its directory, whether it runs or not.
+        /// The node's directory. The node may be running or stopped.
         #[arg(short, long, value_name = "DIR")]
         storagedir: PathBuf,
         /// If no other node holds data, delete every row of the cluster.
         #[arg(long)]
         force: bool,
     },
-    /// Beside the node with this pid: add its group once it has joined.
+    /// Wait until the parent node with this pid has joined, and then add its group.
     #[command(hide = true)]
     AddGroup { storagedir: PathBuf, pid: u32 },
 }
@@ -56,24 +56,24 @@ enum Verb {
 #[derive(Args)]
 #[group(skip)]
 struct Start {
-    /// Its directory [default: ~/ravel_replica].
+    /// The node's directory [default: ~/ravel_replica].
     #[arg(short, long, value_name = "DIR")]
     storagedir: Option<PathBuf>,
-    /// Where clients reach it [default: localhost:50000].
+    /// The address on which to serve clients [default: localhost:50000].
     #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
     grpcaddr: Option<SocketAddr>,
-    /// Where other nodes reach it [default: localhost:60000].
+    /// The address on which to serve other nodes [default: localhost:60000].
     #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
     raftaddr: Option<SocketAddr>,
-    /// The --grpc of ravel_cluster_admin [default: localhost:42000].
+    /// The --grpc address of ravel_cluster_admin [default: localhost:42000].
     #[arg(short, long, value_name = "ADDRESS", value_parser = loopback)]
     adminrpcaddr: Option<SocketAddr>,
-    /// Add a group of three replicas, once.
+    /// Add a data group with three replicas. A restart does not add another.
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     leader: Option<bool>,
 }
 
-/// Does what the command line says.
+/// Parses the command line, and runs the subcommand.
 pub fn run() -> Result<(), Failure> {
     match Verb::parse() {
         Verb::Start { mut flags, yaml } => {
@@ -94,10 +94,10 @@ impl Start {
         let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
         let documents = documents.map_err(|error| error.to_string())?;
         let keys =
-            documents.first().and_then(Yaml::as_hash).ok_or("it has no `key: value` lines")?;
+            documents.first().and_then(Yaml::as_hash).ok_or("expected `key: value` lines")?;
         for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
             let key = key.as_str().unwrap_or_default().to_lowercase();
-            let text = || value.as_str().ok_or_else(|| format!("{key} is no text"));
+            let text = || value.as_str().ok_or_else(|| format!("{key} must be a string"));
             let address = || loopback(text()?).map_err(|why| format!("{key}: {why}"));
             match key.as_str() {
                 "storagedir" => _ = self.storagedir.get_or_insert(text()?.into()),
@@ -106,10 +106,10 @@ impl Start {
                 "adminrpcaddr" => _ = self.adminrpcaddr.get_or_insert(address()?),
                 "leader" => {
                     let leader = value.as_bool().or_else(|| value.as_str()?.parse().ok());
-                    self.leader.get_or_insert(leader.ok_or("leader is neither true nor false")?);
+                    self.leader.get_or_insert(leader.ok_or("leader must be true or false")?);
                 }
                 _ => {
-                    return Err(format!("`{key}` is no key; `ravel_node start --help` lists them"));
+                    return Err(format!("unknown key `{key}`; see `ravel_node start --help`"));
                 }
             }
         }
@@ -121,7 +121,7 @@ fn start(flags: &Start) -> Result<(), Failure> {
     let storage = Storage::at(flags.storagedir.as_deref().unwrap_or(Path::new(STORAGE_DEFAULT)))?;
     let last = storage.config()?.unwrap_or_else(|| Config::new(flags.grpcaddr));
     if storage.is_in_use() {
-        let message = format!("a node runs in {} already", storage.0.display());
+        let message = format!("a node is already running in {}", storage.0.display());
         return Err(Failure(Exit::Refused.code(), message));
     }
     let config = Config {
@@ -142,7 +142,7 @@ fn start(flags: &Start) -> Result<(), Failure> {
     programs::replace_by(&mut node)
 }
 
-/// Asks the node itself, which takes no order before it has joined.
+/// Adds a group through the node itself, which accepts no admin operation until it has joined.
 fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     let Some(config) = storage.config()? else { return Ok(()) };
     children::stop_on_signal()?;
@@ -153,7 +153,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     let mut refused = Vec::new();
     while parent_id() == pid {
         thread::sleep(Duration::from_millis(200));
-        // Waits with a read, which a signal may end at any time.
+        // Poll with a read, which a signal can safely interrupt at any time.
         let mut read = programs::rdbctl(&[config.grpcaddr], &["group", "list"]);
         if programs::run(read.stderr(Stdio::null())).is_err_and(|it| is_early(Some(it.0.into()))) {
             continue;
@@ -161,7 +161,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
         let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &order);
         let failed = children::uninterrupted(|| {
             let ran = rdbctl.stdout(Stdio::null()).output().map_err(programs::missing(&rdbctl))?;
-            // After an unknown outcome, another order might add a second group.
+            // After an unknown outcome, a retry might add a second group.
             if is(ran.status.code(), [Exit::Success, Exit::Unknown]) {
                 disk::file::write_durably(&storage.group_added(), b"")?;
                 return Ok(None);
@@ -169,7 +169,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
             Ok::<_, Failure>(Some(ran))
         })?;
         let Some(ran) = failed else { break };
-        // The node's log says why it does not answer yet.
+        // Print each new error once. If the node is not ready yet, its own log says why.
         if !is_early(ran.status.code()) && ran.stderr != refused {
             say(String::from_utf8_lossy(&ran.stderr).trim_end());
         }

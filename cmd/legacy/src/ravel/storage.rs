@@ -1,4 +1,4 @@
-//! Storage: a node's directory has its addresses in `config`, and rdb's own files in `data`.
+//! The directory of a `ravel_node`, with its saved settings in `config` and rdb's files in `data`.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
@@ -18,12 +18,13 @@ const CONFIG: &str = "config";
 const DATA: &str = "data";
 const GROUP_ADDED: &str = "group-added";
 
+/// The path of a node's directory.
 pub(super) struct Storage(pub(super) PathBuf);
 
-/// What a start without flags goes by.
+/// The settings of the last start, which are the defaults for the next one.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Config {
-    /// Unique, so that a directory never speaks for another one that has taken its ports.
+    /// The node's name. Its random suffix keeps directories that use the same ports apart.
     pub(super) name: String,
     pub(super) grpcaddr: SocketAddr,
     pub(super) raftaddr: SocketAddr,
@@ -49,7 +50,7 @@ impl Storage {
         self.0.join(DATA)
     }
 
-    /// The file that says that this node's `--leader` has had its effect.
+    /// Returns the path of the marker file that records that `--leader` has added its group.
     pub(super) fn group_added(&self) -> PathBuf {
         self.0.join(GROUP_ADDED)
     }
@@ -58,11 +59,11 @@ impl Storage {
         matches!(disk::DirectoryLock::take(&self.data()), Err(disk::lock::LockError::Held { .. }))
     }
 
-    /// `None`: no node was started here.
+    /// Reads the saved settings. Returns `None` if no node was ever started in this directory.
     pub(super) fn config(&self) -> Result<Option<Config>, Failure> {
         let foreign = || {
             Failure::usage(format!(
-                "{} has files that `ravel_node` of rdb did not write; name another directory",
+                "{} contains files that rdb's `ravel_node` did not write; choose another directory",
                 self.0.display()
             ))
         };
@@ -77,12 +78,12 @@ impl Storage {
     }
 
     pub(super) fn keep(&self, config: &Config) -> Result<(), Failure> {
-        fs::create_dir_all(&self.0).or_fault("make directory", &self.0)?;
-        let text = serde_json::to_vec_pretty(config).expect("addresses make JSON");
+        fs::create_dir_all(&self.0).or_fault("create directory", &self.0)?;
+        let text = serde_json::to_vec_pretty(config).expect("the settings always serialize");
         Ok(disk::file::write_durably(&self.0.join(CONFIG), &text)?)
     }
 
-    /// The command that runs its node.
+    /// Returns the command that runs the node in this directory.
     pub(super) fn node(&self, config: &Config) -> Result<Command, Failure> {
         let (machine, data) = (Machine::open()?, &self.data());
         let seeds = vec![founder(&machine, config.adminrpcaddr)?];
@@ -90,7 +91,7 @@ impl Storage {
         machine.node(Node { name, data, clients: *clients, peers: *peers, seeds })
     }
 
-    /// Deletes its own files, `config` last, and the directory unless it has others.
+    /// Deletes the node's files, `config` last, and then the directory if it is empty.
     pub(super) fn delete(&self) -> Result<(), Failure> {
         disk::file::remove_folder(&self.data())?;
         disk::file::remove_if_present(&self.group_added())?;
