@@ -1,44 +1,42 @@
-//! Dedup: did this request run before, and what did it come to?
+//! Deduplicates requests, so that a retry never takes effect twice.
 //!
-//! Every command that ran leaves an item: its id, its fingerprint and its
-//! outcome. A command whose id has an item is not run again; it is answered
-//! with the stored outcome. Items are forgotten after a time, so a command
-//! that is too old to tell is refused. Both state machines use this.
+//! Every executed command leaves an item with its id, fingerprint and outcome. A command whose id
+//! has an item does not run again, and returns the stored outcome. Items expire, so a command that
+//! is too old to check is rejected. Both state machines use this module.
 //!
 //! # Layout
 //!
-//! One [`row`] per entry and class, so that a batch of commands costs one write.
-//! Rows of a class are in the order of their entries, so the oldest are at the
-//! left edge of the class. In memory there is a map from id to its item's place;
-//! the item itself is read from the row.
+//! There is one [`row`] per entry and request class, so that a batch of commands costs one write.
+//! The rows of a class are in log order, oldest first. An in-memory map points from each id to the
+//! location of its item, and the item itself is read from the row.
 //!
 //! # Invariants
 //!
-//! * D1: an id that has an item in its class does not run. Only moves bring it more items.
-//! * D2: an item is kept until `now > item.time + TTL + SKEW`, or it is evicted
-//!   and the floor is at least its issue time.
-//! * D3: a command without an item runs only if
-//!   `now - TTL <= issued_at <= now + SKEW` and `issued_at > floor`.
+//! * D1: an id that has an item in its class does not run. Only moves add more items for it.
+//! * D2: an item is kept until `now > item.time + TTL + SKEW`, or it is evicted and the floor is at
+//!   least its issue time.
+//! * D3: a command without an item runs only if `now - TTL <= issued_at <= now + SKEW` and
+//!   `issued_at > floor`.
 //!
-//! Why no request runs twice. Let it run first at group time `t1` and be tried
-//! again at `t2`. It ran at `t1`, so `issued_at <= t1 + SKEW` (D3). If it may run
-//! at `t2` then `t2 - TTL <= issued_at`, so `t2 <= t1 + TTL + SKEW`, so its item
-//! did not expire (D2). If the item was evicted, then `issued_at <= floor`, and
-//! it may not run (D3). So the item is there, and it is answered from it. Group
-//! time never goes back (X1), neither does the floor. No clock of a client or a
-//! node matters: a wrong one only gets a request refused. The proof is for tries
-//! with the same issue time. A node gives no other one to a request that may have
-//! run (U5). An id from outside may come to a second node, which stamps it by the
-//! group's time then: it is safe for TTL + SKEW of that time after it ran, and group
-//! time passes as time does while a majority of the nodes' clocks is right (X4).
+//! No request runs twice. Say it runs at group time `t1` and is retried at `t2`. It ran at `t1`, so
+//! `issued_at <= t1 + SKEW` (D3). To run at `t2` it needs `t2 - TTL <= issued_at`, so
+//! `t2 <= t1 + TTL + SKEW`, and its item has not expired (D2). If the item was evicted, then
+//! `issued_at <= floor`, and the retry is rejected (D3). Otherwise the item supplies the outcome.
+//! Neither group time (X1) nor the floor ever decreases. A wrong clock on a client or node can only
+//! cause a rejection.
+//!
+//! The proof assumes that all attempts have the same issue time. A node never changes the issue
+//! time of a request that may have run (U5). A client may send its id to a second node, which
+//! stamps it with the current group time. That is safe for TTL + SKEW of group time after the
+//! request ran, and group time follows real time while a majority of the nodes' clocks are correct
+//! (X4).
 //!
 //! # Limits
 //!
-//! [`DEDUP_ITEMS_MAX`] items per class: on overflow the oldest rows are evicted
-//! and the floor rises to the latest issue time in them. An entry expires at
-//! most [`DEDUP_ROWS_EXPIRED_PER_ENTRY`] rows per class; what stays longer is
-//! still answered from. Results above
-//! [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are left out.
+//! Each class holds [`DEDUP_ITEMS_MAX`] items. On overflow, the oldest rows are evicted and the
+//! floor rises to the latest issue time in them. One entry expires at most
+//! [`DEDUP_ROWS_EXPIRED_PER_ENTRY`] rows per class, and overdue rows still serve retries. Values
+//! above [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are not stored.
 
 mod export;
 mod row;
@@ -63,16 +61,16 @@ use crate::seal;
 use crate::tables::Tables;
 use crate::time::{read_number, write_number};
 
-/// Imported items have a bound of their own, so many times as large. They are the youngest rows
-/// however old they are, and must not push out what ran here a moment ago.
+/// Imported items have their own limit, this many times the normal one. They are stored as the
+/// newest rows whatever their age, and must not evict requests that just ran in this group.
 const IMPORTED_TIMES: u64 = 2;
 
-/// How much is remembered: constants of the format, smaller in tests.
+/// The limits of the dedup table. They are constants of the format; tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// Items per class.
+    /// The most items per class.
     pub items_max: u64,
-    /// Rows of a class that one entry expires.
+    /// The most rows per class that one entry expires.
     pub expired_per_entry: usize,
 }
 
@@ -82,7 +80,7 @@ impl Bounds {
         Self { items_max: DEDUP_ITEMS_MAX, expired_per_entry: DEDUP_ROWS_EXPIRED_PER_ENTRY };
 }
 
-/// The memory of requests of one group.
+/// The dedup table of one group.
 pub(crate) struct Dedup {
     internal: Class,
     client: Class,
@@ -90,7 +88,7 @@ pub(crate) struct Dedup {
     now_ms: u64,
 }
 
-/// The memory of one class of requests.
+/// The dedup items of one request class.
 struct Class {
     class: RequestClass,
     ttl_ms: u64,
@@ -99,22 +97,22 @@ struct Class {
     floor_ms: Option<u64>,
     /// All rows, oldest first.
     rows: VecDeque<RowMark>,
-    /// The number of the oldest row. Rows are numbered in order, wrapping.
+    /// The number of the oldest row. Rows are numbered consecutively, with wraparound.
     first_row: u32,
-    /// Where each id's last item is. A hash map, because half a million random ids in
-    /// a tree cost several times as much to find; it is looked up, never iterated.
+    /// The location of each id's newest item. This is a hash map, because a lookup among half a
+    /// million random ids costs several times as much in a tree. It is never iterated.
     places: HashMap<RequestId, ItemAddress>,
-    /// Its older items, oldest first: groups do not know which ids the others have.
+    /// An id's older items, oldest first. Moves bring these: groups do not know each other's ids.
     older: HashMap<RequestId, Vec<ItemAddress>>,
-    /// How many items there are in both.
+    /// The number of items in `places` and `older`.
     items: u64,
-    /// How many of those in rows came with shards.
+    /// How many of the stored items were imported by moves.
     imported: u64,
     /// The items of the entry that is being applied.
     pending: Pending,
 }
 
-/// A row's key and size.
+/// A dedup row's key and item count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RowMark {
     time_ms: u64,
@@ -122,14 +120,14 @@ struct RowMark {
     items: u32,
 }
 
-/// Where an item is: in which row, how far behind the row's first item.
+/// The location of an item: its row, and its byte offset from the row's first item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ItemAddress {
     row: u32,
     offset: u32,
 }
 
-/// The row whose seal was checked last: thousands of imported requests may be in one row.
+/// Caches the row whose seal was checked last: one row may hold thousands of imported requests.
 type Opened<'t> = Option<(RequestClass, u32, &'t [u8])>;
 
 impl Dedup {
@@ -143,7 +141,7 @@ impl Dedup {
         })
     }
 
-    /// Starts the entry at `index`; forgets what is past its time.
+    /// Starts the entry at `index`, and deletes expired items.
     pub(crate) fn begin(
         &mut self,
         tables: &Tables,
@@ -154,15 +152,16 @@ impl Dedup {
         assert!(now_ms >= self.now_ms, "X1: time went back from {} to {now_ms}", self.now_ms);
         self.now_ms = now_ms;
         for class in [&mut self.internal, &mut self.client] {
-            assert!(class.pending.count == 0, "an entry begins while another is open");
+            assert!(class.pending.count == 0, "the previous entry was not finished");
             class.pending.mark = Some((now_ms, index));
             class.expire(self.bounds.expired_per_entry, tables, txn)?;
         }
         Ok(())
     }
 
-    /// The answer to a command that must not run now; `None` if it may, and then its outcome must
-    /// be recorded. A retry gets its first outcome even if its collection is `dropping` by now.
+    /// Returns the result of a command that must not run, or `None` if it may run. The caller must
+    /// then record its outcome. A retry gets its first outcome even if its collection is now
+    /// `dropping`.
     pub(crate) fn judge(
         &self,
         tables: &Tables,
@@ -183,7 +182,7 @@ impl Dedup {
         } else if dropping {
             ApplyError::Dropping
         } else if issued.saturating_add(class.ttl_ms) < now_ms || Some(issued) <= class.floor_ms {
-            // D3: too old to tell whether it ran before.
+            // D3: the request is too old to tell whether it ran before.
             ApplyError::Stale { group_time_ms: now_ms }
         } else if issued > now_ms.saturating_add(class.skew_ms) {
             ApplyError::FromFuture { group_time_ms: now_ms }
@@ -193,15 +192,15 @@ impl Dedup {
         Ok(Some(CommandResult::Rejected(rejection)))
     }
 
-    /// Remembers the outcome of a command that [`Self::judge`] let run, and returns its answer.
+    /// Records the outcome of a command that passed [`Self::judge`], and returns its result.
     pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> CommandResult {
         let is_first = self.class_mut(header.class).push(header, &outcome);
         assert!(is_first, "D1: request {} ran twice", header.id);
         CommandResult::Executed { outcome, replay: false }
     }
 
-    /// Remembers requests that ran in another group, but not those that are remembered from an
-    /// earlier stay of their shard here.
+    /// Records requests that ran in another group. Skips those that this group still has from an
+    /// earlier time when it owned their shard.
     pub(crate) fn import(
         &mut self,
         tables: &Tables,
@@ -223,7 +222,7 @@ impl Dedup {
         Ok(())
     }
 
-    /// Refuses from here on what another group has forgotten (D2). 0 is no floor.
+    /// Raises the floors to reject requests that another group evicted (D2). 0 means no floor.
     pub(crate) fn raise_floors(
         &mut self,
         tables: &Tables,
@@ -255,7 +254,7 @@ impl Dedup {
         Ok(())
     }
 
-    /// The items remembered now, of both classes.
+    /// Returns the number of items in both classes.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         usize::try_from(self.internal.items + self.client.items).unwrap()
@@ -307,7 +306,7 @@ impl Class {
         Ok(())
     }
 
-    /// Adds an item to the open entry. Returns whether it is the only one of its id.
+    /// Adds an item to the current entry. Returns whether it is the only item with its id.
     fn push(&mut self, header: &Header, outcome: &Outcome) -> bool {
         let offset = self.pending.push(header, outcome);
         self.insert(header.id, ItemAddress { row: self.next_row(), offset })
@@ -320,7 +319,7 @@ impl Class {
         false
     }
 
-    /// Takes the id's oldest item out of the maps.
+    /// Removes the oldest item of `id` from the maps.
     fn remove(&mut self, id: &RequestId) -> Option<ItemAddress> {
         self.items -= 1;
         let Some(older) = self.older.get_mut(id) else { return self.places.remove(id) };
@@ -331,7 +330,7 @@ impl Class {
         Some(oldest)
     }
 
-    /// The last item with the header's id and fingerprint.
+    /// Finds the newest item with the header's id and fingerprint.
     fn recall<'t>(
         &self,
         header: &Header,
@@ -343,8 +342,8 @@ impl Class {
         for place in older.chain(self.places.get(&header.id)).rev() {
             let item = self.item(*place, tables, txn, opened)?;
             if item.id != header.id {
-                let what = format!("item of request {} is another's", header.id);
-                return Err(Fault::corrupt("recall request", tables.path(), what));
+                let what = format!("dedup item of request {} has a different id", header.id);
+                return Err(Fault::corrupt("look up request", tables.path(), what));
             }
             if item.fingerprint == header.fingerprint {
                 return Ok(Some((*place, item.outcome)));
@@ -353,7 +352,7 @@ impl Class {
         Ok(None)
     }
 
-    /// An item's row; `None` in the open entry.
+    /// Returns an item's row, or `None` if the item belongs to the current entry.
     fn mark(&self, place: ItemAddress) -> Option<&RowMark> {
         self.rows.get(place.row.wrapping_sub(self.first_row) as usize)
     }
@@ -362,9 +361,9 @@ impl Class {
         now_ms <= row.time_ms.saturating_add(self.ttl_ms).saturating_add(self.skew_ms)
     }
 
-    /// The number of the row after the last.
+    /// Returns the number that the next row will get.
     fn next_row(&self) -> u32 {
-        let rows = u32::try_from(self.rows.len()).expect("rows hold items, which are bounded");
+        let rows = u32::try_from(self.rows.len()).expect("the item limit bounds the row count");
         self.first_row.wrapping_add(rows)
     }
 
@@ -406,15 +405,15 @@ impl Class {
         Ok(())
     }
 
-    /// Forgets the oldest rows until at most `items_max` items are left, and
-    /// refuses from then on whatever was issued when they were (D2).
+    /// Evicts the oldest rows until at most `items_max` items remain. Raises the floor, so that
+    /// requests issued no later than the evicted ones are rejected (D2).
     fn evict(&mut self, items_max: u64, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         let before = self.floor_ms;
         while self.items - self.imported > items_max || self.imported > IMPORTED_TIMES * items_max {
             let latest_issued_ms = self.forget_oldest(tables, txn)?;
             self.floor_ms = self.floor_ms.max(Some(latest_issued_ms));
         }
-        assert!(self.floor_ms >= before, "D2: the floor sank");
+        assert!(self.floor_ms >= before, "D2: the floor decreased");
         match self.floor_ms {
             Some(floor) if self.floor_ms != before => {
                 write_number(tables, txn, floor_key(self.class), floor)
@@ -423,9 +422,9 @@ impl Class {
         }
     }
 
-    /// Removes the oldest row and its items; returns the latest issue time in it.
+    /// Deletes the oldest row and its items. Returns the latest issue time in the row.
     fn forget_oldest(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<u64, Fault> {
-        let mark = self.rows.pop_front().expect("items are in rows");
+        let mark = self.rows.pop_front().expect("every item is in a row");
         let key = row_key(self.class, mark.time_ms, mark.index);
         let malformed = |error: Malformed| malformed(&key, &error, tables.path());
         let body = seal::read(tables.dedup, txn, &key, tables.path())?;
@@ -443,7 +442,7 @@ impl Class {
         self.imported -= if row.imported { forgotten.into() } else { 0 };
         self.first_row = self.first_row.wrapping_add(1);
         let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", tables.path())?;
-        assert!(deleted, "a row that was read is deleted");
+        assert!(deleted, "a dedup row that was just read must exist");
         Ok(latest_issued_ms)
     }
 
@@ -483,6 +482,6 @@ fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
 }
 
 fn missing(key: &[u8], path: &Path) -> Fault {
-    let what = format!("dedup row {} is gone", hex::encode(key));
+    let what = format!("dedup row {} is missing", hex::encode(key));
     Fault::corrupt("read dedup row", path, what)
 }

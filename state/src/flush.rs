@@ -1,8 +1,7 @@
-//! Flush: how do a state's changes get from memory to the disk?
+//! The interface between a group's state and the disk.
 //!
-//! The seam between a group's state and the disk under it. In a node it is
-//! LMDB's own commit, sync and copy; a simulation puts latency, errors and
-//! lost writes here.
+//! A node uses LMDB's own commit, sync and copy. A simulation injects latency, errors and lost
+//! writes here.
 
 mod failing;
 
@@ -15,11 +14,11 @@ use heed::RwTxn;
 
 pub use failing::FailingFlush;
 
-/// What a state asks of the disk.
+/// The disk operations that a group's state needs.
 pub trait Flush: Send + Sync {
-    /// Ends the transaction and makes its changes visible to views. They survive
-    /// a crash of the process, not yet one of the machine. After an error nobody
-    /// knows what is there: the store stops.
+    /// Commits the transaction and makes its changes visible to views. They then survive a process
+    /// crash, but not yet a machine crash. After an error the contents of the disk are unknown, and
+    /// the store stops.
     fn commit(&self, txn: RwTxn<'_>, path: &Path) -> Result<(), Fault>;
 
     /// Makes everything committed survive a crash of the machine.
@@ -29,7 +28,7 @@ pub trait Flush: Send + Sync {
     fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault>;
 }
 
-/// LMDB's own way.
+/// The production implementation, which calls LMDB directly.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LmdbFlush;
 

@@ -1,10 +1,11 @@
-//! Folder: what lies where in one group's directory?
+//! The layout of one group's directory.
 //!
-//! * `data.mdb`, `lock.mdb`: the environment.
-//! * `marker`: how the environment was left; see [`recovery`](crate::recovery).
-//! * `state_<sha256>.gz`: whole snapshots, and nothing else has such a name.
-//! * `incoming/`: snapshots on their way from a peer, kept over a restart.
-//! * `scratch/`: work in progress, worthless after a restart.
+//! * `data.mdb`, `lock.mdb`: the LMDB environment.
+//! * `marker`: records whether the environment was closed cleanly; see
+//!   [`recovery`](crate::recovery).
+//! * `state_<sha256>.gz`: complete snapshots. No other file has such a name.
+//! * `incoming/`: snapshots being received from a peer, kept across restarts.
+//! * `scratch/`: temporary files, deleted on restart.
 
 use std::fs;
 use std::io;
@@ -22,14 +23,14 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// The folder at `path`, whether it is there or not.
+    /// Refers to the directory at `path`, which need not exist.
     pub(crate) fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// Makes the folder and what is always in it, and forgets work in progress.
+    /// Creates the directory and `incoming/`, and deletes temporary files.
     pub(crate) fn prepare(&self) -> Result<(), Fault> {
-        fs::create_dir_all(self.incoming()).or_fault("make directory", &self.path)?;
+        fs::create_dir_all(self.incoming()).or_fault("create directory", &self.path)?;
         self.clear(&self.scratch())?;
         self.sync()?;
         match self.path.parent() {
@@ -38,7 +39,7 @@ impl Folder {
         }
     }
 
-    /// The folder itself.
+    /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -48,54 +49,54 @@ impl Folder {
         self.path.join(DATA_FILE)
     }
 
-    /// The marker.
+    /// The marker file.
     pub(crate) fn marker(&self) -> PathBuf {
         self.path.join("marker")
     }
 
-    /// Where snapshots arrive.
+    /// The directory in which snapshots are received.
     pub(crate) fn incoming(&self) -> PathBuf {
         self.path.join("incoming")
     }
 
-    /// A new, empty directory for work in progress.
+    /// Creates an empty temporary directory.
     pub(crate) fn workdir(&self, name: &str) -> Result<PathBuf, Fault> {
         let path = self.scratch().join(name);
         self.clear(&path)?;
-        fs::create_dir_all(&path).or_fault("make directory", &path)?;
+        fs::create_dir_all(&path).or_fault("create directory", &path)?;
         Ok(path)
     }
 
-    /// Removes a directory of work in progress.
+    /// Removes a temporary directory.
     pub(crate) fn clear(&self, path: &Path) -> Result<(), Fault> {
-        assert!(path.starts_with(self.scratch()), "{} is no scratch", path.display());
+        assert!(path.starts_with(self.scratch()), "{} is outside scratch/", path.display());
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.or_fault("remove directory", path),
         }
     }
 
-    /// Removes the environment, durably. Snapshots stay.
+    /// Durably removes the environment. Snapshots are kept.
     pub(crate) fn discard_environment(&self) -> Result<(), Fault> {
         remove_if_present(&self.data())?;
         self.remove_lock()?;
         self.sync()
     }
 
-    /// Puts the data file `from`, which is synced, in the environment's place,
-    /// durably. No environment may be open here.
+    /// Replaces the environment's data file with `from`, which must be synced. The environment must
+    /// be closed. The rename is durable after [`Self::sync`].
     pub(crate) fn replace_environment(&self, from: &Path) -> Result<(), Fault> {
         let to = self.data();
         fs::rename(from, &to).or_fault("replace environment", &to)
     }
 
-    /// Removes the lock file, which speaks of the transactions of a data file
-    /// that is not there any more.
+    /// Removes the lock file, which describes the transactions of a data file that no longer
+    /// exists.
     pub(crate) fn remove_lock(&self) -> Result<(), Fault> {
         remove_if_present(&self.path.join(LOCK_FILE))
     }
 
-    /// Makes the names in the folder durable.
+    /// Syncs the directory, which makes its entries durable.
     pub(crate) fn sync(&self) -> Result<(), Fault> {
         sync_directory(&self.path)
     }

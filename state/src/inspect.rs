@@ -1,7 +1,7 @@
-//! Inspect: what is in a group's directory, without changing it?
+//! Reports the contents of a group's directory without changing it.
 //!
-//! For the operator's `rdb inspect`, on a running or a stopped node's folder,
-//! from a process of its own: an environment opens once per process.
+//! `rdb inspect` uses this on a running or stopped node. It must run in a separate process, because
+//! a process can open an environment only once.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,75 +27,75 @@ use crate::view::View;
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// Figures and headers.
+    /// Reads only statistics and headers.
     Glance,
-    /// Every byte: rows are checked, snapshots unpacked.
+    /// Reads every byte: verifies rows and unpacks snapshots.
     Verify,
 }
 
-/// What a group's directory holds.
+/// The contents of a group's directory.
 #[derive(Debug)]
 pub struct Report {
-    /// The directory.
+    /// The path of the directory.
     pub directory: PathBuf,
-    /// How the environment was left; `None` without a marker.
+    /// The recovery marker, if there is one.
     pub marker: Option<Marker>,
-    /// The environment; `None` if there is none.
+    /// The LMDB environment, if there is one.
     pub environment: Option<EnvironmentReport>,
-    /// The snapshots, by name.
+    /// The snapshots, ordered by name.
     pub snapshots: Vec<SnapshotReport>,
 }
 
-/// What an environment holds.
+/// The contents of an LMDB environment.
 #[derive(Debug)]
 pub struct EnvironmentReport {
-    /// The cluster it belongs to; `None` if it does not say.
+    /// The cluster that the environment belongs to, if recorded.
     pub cluster: Option<ClusterId>,
-    /// The group it belongs to; `None` if it does not say.
+    /// The group that the environment belongs to, if recorded.
     pub group: Option<GroupId>,
     /// The last applied entry.
     pub applied: Option<LogId>,
     /// The last applied membership.
     pub membership: StoredMembership,
-    /// The group's time, milliseconds.
+    /// The group's time, in milliseconds.
     pub group_time_ms: u64,
-    /// Bytes of pages that hold data.
+    /// The bytes of the pages that hold data.
     pub used_bytes: u64,
-    /// Bytes of the data file.
+    /// The size of the data file.
     pub file_bytes: u64,
-    /// Its tables.
+    /// The statistics of each table.
     pub tables: Vec<TableReport>,
-    /// What a check of every data row found, if it was asked for.
+    /// The result of checking every data row, with [`Depth::Verify`].
     pub scrub: Option<verify::Report>,
-    /// The meta group's state, if this is it.
+    /// The meta state, if this is the meta group.
     pub meta: Option<MetaView>,
 }
 
-/// The figures of one table.
+/// The statistics of one table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableReport {
-    /// Its name.
+    /// The table's name.
     pub name: &'static str,
-    /// Rows in it.
+    /// The number of rows.
     pub entries: u64,
-    /// Levels of its tree.
+    /// The depth of the table's B+ tree.
     pub depth: u32,
-    /// Bytes of its pages.
+    /// The bytes of the table's pages.
     pub bytes: u64,
 }
 
 /// One snapshot file.
 #[derive(Debug)]
 pub struct SnapshotReport {
-    /// Where it lies.
+    /// The path of the file.
     pub path: PathBuf,
-    /// What name and header say.
+    /// The file's name and header, or why they are invalid.
     pub file: Result<SnapshotFile, BadSnapshot>,
-    /// Whether its whole content is right, if that was asked for.
+    /// The result of verifying the file's content, with [`Depth::Verify`].
     pub content: Option<Result<(), BadSnapshot>>,
 }
 
-/// Looks at the group's directory.
+/// Inspects a group's directory.
 pub fn look(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
     let folder = Folder::new(directory);
     let marker = recovery::read_marker(&folder)?;
@@ -106,7 +106,7 @@ pub fn look(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
     Ok(Report { directory: directory.to_owned(), marker, environment, snapshots })
 }
 
-/// Looks at one snapshot file, wherever it lies.
+/// Inspects one snapshot file, which may be in any directory.
 #[must_use]
 pub fn look_at_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     let file = SnapshotFile::open(path);
@@ -120,12 +120,12 @@ pub fn look_at_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
 fn look_at_environment(directory: &Path, depth: Depth) -> Result<Option<EnvironmentReport>, Fault> {
     let file = directory.join(DATA_FILE);
     let file_bytes = file.metadata().or_fault("measure data file", &file)?.len();
-    // A map of 0 bytes takes the size the writer recorded.
+    // With a map size of 0, LMDB uses the size that the writer recorded.
     let options =
         Options { map_bytes: 0, databases: TABLES_MAX, readers: 126, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
     let report = View::load(&environment)?.map(|view| describe(&view, depth, file_bytes));
-    // The view is gone, so this only ends the mapping.
+    // The view has been dropped, so this only unmaps the file.
     let _closed = environment.close(Duration::from_secs(1));
     report.transpose()
 }

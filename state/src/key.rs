@@ -1,8 +1,8 @@
-//! Key: where do a collection's rows stand in the data tables?
+//! The key layout of the data tables.
 //!
-//! Keys of `rows`, `values` and `counts` start with `shard:2 | cid:4`, so that a
-//! shard is one contiguous range of each table, and so is a collection in it.
-//! A shard moves, is counted and is swept by walking ranges.
+//! Keys in `rows`, `values` and `counts` start with `shard:2 | cid:4`. A shard is therefore one
+//! contiguous range of each table, and so is each collection within it. Moves, counts and sweeps
+//! iterate over these ranges.
 
 use std::ops::Bound;
 
@@ -12,18 +12,18 @@ use api::{CollectionId, ShardId};
 /// The rows of one collection in one shard.
 pub(crate) type Partition = (ShardId, CollectionId);
 
-/// First and last key of a range.
+/// The lower and upper bound of a key range.
 pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 
-/// Bytes of [`prefix`].
+/// The length of a [`prefix`].
 pub(crate) const PREFIX_BYTES: usize = 2 + 4;
 
-/// The longest key LMDB takes.
+/// The longest key that LMDB accepts.
 pub(crate) const LMDB_KEY_BYTES_MAX: usize = 511;
 
 const _: () = assert!(PREFIX_BYTES + KEY_BYTES_MAX <= LMDB_KEY_BYTES_MAX);
 
-/// What all keys of one collection in one shard start with; also the key in `counts`.
+/// Returns the prefix of all keys of one collection in one shard. It is also their key in `counts`.
 pub(crate) fn prefix(shard: ShardId, collection: CollectionId) -> [u8; PREFIX_BYTES] {
     let [s0, s1] = shard.0.to_be_bytes();
     let [c0, c1, c2, c3] = collection.0.to_be_bytes();
@@ -35,7 +35,7 @@ pub(crate) fn row(shard: ShardId, collection: CollectionId, key: &[u8]) -> Vec<u
     [&prefix(shard, collection), key].concat()
 }
 
-/// Takes the prefix off the front of a key.
+/// Splits a key into shard, collection and the rest. Returns `None` if it is too short.
 pub(crate) fn split(key: &[u8]) -> Option<(ShardId, CollectionId, &[u8])> {
     let (shard, rest) = key.split_first_chunk::<2>()?;
     let (collection, rest) = rest.split_first_chunk::<4>()?;
@@ -43,8 +43,8 @@ pub(crate) fn split(key: &[u8]) -> Option<(ShardId, CollectionId, &[u8])> {
     Some((shard, CollectionId(u32::from_be_bytes(*collection)), rest))
 }
 
-/// The first byte string that is past everything with this prefix; `None` if
-/// the prefix is empty or all ones.
+/// Returns the smallest byte string that sorts after everything with this prefix, or `None` if the
+/// prefix is empty or all `ff`.
 pub(crate) fn past_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut past = prefix.to_vec();
     while let Some(last) = past.pop() {

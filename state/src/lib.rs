@@ -1,4 +1,4 @@
-//! State: applies a Raft group's log to an LMDB environment, and answers reads from it.
+//! State: applies a Raft group's log to an LMDB environment, and serves reads from it.
 //!
 //! Each group on a node has one [`Store`]. A data group's store holds the rows of its shards. The
 //! meta group's holds the nodes, the shard map and the catalogue of collections.
@@ -12,7 +12,7 @@
 //! 2. `machine` decodes it. [`data`] checks that the group serves the shard, and `dedup` that the
 //!    request has not run before. A retry gets the first outcome and changes nothing.
 //! 3. `row_table` gives the row the shard's next version, and updates the counts and the value
-//!    index. The client is answered now: the log already makes the write durable.
+//!    index. The client gets its response now: the log already makes the write durable.
 //! 4. When a reader needs index 7, or after a delay, the transaction is committed together with
 //!    the applied position, and [`Store::applied`] moves on.
 //!
@@ -30,13 +30,13 @@
 //!
 //! # What must hold
 //!
-//! * Replicas that apply the same entries have the same rows and give the same answers, however
+//! * Replicas that apply the same entries have the same rows and give the same results, however
 //!   they group entries into transactions. So applying reads no clock, randomness or setting.
 //! * No entry is committed here before this node's log has flushed it.
 //! * Stored values carry checksums, which are verified on every read, on opening, and by
 //!   [`scrub`]. A failed check or write is a fault: the store stops and repairs nothing.
 //!
-//! Each module states its numbered invariants. docs/disk-format.md has the byte layouts.
+//! Each module states its numbered invariants. docs/internals/disk-format.md has the byte layouts.
 
 pub mod data;
 mod dedup;

@@ -1,4 +1,4 @@
-//! Machine: the deterministic state machine that gives log entries their meaning.
+//! The deterministic state machine that applies log entries.
 //!
 //! The store owns the environment, the transaction and the thread. For each entry the machine
 //! advances the group's time, expires old request ids, and passes the content to `data` or `meta`.
@@ -20,7 +20,8 @@ use crate::row_table::RowTable;
 use crate::tables::Tables;
 use crate::time::GroupTime;
 
-/// What a group keeps in memory beside its rows. Unusable once a transaction is aborted.
+/// The state that a group keeps in memory besides its rows. It is invalid after an aborted
+/// transaction.
 pub(crate) struct Machine {
     pub(crate) time: GroupTime,
     pub(crate) dedup: Dedup,
@@ -29,13 +30,13 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Reads it from the tables.
+    /// Loads the machine from the tables.
     pub(crate) fn load(group: GroupId, tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let meta = (group == GroupId::META).then(|| MetaMachine::load(tables, txn)).transpose()?;
         Ok(Self { meta, time: GroupTime::load(tables, txn)?, dedup: Dedup::load(tables, txn)? })
     }
 
-    /// Reads it again after the tables were replaced. The meta state keeps its subscribers.
+    /// Reloads the machine after the tables were replaced. The meta state keeps its subscribers.
     pub(crate) fn reload(&mut self, tables: &Tables, txn: &RoTxn<'_>) -> Result<(), Fault> {
         if let Some(meta) = &mut self.meta {
             meta.state = MetaMachine::load(tables, txn)?.state;
@@ -45,8 +46,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Applies the entry at `index`: one answer per command, or per step of a
-    /// move. Total: an error is a [`Fault`], and the process stops.
+    /// Applies the entry at `index`, and returns one result per command or move step. Every valid
+    /// entry succeeds, so an error is a [`Fault`] and stops the process.
     pub(crate) fn apply(
         &mut self,
         rows: &mut RowTable,
@@ -76,7 +77,7 @@ impl Machine {
                     });
                 }
             }
-            // The meta group ignores the steps of data groups, on every replica alike.
+            // Every replica of the meta group ignores steps that are meant for data groups.
             _ if self.meta.is_some() => {}
             Content::Assign { .. } | Content::Move(..) if lifecycle::is_closed(&tables, txn)? => {}
             Content::Move(id, step) => {
@@ -90,7 +91,7 @@ impl Machine {
             Content::Close => lifecycle::close(rows, txn)?,
             Content::Assign { epoch, shards } => shards::assign(rows, txn, epoch, &shards)?,
             Content::Fence { collection, config } => {
-                // The first fence stays: a repeat changes nothing.
+                // The first fence wins, so repeating the step changes nothing.
                 let fence = fences::Fence { config, swept: false };
                 rows.fences.get(txn, collection)?.get_or_insert(fence);
             }

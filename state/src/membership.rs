@@ -1,7 +1,7 @@
-//! Membership: who votes in a group, and in which form is that kept?
+//! Raft membership types and their encoding.
 //!
-//! The form is the peer protocol's message, in log entries, in the state's
-//! system rows and in snapshot headers alike, so there is one codec.
+//! Log entries, the state's system rows and snapshot headers all use the peer protocol's message,
+//! so there is only one codec.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,37 +9,37 @@ use api::wire::{BadMessage, peer};
 use api::{Member, NodeId};
 use openraft::impls::leader_id_adv;
 
-/// Who leads: term and node. Totally ordered.
+/// Identifies a leader by term and node. Leader ids are totally ordered.
 pub type LeaderId = leader_id_adv::LeaderId<u64, NodeId>;
 
 /// A position in a group's log.
 pub type LogId = openraft::LogId<LeaderId>;
 
-/// One set of voters, or two while it changes, and every member.
+/// A group's members and its voter set, or two voter sets during a joint membership.
 pub type Membership = openraft::Membership<NodeId, Member>;
 
 /// A membership and the log entry that holds it.
 pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
 
-/// A log position from its three numbers.
+/// Builds a log id from its term, leader and index.
 #[must_use]
 pub fn log_id(term: u64, node: NodeId, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: node }, index }
 }
 
-/// The message of a log position.
+/// Converts a log id to its protobuf message.
 #[must_use]
 pub fn encode_log_id(id: &LogId) -> peer::LogId {
     peer::LogId { term: id.leader_id.term, node: id.leader_id.node_id.0, index: id.index }
 }
 
-/// The log position in a message.
+/// Converts a protobuf message to a log id.
 #[must_use]
 pub fn decode_log_id(id: &peer::LogId) -> LogId {
     log_id(id.term, NodeId(id.node), id.index)
 }
 
-/// The message of a membership.
+/// Converts a membership to its protobuf message.
 #[must_use]
 pub fn encode(membership: &Membership) -> peer::Membership {
     let configs = membership
@@ -52,7 +52,7 @@ pub fn encode(membership: &Membership) -> peer::Membership {
     peer::Membership { configs, members }
 }
 
-/// The membership in a message.
+/// Converts a protobuf message to a membership, and validates it.
 pub fn decode(message: peer::Membership) -> Result<Membership, BadMessage> {
     let configs: Vec<BTreeSet<NodeId>> = message
         .configs

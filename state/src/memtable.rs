@@ -1,4 +1,4 @@
-//! Memtable: buffers changed rows, and merges them into the table `rows` in key order.
+//! Buffers changed rows, and merges them into the table `rows` in key order.
 //!
 //! LMDB writes whole pages. With millions of rows, each put of a hundred bytes would write a page
 //! of 4 KiB of its own. So a changed row is first appended as a record to the table `recent`, and
@@ -6,21 +6,21 @@
 //! into `rows`, neighbours together, and their records are deleted. This is the upper level of a
 //! log-structured merge-tree (O'Neil et al., 1996) whose lower level is one B+ tree.
 //!
-//! Only the row table uses it. Reading is here, writing and merging are in `writer`.
+//! Only the row table uses the memtable. This module reads it, and `writer` writes and merges it.
 //!
 //! # Layout
 //!
-//! `recent`: `band:2 | number:8` -> sealed record. A band is some neighbouring shards, and
-//! numbers rise.
+//! `recent`: `band:2 | number:8` -> sealed record. A band is a range of adjacent shards, and record
+//! numbers increase.
 //!
 //! # Invariants
 //!
-//! * K6: a row is what its last record says; without a record, it is what `rows` has.
+//! * K6: a row's last record determines its content. A row without a record is read from `rows`.
 //!
 //! # Limits
 //!
-//! [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) of records before merging starts. A row above
-//! [`BUFFERED_BYTES_MAX`] is not buffered: it has pages to itself anyway.
+//! Merging starts at no more than [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) pages of records.
+//! A row above [`BUFFERED_BYTES_MAX`] is not buffered, because it fills its own pages anyway.
 
 mod record;
 #[cfg(test)]
@@ -54,7 +54,7 @@ type RowKey = Arc<[u8]>;
 /// The buffered rows, as of one transaction.
 #[derive(Default)]
 pub(crate) struct Memtable {
-    /// The number of each one's last record.
+    /// The number of each buffered row's last record.
     buffered: OrdMap<RowKey, u64>,
     writer: Writer,
 }
@@ -78,12 +78,12 @@ impl Memtable {
         Ok(memtable)
     }
 
-    /// A copy that is only read. The map is persistent, so this takes constant time.
+    /// Returns a read-only copy. The map is persistent, so this takes constant time.
     pub(crate) fn frozen(&self) -> Self {
         Self { buffered: self.buffered.clone(), writer: Writer::default() }
     }
 
-    /// The stored row under `row_key`, wherever it is (K6).
+    /// Returns the stored row under `row_key`, from `recent` or `rows` (K6).
     pub(crate) fn get<'t>(
         &self,
         tables: &Tables,
@@ -96,7 +96,7 @@ impl Memtable {
         }
     }
 
-    /// The stored rows with keys in `bounds`, in order, wherever they are (K6).
+    /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
     pub(crate) fn range<'t>(
         &'t self,
         tables: &Tables,
@@ -112,7 +112,7 @@ impl Memtable {
     }
 }
 
-/// The row in a record. It must exist, since `txn` and the memtable belong together.
+/// Reads the row from a record. The record must exist, because the memtable matches `txn`.
 fn recorded<'t>(
     recent: Table,
     txn: &'t RoTxn<'_>,
@@ -124,7 +124,7 @@ fn recorded<'t>(
     Ok(row)
 }
 
-/// Rows of both levels, in the order of their keys.
+/// A merging iterator over `recent` and `rows`, in key order.
 pub(crate) struct Rows<'t> {
     placed: Peekable<RoRange<'t, Bytes, Bytes>>,
     buffered: Peekable<RangedIter<'t, RowKey, u64, DefaultSharedPtr>>,

@@ -1,12 +1,12 @@
-//! Raft machine: openraft's view of a store.
+//! Implements openraft's state machine traits for a store.
 //!
-//! openraft drives one worker per group: apply these entries, build a snapshot,
-//! install one. This file hands the work to the store, in bounded chunks.
+//! openraft runs one worker per group, which applies entries, builds snapshots and installs them.
+//! This module passes that work to the store, and splits entries into bounded chunks.
 //!
 //! # Limits
 //!
-//! A chunk, which is applied at once, holds [`CHUNK_ENTRIES_MAX`] entries and
-//! [`CHUNK_BYTES_MAX`] bytes, unless one entry alone is larger.
+//! A chunk is applied as a unit. It holds at most [`CHUNK_ENTRIES_MAX`] entries and
+//! [`CHUNK_BYTES_MAX`] bytes, unless a single entry is larger.
 
 use std::io;
 
@@ -21,16 +21,16 @@ use crate::snapshot::SnapshotFile;
 use crate::store::backlog::payload_bytes;
 use crate::store::{Entry, Store};
 
-/// Entries applied at once at most.
+/// The most entries applied at once.
 pub const CHUNK_ENTRIES_MAX: usize = 1024;
 
-/// Bytes of payload applied at once, unless one entry alone is larger.
+/// The most payload bytes applied at once, unless a single entry is larger.
 pub const CHUNK_BYTES_MAX: usize = 4 << 20;
 
-/// Room beside the snapshot that a build leaves free.
+/// The disk space that must remain free after a snapshot is built.
 const BUILD_RESERVE_BYTES: u64 = 64 << 20;
 
-/// openraft's type configuration with this system's types in it.
+/// An openraft type configuration that uses rdb's types.
 pub trait Binding:
     RaftTypeConfig<
         D = Payload,
@@ -59,7 +59,7 @@ impl<C> Binding for C where
 {
 }
 
-/// Builds snapshots of a store beside its thread.
+/// Builds snapshots of a store, concurrently with its state thread.
 pub struct Builder {
     store: Store,
 }
@@ -130,8 +130,8 @@ impl<C: Binding> RaftSnapshotBuilder<C> for Builder {
 }
 
 impl Store {
-    /// The newest snapshot, if a peer can go on from it: when the log starts
-    /// behind its end, or there is none, a new one is built.
+    /// Returns a snapshot from which a peer can catch up with the log. Builds a new one if the log
+    /// has been purged beyond the newest snapshot, or was purged and there is no snapshot.
     fn useful_snapshot(&self) -> io::Result<Option<SnapshotFile>> {
         let newest = self.newest_snapshot()?;
         let ends_at = newest.as_ref().and_then(|file| file.header().last_index());
@@ -148,7 +148,7 @@ fn to_openraft<C: Binding>(file: SnapshotFile) -> SnapshotOf<C, SnapshotFile> {
     SnapshotOf::<C, SnapshotFile> { meta, snapshot: file }
 }
 
-/// Entries on their way into one transaction.
+/// A batch of entries to apply in one transaction.
 #[derive(Default)]
 struct Chunk<C: Binding> {
     entries: Vec<Entry>,
@@ -178,7 +178,7 @@ impl<C: Binding> Chunk<C> {
         }
         let responders = self.responders;
         let hand_out = move |answers: Vec<CommandResults>| {
-            assert_eq!(answers.len(), responders.len(), "every entry has its answers");
+            assert_eq!(answers.len(), responders.len(), "there is one result list per entry");
             for (responder, answers) in responders.into_iter().zip(answers) {
                 if let Some(responder) = responder {
                     responder.send(answers);
@@ -189,11 +189,11 @@ impl<C: Binding> Chunk<C> {
     }
 }
 
-/// At worst, a snapshot is as large as the state.
+/// Whether the disk has space for a snapshot, which at worst is as large as the state.
 fn has_room_to_build(store: &Store) -> bool {
     let (Ok(used), Ok(space)) = (store.used_bytes(), disk::machine::space(store.directory()))
     else {
-        return true; // The build will meet the fault and say so.
+        return true; // The build will hit the same fault and report it.
     };
     space.free_bytes > used + BUILD_RESERVE_BYTES
 }

@@ -1,7 +1,7 @@
-//! Read: what is under a key, and what does the group know about itself?
+//! Point reads of rows and of a group's own metadata.
 //!
-//! Ownership and fence are read in the same transaction as the row: if the
-//! check passes, the row is from a time when the group owned the shard.
+//! Shard ownership and the fence are read in the same transaction as the row. If those checks pass,
+//! the row is from a time when the group owned the shard.
 
 use api::limits::KEY_BYTES_MAX;
 use api::reshard::Size;
@@ -20,26 +20,25 @@ use crate::system;
 use crate::time::GroupTime;
 use crate::view::View;
 
-/// Why a read is not answered from a group's state. Each variant names who acts next.
+/// Why a group cannot serve a read. Each variant says what the router does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The group does not own the shard (any more, or yet); the router refreshes its map.
+    /// The group does not own the shard, either no longer or not yet. The router refreshes its map.
     #[error("the group does not own the shard (last known epoch {epoch})")]
     NotOwner {
-        /// The epoch in which the group last knew of the shard; 0 if never.
+        /// The last epoch that the group knows for the shard, or 0 if it knows none.
         epoch: Epoch,
     },
-    /// The collection is being dropped; the router waits for the meta group's decision.
+    /// The collection is being dropped. The router waits for the meta group's decision.
     #[error("the collection is being dropped")]
     Dropping,
-    /// The rows are wanted by value, and not all are indexed; the router has the group
-    /// index them.
+    /// The read is by value, but not all rows are indexed. The router has the group index them.
     #[error("the collection's values are not indexed")]
     Unindexed,
 }
 
 impl View {
-    /// The row under a key.
+    /// Reads the row under `key`.
     pub fn get(
         &self,
         shard: ShardId,
@@ -70,7 +69,7 @@ impl View {
         Ok(position.last.map_or(0, |last| last.index))
     }
 
-    /// The group's time: the latest stamp of an applied entry, milliseconds.
+    /// The group's time in milliseconds: the latest timestamp of an applied entry.
     pub fn group_time_ms(&self) -> Result<u64, Fault> {
         GroupTime::load(&self.tables, &self.txn).map(GroupTime::millis)
     }
@@ -82,7 +81,7 @@ impl View {
         Ok(served.map(|(number, shard)| (number, shard.epoch)).collect())
     }
 
-    /// The shards that the group has, is getting, or once had.
+    /// The shards that the group has, is importing, or once had.
     pub fn known_shards(&self) -> Result<ShardSet, Fault> {
         Ok(Shard::read_all(&self.tables, &self.txn)?
             .into_iter()
@@ -90,18 +89,18 @@ impl View {
             .collect())
     }
 
-    /// The epoch in which the group last got or lost the shard; 0 if never.
+    /// The epoch in which the group last gained or lost the shard, or 0 if it never did.
     pub fn epoch(&self, shard: ShardId) -> Result<Epoch, Fault> {
         Ok(Shard::read(&self.tables, &self.txn, shard)?.unwrap_or_default().epoch)
     }
 
-    /// What the group holds of these shards, served or not.
+    /// The size of the group's data in `shards`, whether or not it serves them.
     pub fn size(&self, shards: ShardSet) -> Result<Size, Fault> {
         let counts = counts::by_collection(&self.tables, &self.txn, shards)?;
         Ok(counts.into_iter().map(|(_, size, _)| size).sum())
     }
 
-    /// How much of a collection is in the shards the group serves, fenced or not.
+    /// The counts of a collection, fenced or not, across the shards that the group serves.
     pub fn counts(&self, collection: CollectionId) -> Result<Counts, Fault> {
         let mut total = Counts::default();
         for (shard, _) in self.owned_shards()? {
@@ -110,13 +109,13 @@ impl View {
         Ok(total)
     }
 
-    /// How much of a collection is in a shard.
+    /// The counts of a collection in one shard.
     pub fn shard_counts(&self, shard: ShardId, collection: CollectionId) -> Result<Counts, Fault> {
         Ok(Counts::read(&self.tables, &self.txn, (shard, collection))?.unwrap_or_default())
     }
 
-    /// Whether the collection can be searched by value: all its rows are indexed, now and
-    /// from now on.
+    /// Whether the collection can be searched by value: all of its current and future rows are
+    /// indexed.
     pub fn is_indexed(&self, collection: CollectionId) -> Result<bool, Fault> {
         Ok(self.indexed(collection)? == Indexed::All)
     }
@@ -126,12 +125,12 @@ impl View {
         Ok(Indexed::read(&self.tables, &self.txn, collection)?.unwrap_or(Indexed::NONE))
     }
 
-    /// The collection's fence: set once the collection is being dropped, for ever.
+    /// The collection's fence. It is set when the drop reaches this group, and never removed.
     pub fn fence(&self, collection: CollectionId) -> Result<Option<Fence>, Fault> {
         Fence::read(&self.tables, &self.txn, collection)
     }
 
-    /// All fences, in the order of their collections.
+    /// All fences, ordered by collection id.
     pub fn fences(&self) -> Result<Vec<(CollectionId, Fence)>, Fault> {
         Fence::read_all(&self.tables, &self.txn)
     }

@@ -1,22 +1,20 @@
-//! Recovery: can the state that lies here be trusted, and if not, what brings it back?
+//! Decides whether the state on disk can be trusted, and discards it if not.
 //!
-//! The truth of a group is its newest snapshot and its log. The environment is
-//! a cache of it that is not synced per commit: a crash of the process leaves
-//! it whole in the page cache, a crash of the machine may leave anything. The
-//! marker beside it tells which of the two happened.
+//! A group's source of truth is its newest snapshot and its log. The environment is a cache of
+//! these, and is not synced on commit. A process crash leaves it intact in the page cache, but a
+//! machine crash may corrupt it. The marker file next to it shows which of the two happened.
 //!
-//! A failed write or sync counts as a crash of the machine: the kernel may have dropped the
-//! changes, yet shows them as long as their pages stay in memory. So does a failure of the log,
-//! which is usually on the same disk, and notices sooner because it syncs.
+//! A failed write or sync is treated like a machine crash: the kernel may have dropped the changes,
+//! yet still return them while their pages stay in memory. The same applies to a failure of the
+//! log, which is usually on the same disk and detects errors sooner because it syncs.
 //!
 //! # Invariants
 //!
-//! * V1: an environment that was open for writing when the machine went down, or when
-//!   the disk did not take what was written, is never read again.
-//! * V2: state of another cluster, group or life of the data directory is never
+//! * V1: an environment that was open for writing when the machine went down, or when a disk write
+//!   failed, is never read again.
+//! * V2: the state of another cluster, group or incarnation of the data directory is never opened.
+//! * V3: a state that is behind the start of its log, with no snapshot to close the gap, is never
 //!   opened.
-//! * V3: state that is behind the start of its log, with no snapshot to close
-//!   the gap, is never opened.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,51 +35,52 @@ use crate::system::FORMAT;
 /// A boot id that never matches, so that the environment is discarded.
 const NO_BOOT: &str = "none: a write failed";
 
-/// How an environment was left, and by whom. `marker` in the group's directory,
-/// JSON, sealed.
+/// Records who owns an environment, and whether it was closed cleanly. It is stored as sealed JSON
+/// in the file `marker` in the group's directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Marker {
-    /// The layout's version.
+    /// The version of the disk format.
     pub format: u8,
     /// The cluster the state belongs to.
     pub cluster: ClusterId,
     /// The group the state belongs to.
     pub group: GroupId,
-    /// The life of the data directory that it lies in.
+    /// The incarnation of the data directory that holds the state.
     pub incarnation: Incarnation,
-    /// The boot of the machine that had it open last, or that of no machine
-    /// if the environment is never to be kept.
+    /// The machine's boot id when the environment was last opened, or an id that never matches if
+    /// the environment must be discarded.
     pub boot_id: String,
-    /// Everything was synced and nothing was written since.
+    /// Whether the environment was synced, and not written since.
     pub clean: bool,
 }
 
 /// Why a group's state was not opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It belongs to someone else; the operator has mixed up directories.
+    /// The state belongs to another cluster, group or incarnation. The operator has mixed up
+    /// directories.
     #[error("state in {} belongs to {what} {found}, not {expected}", path.display())]
     Foreign {
         /// The group's directory.
         path: PathBuf,
         /// Which part of the identity differs.
         what: &'static str,
-        /// What stands there.
+        /// The value found on disk.
         found: String,
-        /// What was asked for.
+        /// The value that this node expected.
         expected: String,
     },
-    /// Another release wrote it; the operator starts that release.
+    /// The state was written in another release's format. The operator should start that release.
     #[error("state in {} has format {found}, this release reads {FORMAT}", path.display())]
     Format {
         /// The group's directory.
         path: PathBuf,
-        /// The format that stands there.
+        /// The format version found on disk.
         found: u64,
     },
-    /// There is an environment that no node of this release has opened; the
-    /// operator says where it comes from, or rebuilds.
+    /// The environment has no marker, so no node of this release has opened it. The operator must
+    /// establish where it came from, or rebuild the state.
     #[error(
         "state in {} has no marker: its origin is unknown; move it away and run \
          `{}`", path.display(), rebuild_command(*group)
@@ -92,18 +91,18 @@ pub enum OpenError {
         /// The group.
         group: GroupId,
     },
-    /// The state is behind the start of the log; the operator rebuilds it from a peer.
+    /// The state is behind the start of the log. The operator must rebuild it from a peer.
     #[error(transparent)]
     Lost(#[from] Lost),
-    /// The disk refused, or what lies there is damaged.
+    /// A disk operation failed, or the data on disk is corrupt.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
 
-/// State that its log cannot bring up to date.
+/// The error for a state that its log cannot bring up to date.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "state of group {group} is lost: it is applied up to {}, its newest snapshot ends at {}, but \
+    "state of group {group} is lost: applied position: {}, newest snapshot: {}, but \
      its log starts after {purged}; run `{}` to fetch it from a peer",
     position(*applied), position(*snapshot), rebuild_command(*group)
 )]
@@ -118,9 +117,9 @@ pub struct Lost {
     pub purged: u64,
 }
 
-/// V3: the log must reach the state. `applied` is the last applied index, `purged`
-/// the index up to which log entries are gone, `snapshot` the last index in the
-/// newest snapshot.
+/// Checks that the log reaches back to the state or its snapshot (V3). `applied` is the last
+/// applied index, `purged` is the index up to which the log is purged, and `snapshot` is the last
+/// index in the newest snapshot.
 pub(crate) fn check(
     group: GroupId,
     applied: Option<u64>,
@@ -141,15 +140,15 @@ pub fn rebuild_command(group: GroupId) -> String {
     format!("rdb rebuild-state --config <file> --group {group}")
 }
 
-/// A fault of damaged state says how it is replaced.
+/// Adds advice on how to rebuild the state to a fault that reports corruption.
 pub(crate) fn advised(fault: Fault, group: GroupId) -> Fault {
     fault.advise(&format!("run `{}` to fetch the state from a peer", rebuild_command(group)))
 }
 
-/// Makes the group's next start begin from `snapshot`: checks it, keeps it,
-/// forgets environment and marker. For a stopped node only.
+/// Makes the group start from `snapshot` next time: verifies the snapshot, stores it, and deletes
+/// the environment and the marker. The node must be stopped.
 ///
-/// `directory` is the group's directory; `snapshot` may lie anywhere.
+/// `directory` is the group's directory. `snapshot` may be in any directory.
 pub fn rebuild(
     directory: &Path,
     cluster: ClusterId,
@@ -163,30 +162,30 @@ pub fn rebuild(
     shelf.check_owner(&file)?;
     file.verify_content()?;
     shelf.adopt(&file)?;
-    // The environment goes first: one without a marker is refused.
+    // Delete the environment first, because an environment without a marker cannot be opened.
     folder.discard_environment()?;
     disk::file::remove_if_present(&folder.marker())?;
     folder.sync()?;
     Ok(())
 }
 
-/// What to do with the environment that lies in a folder.
+/// What to do with the environment found in a group's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Use it, or make the first one.
+    /// Use the environment, or create one if there is none.
     Keep,
-    /// It may be torn: forget it.
+    /// Delete the environment, because it may be torn.
     Discard,
 }
 
-/// Forgets an environment that cannot be trusted, and marks the folder as in
-/// use by `owner`. Returns whether something was forgotten.
+/// Discards an environment that cannot be trusted, and marks the directory as in use by `owner`.
+/// Returns whether the environment was discarded.
 pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bool, OpenError> {
     let marker = read_marker(folder)?;
     let fate = judge(folder.path(), marker.as_ref(), folder.data().exists(), owner)?;
     if fate == Fate::Discard {
-        // Before the marker, or a crash in between would leave the torn
-        // environment under a marker that vouches for it.
+        // Discard before writing the marker. Otherwise a crash in between would leave a torn
+        // environment with a marker that declares it valid.
         folder.discard_environment()?;
         steps.reach(CrashPoint::StateDiscarded)?;
     }
@@ -195,9 +194,9 @@ pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bo
     Ok(fate == Fate::Discard)
 }
 
-/// The log met `fault`. A disk that lost its writes may have lost those of the states too, which
-/// are not synced. So every open environment under `states` is discarded at the next start. A full
-/// disk or map loses nothing, and does not count.
+/// Handles a `fault` of the log by marking every open environment under `states` to be discarded at
+/// the next start. A disk that lost writes to the log may also have lost writes to the states,
+/// which are not synced. A full disk or map loses no data, and is ignored.
 pub fn distrust_all(states: &Path, fault: &Fault) {
     if !matches!(fault.cause, Cause::Io(_)) || fault.is_out_of_space() {
         return;
@@ -206,10 +205,10 @@ pub fn distrust_all(states: &Path, fault: &Fault) {
     groups.for_each(|group| distrust(&Folder::new(&group.path())));
 }
 
-/// A commit or a sync of this folder's environment failed. Must be called before the fault is
-/// reported, because that ends the process.
+/// Handles a failed commit or sync of this directory's environment. Call this before reporting the
+/// fault, because reporting it ends the process.
 pub(crate) fn write_failed(folder: &Folder, fault: &Fault) {
-    // A full map and damaged pages are LMDB's own refusals: the disk was not asked.
+    // A full map and corrupt pages are LMDB's own errors, raised before any write to the disk.
     if matches!(fault.cause, Cause::Io(_)) {
         distrust(folder);
     }
@@ -218,17 +217,18 @@ pub(crate) fn write_failed(folder: &Folder, fault: &Fault) {
 /// Makes the next start discard the environment. A store that is stopping may still have it open.
 fn distrust(folder: &Folder) {
     let marked = read_marker(folder).map_err(|error| error.to_string()).and_then(|marker| {
-        // Without a marker it is refused anyway; a clean one was synced.
+        // An environment without a marker cannot be opened anyway, and a clean one was synced.
         let Some(marker) = marker.filter(|marker| !marker.clean) else { return Ok(()) };
         let marker = Marker { boot_id: NO_BOOT.to_owned(), clean: false, ..marker };
         store_marker(folder, &marker).map_err(|fault| fault.to_string())
     });
     let Err(why) = marked else { return };
-    // The marker cannot be written. Removing the file has the same effect, and needs no space.
+    // The marker cannot be written. Removing the data file has the same effect, and needs no free
+    // space.
     if let Err(fault) = folder.discard_environment() {
         let data = folder.data();
         tracing::error!(
-            why, %fault, "{} may lack what was written to it, and the disk takes no note of that: \
+            why, %fault, "{} may have lost writes, and could not be marked as invalid: \
             remove this file before the next start", data.display()
         );
     }
@@ -244,7 +244,7 @@ pub(crate) fn read_marker(folder: &Folder) -> Result<Option<Marker>, OpenError> 
     let path = folder.marker();
     let Some(text) = sealed::read(&path)? else { return Ok(None) };
     let broken = |error: serde_json::Error| Fault::corrupt("read marker", &path, error.to_string());
-    // The format is read first: another release's marker has other fields.
+    // Check the format first, because another release's marker may have different fields.
     let value: serde_json::Value = serde_json::from_slice(&text).map_err(broken)?;
     let found = value.get("format").and_then(serde_json::Value::as_u64).unwrap_or(0);
     if found != u64::from(FORMAT) {
@@ -253,7 +253,7 @@ pub(crate) fn read_marker(folder: &Folder) -> Result<Option<Marker>, OpenError> 
     Ok(Some(serde_json::from_value(value).map_err(broken)?))
 }
 
-/// The decision of [`enter`], without its effects.
+/// Makes the decision for [`enter`], without side effects.
 fn judge(
     path: &Path,
     marker: Option<&Marker>,
@@ -294,7 +294,7 @@ fn store_marker(folder: &Folder, marker: &Marker) -> Result<(), Fault> {
 }
 
 fn position(index: Option<u64>) -> String {
-    index.map_or_else(|| "nothing".to_owned(), |index| format!("index {index}"))
+    index.map_or_else(|| "none".to_owned(), |index| format!("index {index}"))
 }
 
 #[cfg(test)]
@@ -347,10 +347,10 @@ mod tests {
         assert_eq!(check(Some(5), Some(5), None), Ok(()));
         assert_eq!(check(Some(4), Some(5), Some(5)), Ok(()));
         assert_eq!(check(None, Some(0), Some(0)), Ok(()));
-        let Err(lost) = check(None, Some(7), Some(5)) else { panic!("must refuse") };
+        let Err(lost) = check(None, Some(7), Some(5)) else { panic!("the check must fail") };
         assert_eq!(
             lost.to_string(),
-            "state of group 3 is lost: it is applied up to nothing, its newest snapshot ends at \
+            "state of group 3 is lost: applied position: none, newest snapshot: \
              index 5, but its log starts after 7; run `rdb rebuild-state --config <file> --group \
              3` to fetch it from a peer"
         );
@@ -366,17 +366,17 @@ mod tests {
             .words(["\"format\":", "1,", "null", "{", "}", "\"clean\":true", "1e999", "\\u0000"])
             .memory(|bytes| 160 * bytes + 16_384)
             .run(|input| {
-                // A new file each time: ext4 syncs one that is written over.
+                // Create a new file each time, because ext4 syncs a file that is overwritten.
                 let _absent = fs::remove_file(folder.marker());
                 fs::write(folder.marker(), sealed::seal(input.bytes)).unwrap();
                 match input.decode(|_| read_marker(&folder)) {
                     Ok(read) => {
-                        let read = read.expect("it is there");
+                        let read = read.expect("the marker was just written");
                         let again = serde_json::to_vec(&read).unwrap();
                         assert_eq!(serde_json::from_slice::<Marker>(&again).unwrap(), read);
                         Taken::Read
                     }
-                    // It may quote what it found, for the operator.
+                    // The error may quote the input, for the operator.
                     Err(_) => Taken::Refused,
                 }
             });

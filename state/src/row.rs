@@ -1,17 +1,17 @@
-//! Row: what stands under a user's key?
+//! The encoding of a stored row.
 //!
 //! `version:8 | flags:1 | expiry_ms:8 | check:16 | value`
 //!
 //! * version: the shard's sequence when the row was written. It moves with the shard.
-//! * flags: 0, plain bytes. Reserved: value types to come.
-//! * expiry: 0, never. Reserved: when the row expires, in group time.
-//! * check: xxh3_128 of `cid:4 | key length:2 | key | version:8 | flags:1 |
-//!   expiry_ms:8 | value`. The shard is not in it: a row is the same row
-//!   wherever its shard lies.
+//! * flags: always 0, for plain bytes. Reserved for future value types.
+//! * expiry: always 0, for never. Reserved for the row's expiry, in group time.
+//! * check: the checksum, which is the xxh3_128 of
+//!   `cid:4 | key length:2 | key | version:8 | flags:1 | expiry_ms:8 | value`. It excludes the
+//!   shard, so it does not depend on where the row is stored.
 //!
 //! # Invariants
 //!
-//! * K1: a row that is read passes its check, or the process stops.
+//! * K1: a row that is read has a valid checksum, or the process stops.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -21,7 +21,7 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// Bytes before the value.
+/// The size of the header that precedes the value.
 const HEAD_BYTES: usize = 8 + 1 + 8 + 16;
 
 const FLAGS_PLAIN: u8 = 0;
@@ -30,16 +30,16 @@ const EXPIRY_NEVER: u64 = 0;
 /// A row as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row<'t> {
-    /// The shard's sequence when it was written.
+    /// The shard's sequence when the row was written.
     pub version: u64,
-    /// The checksum; what the row adds to its collection's digest.
+    /// The row's checksum, which is also its contribution to the collection's digest.
     pub check: u128,
     /// The value.
     pub value: &'t [u8],
 }
 
 impl<'t> Row<'t> {
-    /// A row about to be written.
+    /// Creates a row to be written, and computes its checksum.
     pub(crate) fn new(
         collection: CollectionId,
         user_key: &[u8],
@@ -49,13 +49,13 @@ impl<'t> Row<'t> {
         Self { version, check: check(collection, user_key, version, value), value }
     }
 
-    /// Reads the stored form; `Err` says what is wrong with it (K1).
+    /// Decodes a stored row and verifies its checksum (K1). An `Err` describes the corruption.
     pub(crate) fn open(
         collection: CollectionId,
         user_key: &[u8],
         stored: &'t [u8],
     ) -> Result<Self, &'static str> {
-        let short = "row is short";
+        let short = "row is too short";
         let (version, rest) = stored.split_first_chunk().ok_or(short)?;
         let (flags, rest) = rest.split_first().ok_or(short)?;
         let (expiry, rest) = rest.split_first_chunk().ok_or(short)?;
@@ -64,27 +64,27 @@ impl<'t> Row<'t> {
             return Err("row has unknown flags");
         }
         if u64::from_be_bytes(*expiry) != EXPIRY_NEVER {
-            return Err("row has an expiry, which this release does not know");
+            return Err("row has an expiry, which this release does not support");
         }
         let row = Self::new(collection, user_key, u64::from_be_bytes(*version), value);
         let passes = row.check == u128::from_be_bytes(*stored_check);
         if !passes && !InjectedBug::ChecksumUnread.is_active() {
-            return Err("row does not pass its check");
+            return Err("row checksum does not match");
         }
         Ok(row)
     }
 
-    /// What the row adds to its collection's bytes.
+    /// The row's contribution to its collection's size in bytes.
     pub(crate) fn counted_bytes(&self, user_key: &[u8]) -> u64 {
         (user_key.len() + self.value.len()) as u64
     }
 
-    /// How long it is where it is stored.
+    /// The encoded size of the row.
     pub(crate) fn stored_bytes(&self) -> usize {
         HEAD_BYTES + self.value.len()
     }
 
-    /// Writes the stored form.
+    /// Writes the encoded row.
     pub(crate) fn write_to(&self, mut to: impl Write) -> io::Result<()> {
         to.write_all(&self.version.to_be_bytes())?;
         to.write_all(&[FLAGS_PLAIN])?;
@@ -94,7 +94,7 @@ impl<'t> Row<'t> {
     }
 }
 
-/// The fault of a row that is not what was written.
+/// Returns the fault for a corrupt row.
 pub(crate) fn broken(row_key: &[u8], what: &str, path: &Path) -> Fault {
     Fault::corrupt("read row", path, format!("{}: {what}", hex::encode(row_key)))
 }
@@ -165,7 +165,7 @@ mod tests {
     fn fuzz_rows() {
         let values: [&[u8]; 3] = [b"", b"value", &[0; 200]];
         Target::new("rows", values.map(stored)).memory(|_| 0).run(|input| {
-            // Whatever a value holds, its row gives it back.
+            // Any value survives a round trip.
             let row = stored(input.bytes);
             assert_eq!(Row::open(COLLECTION, b"key", &row).unwrap().value, input.bytes);
             match input.decode(|row| Row::open(COLLECTION, b"key", row).map(|row| row.version)) {

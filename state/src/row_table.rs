@@ -1,17 +1,17 @@
-//! Row table: the one way to read or change a user's rows.
+//! The only interface for reading or changing user rows.
 //!
 //! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
-//! touches the shard's sequence, the collection's counts and the value index. [`RowTable`] hides
-//! all of that. Every change of a row goes through `RowTable::replace`, in log order; only rows
-//! that nobody can read any more are removed in `bulk`.
+//! updates the shard's sequence, the collection's counts and the value index. [`RowTable`] hides
+//! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
+//! exception is `bulk`, which removes rows that clients can no longer read.
 //!
 //! The state thread owns the only mutable row table of a group. With each commit it publishes a
 //! [`RowTable::frozen`] copy for the views of that transaction.
 //!
 //! # Invariants
 //!
-//! * K2: a row's version is the shard's sequence at its write: within a shard, no
-//!   version comes twice, not even after a delete.
+//! * K2: a row's version is the shard's sequence at its write. Within a shard, no version is used
+//!   twice, even after a delete.
 //! * K3, K4: a row, its index entry and its counts change together.
 
 mod bulk;
@@ -49,30 +49,31 @@ pub(crate) struct RowTable {
     memtable: Memtable,
 }
 
-/// The row that a change is about.
+/// The row that a change applies to.
 struct Target<'k> {
     shard: ShardId,
     collection: CollectionId,
     user_key: &'k [u8],
     row_key: &'k [u8],
-    /// Whether it has an index entry while it exists.
+    /// Whether the row has an index entry while it exists.
     indexed: bool,
-    /// It comes with its neighbours, so that buffering gains nothing.
+    /// Whether the row is written in key order with its neighbours, so that buffering gains
+    /// nothing.
     in_order: bool,
 }
 
-/// What must be undone of a row that is overwritten or removed.
+/// What is needed to remove an overwritten or deleted row from the counts and the index.
 struct Old {
     version: u64,
     check: u128,
     counted_bytes: u64,
     is_long: bool,
-    /// The key of its index entry.
+    /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
 }
 
 impl Target<'_> {
-    /// Its index entry while it holds `value`.
+    /// Returns the row's index entry for `value`, if the row is indexed.
     fn entry(&self, value: &[u8]) -> Option<index::Entry<'_>> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
@@ -89,7 +90,7 @@ impl Target<'_> {
 }
 
 impl RowTable {
-    /// The rows as `txn` sees them. Reads all of `recent`.
+    /// Loads the row table as of `txn`. Reads all of `recent`.
     pub(crate) fn load(tables: &Arc<Tables>, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         Ok(Self::new(tables, Memtable::load(tables, txn)?))
     }
@@ -105,12 +106,12 @@ impl RowTable {
         }
     }
 
-    /// A copy for readers, which later changes do not reach. Takes constant time.
+    /// Returns a copy for readers, which later changes do not affect. Takes constant time.
     pub(crate) fn frozen(&self) -> Arc<Self> {
         Arc::new(Self::new(&self.tables, self.memtable.frozen()))
     }
 
-    /// The row under `row_key`, checked (K1).
+    /// Reads the row under `row_key`, and verifies its checksum (K1).
     pub(crate) fn get<'t>(
         &self,
         txn: &'t RoTxn<'_>,
@@ -124,7 +125,7 @@ impl RowTable {
         row.map(Some).map_err(|what| row::broken(row_key, what, path))
     }
 
-    /// The bytes under `row_key`, unchecked.
+    /// Reads the encoded row under `row_key`, without verifying it.
     pub(crate) fn stored<'t>(
         &self,
         txn: &'t RoTxn<'_>,
@@ -133,7 +134,7 @@ impl RowTable {
         self.memtable.get(&self.tables, txn, row_key)
     }
 
-    /// The keys in `bounds` and their bytes, unchecked, in order.
+    /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
     pub(crate) fn range<'t>(
         &'t self,
         txn: &'t RoTxn<'_>,
@@ -142,7 +143,8 @@ impl RowTable {
         self.memtable.range(&self.tables, txn, bounds)
     }
 
-    /// The next row keys with this prefix: after `last`, or from the first if `last` has another.
+    /// Returns up to `keys_max` row keys with this prefix. Starts after `last` if that has the
+    /// prefix, and otherwise at the first such key.
     pub(crate) fn keys_after(
         &self,
         txn: &RoTxn<'_>,
@@ -161,13 +163,13 @@ impl RowTable {
             .or_fault("read row keys", self.tables.path())
     }
 
-    /// Whether the counts say that a partition has rows.
+    /// Whether a partition has rows, according to its counts.
     pub(crate) fn has_rows(&mut self, txn: &RoTxn<'_>, of: Partition) -> Result<bool, Fault> {
         Ok(self.counts.get(txn, of)?.is_some_and(|counts| counts.rows > 0))
     }
 
-    /// Shows the present row to `decide` and makes the change that it returns. Gives the new
-    /// version after a write, else that of the row that was there, or 0.
+    /// Passes the current row to `decide`, and applies the change that it returns. Returns the new
+    /// version after a write, and otherwise the previous row's version, or 0 if there was no row.
     pub(crate) fn update<T>(
         &mut self,
         txn: &mut RwTxn<'_>,
@@ -175,7 +177,7 @@ impl RowTable {
         decide: impl FnOnce(Option<&Row<'_>>) -> (Change, T),
     ) -> Result<(u64, T), Fault> {
         let target = self.target(txn, row_key)?;
-        // LMDB refuses to look up a key that it could not store.
+        // LMDB rejects a lookup of a key that is too long to store.
         let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
         let present = if fits { self.get(txn, row_key)? } else { None };
         let present_version = present.map_or(0, |row| row.version);
@@ -192,7 +194,8 @@ impl RowTable {
         Ok((new.map_or(present_version, |row| row.version), decided))
     }
 
-    /// Versions up to `sequence` were given in another group (K2).
+    /// Raises a shard's sequence, because another group has used the versions up to `sequence`
+    /// (K2).
     pub(crate) fn raise_sequence(
         &mut self,
         txn: &RoTxn<'_>,
@@ -212,7 +215,7 @@ impl RowTable {
         index::insert(&self.tables, txn, &entry)
     }
 
-    /// Writes everything that is only in memory. Must come before every commit.
+    /// Writes all changes that are only in memory. Must be called before every commit.
     pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         self.shards.write_back(txn)?;
         self.fences.write_back(txn)?;
@@ -240,7 +243,7 @@ impl RowTable {
 
         let old_entry = old.and_then(|old| old.entry_key.as_ref());
         let new_entry = new.and_then(|row| target.entry(row.value));
-        // Long values with the same beginning have the same entry.
+        // Long values with the same prefix have the same entry.
         if old_entry != new_entry.as_ref().map(|entry| &entry.key) {
             if let Some(entry_key) = old_entry {
                 index::remove(tables, txn, entry_key)?;
@@ -265,7 +268,7 @@ impl RowTable {
         Ok(())
     }
 
-    /// Takes the next version of a shard, which must be above the old row's (K2).
+    /// Allocates the next version of a shard, which must be above the old row's (K2).
     fn next_version(
         &mut self,
         txn: &RoTxn<'_>,
@@ -276,8 +279,9 @@ impl RowTable {
         record.sequence += 1;
         let version = record.sequence;
         if let Some(old) = old.filter(|old| old.version >= version) {
-            let what = format!("K2: version {} in shard {shard} before {version}", old.version);
-            return Err(Fault::corrupt("number row", self.tables.path(), what));
+            let what =
+                format!("K2: version {} in shard {shard} is not below {version}", old.version);
+            return Err(Fault::corrupt("assign row version", self.tables.path(), what));
         }
         Ok(version)
     }
@@ -290,7 +294,8 @@ impl RowTable {
     }
 
     fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {
-        key::split(row_key).ok_or_else(|| row::broken(row_key, "key is short", self.tables.path()))
+        key::split(row_key)
+            .ok_or_else(|| row::broken(row_key, "key is too short", self.tables.path()))
     }
 
     /// Moves every row out of the memtable.

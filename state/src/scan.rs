@@ -1,25 +1,24 @@
-//! Scan: which rows of a collection come next, in order, over many shards?
+//! Scans the rows of a collection in order, across many shards.
 //!
-//! Every shard has its own sorted range of the table, so a scan merges them: a
-//! heap holds the next class of each shard. Keys come from `rows`, where every
-//! class is one row; values come from the index `values`, where rows that differ
-//! only behind a cut form one class (see `data::index`). The rows of the smallest
-//! class, of all shards, are read, sorted and appended; then the next class.
+//! Each shard has its own sorted range of the table, so a scan merges them with a heap that holds
+//! the next class of each shard. A scan by key reads `rows`, where each row is its own class. A
+//! scan by value reads the index `values`, where rows that differ only after a truncation point
+//! form one class (see `data::index`). The scan reads the rows of the smallest class from all
+//! shards, sorts them, appends them to the page, and continues with the next class.
 //!
-//! What is returned is true at one instant, that of the view. It names the shards
-//! it covers with their epochs, so that a coordinator can see that every shard was
-//! covered exactly once.
+//! A result is consistent as of the view. It lists the shards that it covers with their epochs, so
+//! that a coordinator can check that every shard was covered exactly once.
 //!
 //! # Invariants
 //!
-//! * K5: rows are in strictly ascending order, all behind the resume position, and
-//!   none that belongs between two of them is missing.
+//! * K5: rows are in strictly ascending order, all come after the resume position, and no row
+//!   between two of them is missing.
 //!
 //! # Limits
 //!
-//! A page ends at its row limit or at [`RANGE_BYTES_MAX`] of keys and values, but
-//! has at least one row. Rows of a class are sorted as references into the
-//! transaction's pages, never more of them than fit the page.
+//! A page ends at its row limit or at [`RANGE_BYTES_MAX`] of keys and values, but has at least one
+//! row. The rows of a class are sorted as references into the transaction's pages, and only as many
+//! are held as fit the page.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -39,23 +38,23 @@ use crate::read::ReadError;
 use crate::row::{self, Row};
 use crate::view::View;
 
-/// Which rows to read.
+/// The parameters of a scan.
 #[derive(Clone, Debug)]
 pub struct ScanRequest<'r> {
-    /// The collection.
+    /// The collection to scan.
     pub collection: CollectionId,
-    /// Which rows, in which order.
+    /// The range of keys or values to scan, which also determines the order.
     pub range: &'r Range,
-    /// The last row of the page before; rows behind it are read.
+    /// The last row of the previous page. The scan resumes after it.
     pub after: Option<&'r Position>,
-    /// Rows at most; at least one is read.
+    /// The most rows to return. A limit of 0 is treated as 1.
     pub limit: usize,
-    /// Only these shards, or all that the group serves. Shards it does not serve
-    /// are passed over and missing in [`ScanPart::served`].
+    /// The shards to scan, or `None` for all that the group serves. Shards that the group does not
+    /// serve are skipped, and are missing from [`ScanPart::served`].
     pub shards: Option<&'r [ShardId]>,
 }
 
-/// A place in the order of a scan: that of a row.
+/// The position of a row in the order of a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The row's value if the scan is by value, else empty.
@@ -64,19 +63,19 @@ pub struct Position {
     pub key: Bytes,
 }
 
-/// The rows that one group has for a scan.
+/// One group's share of the result of a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScanPart {
     /// The rows, in order.
     pub rows: Vec<service::Row>,
     /// The shards that were read, in order, each with its owner's epoch.
     pub served: Vec<(ShardId, Epoch)>,
-    /// Whether there may be rows behind the last one; `false` is certain.
+    /// Whether more rows may follow the last one. If `false`, there are certainly none.
     pub more: bool,
 }
 
 impl Position {
-    /// Where a row stands in a scan of `range`.
+    /// Returns the position of a row in a scan of `range`.
     #[must_use]
     pub fn of(range: &Range, row: &service::Row) -> Self {
         let value = match range {
@@ -88,7 +87,7 @@ impl Position {
 }
 
 impl View {
-    /// Reads rows in order, over the shards the group serves.
+    /// Reads one page of rows in order, across the shards that the group serves.
     pub fn scan(&self, request: &ScanRequest<'_>) -> Result<Result<ScanPart, ReadError>, Fault> {
         if self.fence(request.collection)?.is_some() {
             return Ok(Err(ReadError::Dropping));
@@ -119,7 +118,7 @@ impl View {
     }
 }
 
-/// A row that may be in the page. Ordered as the scan is.
+/// A row that may be included in the page. Candidates sort in scan order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate<'t> {
     /// Empty if the scan is not by value.
@@ -135,15 +134,15 @@ impl Candidate<'_> {
     }
 }
 
-/// Which rows are wanted, exactly; and which classes, roughly.
+/// The bounds of a scan: exact for rows, and conservative for classes.
 struct Span<'r> {
     by_value: bool,
-    /// First and past the last class that may hold wanted rows.
+    /// The inclusive start and exclusive end of the classes that may hold matching rows.
     classes: (Vec<u8>, Option<Vec<u8>>),
-    /// First and past the last wanted value or key.
+    /// The inclusive start and exclusive end of the matching values or keys.
     edges: (Bytes, Option<Bytes>),
     prefix: &'r [u8],
-    /// The only wanted value.
+    /// The only matching value, in a scan for one value.
     exactly: Option<&'r Bytes>,
     after: Option<&'r Position>,
 }
@@ -181,7 +180,7 @@ impl<'r> Span<'r> {
         Self { by_value: true, classes, edges, prefix, exactly: None, after: None }
     }
 
-    /// Skips the classes before that of `after`. Its own class may go on behind it.
+    /// Skips the classes before that of `after`. Its own class may have more rows after it.
     fn resume(&mut self, after: Option<&'r Position>) {
         self.after = after;
         let Some(position) = after else { return };
@@ -195,7 +194,7 @@ impl<'r> Span<'r> {
         }
     }
 
-    /// Whether exactly this row is wanted.
+    /// Whether this row is within the exact bounds.
     fn holds(&self, row: &Candidate<'_>) -> bool {
         let ordered_by = if self.by_value { row.value } else { row.key };
         let inside = match self.exactly {
@@ -211,19 +210,19 @@ impl<'r> Span<'r> {
         inside && self.after.is_none_or(behind)
     }
 
-    /// The value by which rows are ordered before their key.
+    /// Returns the primary sort key of a row with this value. Ties are ordered by the row's key.
     fn order<'t>(&self, value: &'t [u8]) -> &'t [u8] {
         if self.by_value && self.exactly.is_none() { value } else { &[] }
     }
 }
 
-/// The first byte string that is past `end` or past all that start with `prefix`.
+/// Returns the exclusive end of a scan: the lower of `end` and the end of the range of `prefix`.
 fn earliest(end: &Option<Bytes>, prefix: &[u8]) -> Option<Bytes> {
     let past = key::past_prefix(prefix).map(Bytes::from);
     end.clone().into_iter().chain(past).min()
 }
 
-/// The sorted ranges of many shards, read class by class.
+/// Merges the sorted ranges of many shards, class by class.
 struct Merge<'v, 's> {
     view: &'v View,
     span: &'s Span<'s>,
@@ -243,12 +242,12 @@ struct Cursor<'v> {
     next: Option<Entry<'v>>,
 }
 
-/// An entry of `rows` or `values`, as far as it is needed.
+/// The parts of an entry of `rows` or `values` that the merge needs.
 #[derive(Clone, Copy)]
 struct Entry<'v> {
     class: &'v [u8],
     user_key: &'v [u8],
-    /// The stored row, if the entry is one.
+    /// The encoded row, if the entry is from `rows`.
     stored: Option<&'v [u8]>,
 }
 
@@ -291,12 +290,12 @@ impl<'v, 's> Merge<'v, 's> {
         self.advance(self.cursors.len() - 1)
     }
 
-    /// The smallest class that is left, if any.
+    /// Returns the smallest remaining class, if any.
     fn next_class(&self) -> Option<&'v [u8]> {
         self.heap.peek().map(|Reverse((class, _))| *class)
     }
 
-    /// Reads all rows of the class that is next.
+    /// Reads all rows of `class`, which must be the next class.
     fn read_class(
         &mut self,
         class: &'v [u8],
@@ -304,7 +303,7 @@ impl<'v, 's> Merge<'v, 's> {
     ) -> Result<(), Fault> {
         while self.next_class() == Some(class) {
             let Some(Reverse((_, number))) = self.heap.pop() else { break };
-            let cursor = self.cursors.get(number).expect("the heap names cursors");
+            let cursor = self.cursors.get(number).expect("the heap holds valid cursor indexes");
             let entry = cursor.next.expect("a cursor in the heap has an entry");
             found(self.candidate(cursor.shard, &entry)?);
             self.advance(number)?;
@@ -312,10 +311,10 @@ impl<'v, 's> Merge<'v, 's> {
         Ok(())
     }
 
-    /// Moves a cursor on and puts its next class into the heap.
+    /// Advances a cursor, and pushes its next class onto the heap.
     fn advance(&mut self, number: usize) -> Result<(), Fault> {
         let path = self.view.path();
-        let cursor = self.cursors.get_mut(number).expect("the heap names cursors");
+        let cursor = self.cursors.get_mut(number).expect("the heap holds valid cursor indexes");
         let found = cursor.entries.next().transpose().or_fault("scan rows", path)?;
         cursor.next = match found {
             None => None,
@@ -332,7 +331,7 @@ impl<'v, 's> Merge<'v, 's> {
                         stored: Some(stored_value),
                     }),
                 };
-                let unknown = || row::broken(stored_key, "not an entry of the table", path);
+                let unknown = || row::broken(stored_key, "malformed table entry", path);
                 Some(entry.ok_or_else(unknown)?)
             }
         };
@@ -350,7 +349,7 @@ impl<'v, 's> Merge<'v, 's> {
                 .map_err(|what| row::broken(&row_key(), what, path))?,
             None => rows
                 .get(txn, &row_key())?
-                .ok_or_else(|| row::broken(&row_key(), "K4: indexed, but not there", path))?,
+                .ok_or_else(|| row::broken(&row_key(), "K4: indexed row is missing", path))?,
         };
         if entry.stored.is_none() && index::class(row.value, entry.user_key) != entry.class {
             return Err(row::broken(&row_key(), "K4: indexed under another value", path));
@@ -364,14 +363,14 @@ impl<'v, 's> Merge<'v, 's> {
     }
 }
 
-/// The rows of one class, as many of the first as the page has room for.
+/// Collects the smallest rows of one class, as many as fit the page.
 struct Sorting<'t> {
-    /// The largest on top.
+    /// A max-heap, so that the largest row is evicted first.
     heap: BinaryHeap<Candidate<'t>>,
     bytes: usize,
     rows_left: usize,
     bytes_left: usize,
-    /// Rows that do not fit the page.
+    /// Whether any row was dropped because it does not fit the page.
     dropped: bool,
 }
 
@@ -389,7 +388,7 @@ impl<'t> Sorting<'t> {
     fn add(&mut self, candidate: Candidate<'t>) {
         self.bytes += candidate.bytes();
         self.heap.push(candidate);
-        // The largest goes if those before it fill the page without it.
+        // Drop the largest row if the smaller ones already fill the page.
         while let Some(largest) = self.heap.peek() {
             let before = self.bytes - largest.bytes();
             let fits = self.heap.len() <= self.rows_left && before < self.bytes_left.max(1);
@@ -403,13 +402,13 @@ impl<'t> Sorting<'t> {
     }
 }
 
-/// The page in the making.
+/// The page being built.
 struct Page<'t> {
     rows: Vec<service::Row>,
     last: Option<Candidate<'t>>,
     bytes: usize,
     limit: usize,
-    /// A row did not fit, so no later one may be added.
+    /// Whether a row did not fit. No later row may then be added.
     more: bool,
 }
 
@@ -433,8 +432,8 @@ impl<'t> Page<'t> {
                 self.more = true;
                 return;
             }
-            // Not in production: a key that a router sent to two shards would be
-            // there twice, which is wrong, but no reason to stop a reader.
+            // This is only a debug assertion. A key that a router sent to two shards would appear
+            // twice, which is wrong, but no reason to fail a read.
             let ascends = |last: Candidate<'_>| (last.order, last.key) < (row.order, row.key);
             debug_assert!(self.last.is_none_or(ascends), "K5: rows out of order");
             self.last = Some(row);

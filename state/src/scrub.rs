@@ -1,16 +1,15 @@
-//! Scrub: does a running group's folder still hold what was written?
+//! Verifies the stored data of a running group in the background.
 //!
-//! A pass reads everything once, in steps: the pages of the environment, the small
-//! tables, one shard after the other, remembered requests, the snapshots. Each step
-//! looks at one view, so counts and digests are compared with the rows of the same
-//! instant, and a view is as short as a shard is small. What it finds is a fault
-//! like any other: the store stops (G4).
+//! A pass reads everything once, in steps: the environment's pages, the small tables, each shard,
+//! the dedup table, and the snapshots. Each step uses one view, so counts and digests are compared
+//! with the rows of the same instant, and a view stays open only as long as one shard takes. Any
+//! corruption is a fault, and stops the store (G4).
 //!
 //! # Limits
 //!
-//! A step is one shard, [`STEP_REQUESTS`] rows of requests, one snapshot, or the
-//! pages of the whole environment; the last keeps freed pages from being used
-//! again as long as a snapshot's copy does, and no snapshot is installed meanwhile.
+//! A step covers one shard, [`STEP_REQUESTS`] dedup rows, one snapshot, or the pages of the whole
+//! environment. The page check blocks the reuse of freed pages for as long as a snapshot's copy
+//! does, and no snapshot can be installed while it runs.
 
 use api::ShardId;
 use disk::Fault;
@@ -20,12 +19,12 @@ use crate::recovery;
 use crate::snapshot::BadSnapshot;
 use crate::store::{Shared, Store};
 
-/// Rows of remembered requests read in one step.
+/// How many dedup rows one step reads.
 pub const STEP_REQUESTS: u64 = 4_096;
 
 const OPERATION: &str = "scrub state";
 
-/// Where a pass stands.
+/// The progress of a scrub pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pass {
     at: At,
@@ -38,15 +37,15 @@ enum At {
     Small,
     /// The shards from this one on.
     Shard(ShardId),
-    /// The rows behind this key.
+    /// The dedup rows after this key.
     Requests(Option<Vec<u8>>),
-    /// The snapshots, without those that were read.
+    /// The snapshots, except those with these hashes, which were already read.
     Snapshots(Vec<[u8; 32]>),
     End,
 }
 
 impl Pass {
-    /// Whether everything was read.
+    /// Whether the pass has finished.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.at == At::End
@@ -54,14 +53,14 @@ impl Pass {
 }
 
 impl Store {
-    /// Steps that a pass takes, about.
+    /// Estimates the number of steps in a pass.
     pub fn scrub_steps(&self) -> Result<u64, Fault> {
         let view = self.view()?;
         let shards = view.owned_shards()?.len() as u64;
         Ok(4 + shards + view.request_rows()? / STEP_REQUESTS)
     }
 
-    /// Takes the next step of a pass. Returns how many rows it read.
+    /// Runs the next step of a pass. Returns the number of rows read.
     ///
     /// Blocks on the disk.
     pub fn scrub(&self, pass: &mut Pass) -> Result<u64, Fault> {
@@ -80,7 +79,7 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let mut report = Report::default();
     let next = match std::mem::take(&mut pass.at) {
         At::Pages => {
-            // An install waits for this lock, not for the view.
+            // Makes an install wait for this lock, instead of waiting for the environment to close.
             let _environment_stays = shared.shelf.copying.lock();
             shared.gate.environment()?.check_pages()?;
             At::Small
@@ -112,7 +111,7 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     Ok(report.rows_read)
 }
 
-/// Reads one snapshot that is not among those `read`.
+/// Verifies one snapshot whose hash is not in `read`.
 fn check_snapshot(shared: &Shared, mut read: Vec<[u8; 32]>) -> Result<At, Fault> {
     let files = shared.shelf.files();
     let Some(file) = files.into_iter().find(|file| !read.contains(&file.sha256())) else {
@@ -121,7 +120,7 @@ fn check_snapshot(shared: &Shared, mut read: Vec<[u8; 32]>) -> Result<At, Fault>
     match file.verify_hash() {
         Ok(()) => {}
         Err(bad) if file.path().exists() => return Err(damaged(bad, &file)),
-        // A newer one has taken its place meanwhile.
+        // The file was replaced by a newer snapshot in the meantime.
         Err(_gone) => {}
     }
     read.push(file.sha256());

@@ -1,7 +1,7 @@
-//! Seal: is a stored value what was written under this key?
+//! Protects stored values with a checksum, called a seal.
 //!
-//! A sealed value is `body | xxh3_64(key, 0, body):8`. The key is in the seal
-//! so that a value moved to another key does not pass.
+//! A sealed value is `body | xxh3_64(key, 0, body):8`. The seal covers the key, so that a value
+//! that ends up under another key fails the check.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -22,7 +22,7 @@ const SEAL_BYTES: usize = 8;
 pub(crate) trait Record: Clone + PartialEq {
     type Key: Key;
 
-    /// What faults call the record, and the operations on it.
+    /// The names of the record and of its operations, for use in fault messages.
     const NAME: &str;
     const READ: &str;
     const WRITE: &str;
@@ -50,7 +50,7 @@ pub(crate) trait Record: Clone + PartialEq {
         value.map(|value| Self::open(key.as_ref(), value, path)).transpose()
     }
 
-    /// All records, in the order of their keys.
+    /// Reads all records, in key order.
     fn read_all(tables: &Tables, txn: &RoTxn<'_>) -> Result<Vec<(Self::Key, Self)>, Fault> {
         let (mut all, path) = (Vec::new(), tables.path());
         let rows = Self::table(tables).range(txn, &(Bound::Unbounded, Self::END));
@@ -62,7 +62,7 @@ pub(crate) trait Record: Clone + PartialEq {
         Ok(all)
     }
 
-    /// Stores `record`; `None` deletes what is there.
+    /// Stores `record`, or deletes the stored record if it is `None`.
     fn write(
         tables: &Tables,
         txn: &mut RwTxn<'_>,
@@ -114,20 +114,20 @@ impl Key for Partition {
     }
 }
 
-/// The value to store for `body` under `key`.
+/// Appends the seal to `body`, and returns the value to store under `key`.
 pub(crate) fn seal(key: &[u8], mut body: Vec<u8>) -> Vec<u8> {
     let sum = sum(key, &body);
     body.extend_from_slice(&sum);
     body
 }
 
-/// The body of a stored value, if its seal holds.
+/// Returns the body of a stored value, or `None` if its seal is invalid.
 pub(crate) fn open<'v>(key: &[u8], value: &'v [u8]) -> Option<&'v [u8]> {
     let (body, seal) = value.split_at_checked(value.len().checked_sub(SEAL_BYTES)?)?;
     (seal == sum(key, body)).then_some(body)
 }
 
-/// Reads and opens the value under `key`.
+/// Reads the value under `key`, verifies its seal, and returns its body.
 pub(crate) fn read<'t>(
     table: Table,
     txn: &'t RoTxn<'_>,
@@ -140,7 +140,7 @@ pub(crate) fn read<'t>(
     Ok(Some(body))
 }
 
-/// The fault of a value that does not pass its seal.
+/// Returns the fault for a value with an invalid seal.
 pub(crate) fn broken(key: &[u8], path: &Path) -> Fault {
     let what = format!("checksum of row {} does not match", hex::encode(key));
     Fault::corrupt("read state row", path, what)
@@ -188,7 +188,7 @@ mod tests {
                     assert_eq!(seal(b"key", body.to_vec()), input.bytes);
                     Taken::Read
                 }
-                false => Taken::refused("the seal does not hold"),
+                false => Taken::refused("invalid seal"),
             }
         });
     }

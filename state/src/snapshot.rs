@@ -1,20 +1,18 @@
-//! Snapshot: how does a group's whole state become one file, and a state again?
+//! Snapshots: a group's whole state in one file.
 //!
-//! A snapshot is a compacted copy of the environment's data file, compressed
-//! with gzip. Its name is `state_<sha256 of the file>.gz`, so a file that was
-//! damaged does not fit its name. What it is a snapshot of stands in the gzip
-//! header's extra field, so the file describes itself and `zcat` still reads it.
+//! A snapshot is a compacted copy of the environment's data file, compressed with gzip. Its name is
+//! `state_<sha256 of the file>.gz`, so a corrupt file does not match its name. Its metadata is in
+//! the extra field of the gzip header, so the file is self-describing and `zcat` can still read it.
 //!
-//! * [`SnapshotFile`] is one whole file; [`Header`] what it says about itself.
-//! * `pack` writes one, `unpack` makes a data file of one.
-//! * `shelf` knows the snapshots of a folder: newest, old, incoming.
-//! * `build` copies the state out, `install` puts a snapshot in its place.
+//! * [`SnapshotFile`] is one complete file, and [`Header`] is its metadata.
+//! * `pack` compresses a data file into a snapshot, and unpacks it again.
+//! * `store` tracks the snapshots in a group's directory: current, old and incoming.
+//! * `build` creates a snapshot of the state, and `install` replaces the state with one.
 //!
 //! # Invariants
 //!
-//! * N1: a file named `state_<sha256>.gz` is whole: it got its name by a rename
-//!   after it was synced.
-//! * N2: log position and membership in the header are those of the state inside.
+//! * N1: a file named `state_<sha256>.gz` is complete, because it is synced before it is renamed.
+//! * N2: the log position and membership in the header are those of the state inside.
 //! * N3: a snapshot of another cluster or group is never used.
 
 pub(crate) mod build;
@@ -31,13 +29,13 @@ pub use header::Header;
 
 use disk::Fault;
 
-/// Why a snapshot is not used. The sender tries again or another one.
+/// Why a snapshot cannot be used. The sender then retries, or sends another snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum BadSnapshot {
     /// The file's name is not `state_<sha256>.gz`.
-    #[error("{name:?} is not the name of a snapshot")]
+    #[error("{name:?} is not a valid snapshot name")]
     Name {
-        /// The name.
+        /// The invalid name.
         name: String,
     },
     /// The file's hash is not the one in its name: it is incomplete or damaged.
@@ -48,41 +46,42 @@ pub enum BadSnapshot {
         /// The hash of the file.
         found: String,
     },
-    /// It is not a gzip file with our header, or not one whole gzip file.
+    /// The file is not exactly one complete gzip stream with a snapshot header.
     #[error("snapshot is malformed: {what}")]
     Malformed {
         /// What is wrong.
         what: String,
     },
-    /// It belongs to another cluster or group.
+    /// The snapshot belongs to another cluster or group.
     #[error("snapshot belongs to {found}, not to {expected}")]
     Foreign {
-        /// Whose it is.
+        /// The group and cluster in the snapshot's header.
         found: String,
-        /// Whose state this is.
+        /// The group and cluster of this state.
         expected: String,
     },
-    /// It would take more room than allowed.
+    /// The unpacked snapshot would exceed the size limit.
     #[error("snapshot unpacks to {bytes} bytes or more, the limit is {bytes_max}")]
     TooLarge {
-        /// What it says, or how far it was unpacked.
+        /// The size in the header, or the bytes unpacked so far.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
     },
-    /// Its content is not what its header says.
-    #[error("snapshot does not hold what its header says: {what}")]
+    /// The snapshot's content does not match its header.
+    #[error("snapshot content does not match its header: {what}")]
     Content {
         /// What differs.
         what: String,
     },
-    /// The disk refused.
+    /// A disk operation failed.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
 
 impl BadSnapshot {
-    /// The fault of a snapshot that must be good: it was checked before.
+    /// Converts the error to a fault. Use this for a snapshot that was already verified, and so
+    /// must be valid.
     #[must_use]
     pub fn into_fault(self, path: &std::path::Path) -> Fault {
         match self {

@@ -1,7 +1,7 @@
-//! Step: lets this crate's tests act at crash points.
+//! Lets this crate's tests act at crash points.
 //!
-//! Work on files announces every point between two effects. A test hooks in, and keeps a copy of
-//! the folder as a crash would leave it, or fails the step.
+//! File operations report each point between two effects. A test's hook can copy the directory as a
+//! crash would leave it, or fail the step.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use failpoints::CrashPoint;
 
 type Hook = dyn Fn(CrashPoint) -> Result<(), Fault> + Send + Sync;
 
-/// Who is told about steps. Nobody, outside tests.
+/// An optional hook that is called at each crash point. Only tests set one.
 #[derive(Clone, Default)]
 pub(crate) struct Steps {
     hook: Option<Arc<Hook>>,
@@ -25,7 +25,7 @@ impl Steps {
         Self { hook: Some(Arc::new(hook)) }
     }
 
-    /// The work has come to `step`.
+    /// Reports that the operation has reached `step`.
     pub(crate) fn reach(&self, step: CrashPoint) -> Result<(), Fault> {
         step.reached();
         match &self.hook {

@@ -1,27 +1,25 @@
-//! Store: one group's durable state, and the one thread that changes it.
+//! One group's durable state, and the thread that changes it.
 //!
-//! A store owns the group's directory and its environment. Every change runs
-//! on a plain thread of its own, `state-<group>`, which takes orders from a
-//! bounded queue: apply these entries, install this snapshot, close. Reads take
-//! a [`View`] and run beside it.
+//! A store owns the group's directory and its environment. Every change runs on a dedicated thread,
+//! `state-<group>`, which receives messages from a bounded queue: apply entries, install a
+//! snapshot, or close. Reads take a [`View`] and run concurrently with it.
 //!
 //! # Invariants
 //!
-//! * G1: applied position, membership and the data they produced change in one
-//!   transaction.
-//! * G2: the applied position never goes back, and is never ahead of the
-//!   group's flushed log; a durable snapshot is the one exception.
-//! * G3: what is published as applied is committed, and whoever sees it sees
-//!   the machine's effects too.
-//! * G4: after a fault nothing is applied, answered or marked clean.
+//! * G1: the applied position, the membership and the data they produced change in one transaction.
+//! * G2: the applied position never goes back, and is never ahead of the group's flushed log. The
+//!   only exception is a durable snapshot.
+//! * G3: a position that is published as applied is committed, and a reader that sees it also sees
+//!   the state machine's effects.
+//! * G4: after a fault, nothing is applied, served or marked clean.
 //!
 //! # Limits
 //!
-//! A few orders wait for the thread; openraft gives one at a time.
+//! The queue holds only a few messages, because openraft sends one at a time.
 //!
 //! # Not here
 //!
-//! What entries mean: that is the machine's.
+//! The store does not interpret entries. The module `machine` does.
 
 pub(crate) mod backlog;
 mod gate;
@@ -68,12 +66,12 @@ pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
 /// One entry of a group's log.
 pub type Entry = openraft::Entry<LeaderId, EntryPayload<api::Payload, api::NodeId, api::Member>>;
 
-/// How far a group's state is applied. What it speaks of is committed and visible.
+/// The applied position of a group's state. Everything up to it is committed and visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     /// The last applied entry.
     pub last: Option<LogId>,
-    /// The group's time after it, milliseconds.
+    /// The group's time after that entry, in milliseconds.
     pub group_time_ms: u64,
 }
 
@@ -91,11 +89,12 @@ impl Applied {
     }
 }
 
-/// One group's state on this node. Clones share it.
+/// A handle to one group's state on this node. Clones share the same state.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
-    // Not in `Shared`, which the thread holds: the last handle ends the thread.
+    // This is not in `Shared`, which the thread holds, so that dropping the last handle ends the
+    // thread.
     orders: Orders,
     backlog: Arc<Backlog>,
 }
@@ -110,12 +109,12 @@ pub(crate) struct Shared {
     pub(crate) meter: Meter,
     pub(crate) steps: Steps,
     pub(crate) applied: watch::Sender<Applied>,
-    /// What the thread applied and committed last.
+    /// The position of the state thread's last commit.
     pub(crate) position: Mutex<Position>,
-    /// The snapshot that was accepted last, unpacked.
+    /// The most recently accepted snapshot, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
     meta: Option<watch::Receiver<MetaView>>,
-    /// Simulations have no threads.
+    /// `None` in simulations, which have no threads.
     _write_behind: Option<write_behind::Handle>,
 }
 
@@ -165,7 +164,7 @@ impl Store {
         Ok(Self { shared, orders, backlog: Arc::default() })
     }
 
-    /// The group.
+    /// The id of the group.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.shared.options.group
@@ -177,23 +176,24 @@ impl Store {
         self.shared.folder.path()
     }
 
-    /// Takes one consistent look at the state.
+    /// Opens a consistent, read-only view of the state.
     ///
-    /// While a snapshot takes the state's place this blocks until every earlier
-    /// view is gone. So a view is never kept across an `await`: tasks that wait
-    /// here would keep the one that has it from running on.
+    /// While a snapshot is being installed, this blocks until all earlier views are dropped. So
+    /// never hold a view across an `await`: tasks that block here could keep the task that holds it
+    /// from running.
     pub fn view(&self) -> Result<View, Fault> {
         self.shared.health.check()?;
         self.shared.gate.view()
     }
 
-    /// Whether it is being closed, or replaced by a snapshot: a long view must end then.
+    /// Whether the store is closing or installing a snapshot. A long-lived view must then be
+    /// dropped.
     #[must_use]
     pub fn waits_for_views(&self) -> bool {
         self.shared.health.is_closing() || !self.shared.gate.is_open()
     }
 
-    /// How far the state is applied, now and as it moves.
+    /// Subscribes to the applied position.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Applied> {
         self.shared.applied.subscribe()
@@ -206,7 +206,7 @@ impl Store {
         (position.last, position.membership.clone())
     }
 
-    /// The meta group's state, now and as it moves; `None` for a data group.
+    /// Subscribes to the meta state. Returns `None` for a data group.
     #[must_use]
     pub fn meta(&self) -> Option<watch::Receiver<MetaView>> {
         self.shared.meta.clone()
@@ -217,7 +217,7 @@ impl Store {
         self.shared.gate.environment()?.used_bytes()
     }
 
-    /// What the store measures of itself. Blocks on the disk, briefly.
+    /// Returns the store's metrics. Blocks briefly on the disk.
     #[must_use]
     pub fn metrics(&self) -> StateMetrics {
         let meter = &self.shared.meter;
@@ -227,31 +227,31 @@ impl Store {
             install: meter.install.read(),
             builds_deferred: self.builds_deferred(),
             snapshot_bytes: self.listed_snapshot().map(|file| file.bytes()),
-            // Absent while a snapshot takes the state's place.
+            // `None` if the environment is unavailable.
             used_bytes: self.used_bytes().ok(),
         }
     }
 
-    /// The newest snapshot, its content unchecked. Never waits for the disk.
+    /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
     #[must_use]
     pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
         self.shared.shelf.files().into_iter().next()
     }
 
-    /// Builds that were given up because the disk is nearly full.
+    /// The number of snapshot builds that were deferred because the disk is nearly full.
     #[must_use]
     pub fn builds_deferred(&self) -> u64 {
         self.shared.meter.builds_deferred.get()
     }
 
-    /// The newest whole snapshot, if there is one. Blocks when it is read for
-    /// the first time.
+    /// Returns the newest intact snapshot, if there is one. Blocks to verify a file the first time
+    /// it is returned.
     pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
         self.shared.shelf.newest()
     }
 
-    /// Builds a snapshot of what is applied now. Blocks for as long as it takes
-    /// to copy and compress the state; applying goes on.
+    /// Builds a snapshot of the applied state. Blocks while the state is copied and compressed.
+    /// Entries continue to be applied in the meantime.
     pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
         self.shared.health.check()?;
         let started = Instant::now();
@@ -261,23 +261,23 @@ impl Store {
         Ok(built)
     }
 
-    /// Where the snapshot of this name is to be received; what is there already
-    /// need not be sent again. One transfer at a time: others are forgotten.
+    /// Returns the path at which to receive the snapshot with this name. Bytes that are already
+    /// there need not be sent again. Only one transfer runs at a time, so other partial files are
+    /// deleted.
     pub fn incoming(&self, name: &str) -> Result<PathBuf, BadSnapshot> {
         let prepared = self.shared.prepared.lock();
         let accepted = prepared.as_ref().map(|prepared| &prepared.snapshot);
         self.shared.shelf.incoming(name, accepted)
     }
 
-    /// Checks the received snapshot of this name all through: its hash, whose it
-    /// is, its limits, and whether it holds a state that opens. A bad one is
-    /// removed. Blocks while it is unpacked.
+    /// Fully verifies the received snapshot with this name: its hash, its owner, its size, and that
+    /// it holds a valid state. A bad snapshot is removed. Blocks while the file is unpacked.
     pub fn accept(&self, name: &str) -> Result<SnapshotFile, BadSnapshot> {
         let path = self.incoming(name)?;
         let accepted = SnapshotFile::open(&path).and_then(|file| {
             file.verify_size(self.shared.options.snapshot_raw_bytes_max)?;
             let prepared = install::prepare(&self.shared.site(), &file)?;
-            // Kept for the install that openraft asks for next.
+            // Keep the unpacked file for the install that openraft requests next.
             *self.shared.prepared.lock() = Some(prepared);
             Ok(file)
         });
@@ -317,23 +317,23 @@ impl Store {
         Ok(())
     }
 
-    /// Syncs and closes the state and marks it clean. Later calls get an error.
+    /// Syncs and closes the state, and marks it clean. Later calls return an error.
     ///
-    /// Blocks; not to be called on a runtime's worker.
+    /// Blocks, so do not call it on an async runtime's worker thread.
     pub fn close(&self) -> Result<(), Fault> {
         let health = &self.shared.health;
         health.close();
         let (done, mut closed) = Done::new();
         self.orders.give_blocking(Order::Close { done }).ok_or_else(|| health.gone())?;
-        // An inline store is closed by now.
+        // An inline store has already closed at this point.
         let closed = closed.try_recv().or_else(|_| closed.blocking_recv());
         closed.unwrap_or_else(|_| Err(health.gone()))
     }
 }
 
 impl Shared {
-    /// Makes a checked data file of the snapshot and keeps the snapshot;
-    /// `None` if it is not ahead of the state.
+    /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
+    /// state.
     fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {
         let site = self.site();
         let accepted = self.prepared.lock().take_if(|accepted| accepted.snapshot == *snapshot);

@@ -1,6 +1,6 @@
-//! System: whose state is this, and how far is it applied?
+//! Stores the owner and the applied position of a group's state.
 //!
-//! Fixed keys of the `system` table, each value sealed:
+//! The `system` table has these fixed keys, each with a sealed value:
 //!
 //! * `format` -> `version:1`
 //! * `cluster` -> `cluster id:16`
@@ -8,10 +8,9 @@
 //! * `applied` -> `term:8 | node:8 | index:8`
 //! * `membership` -> `has id:1 | term:8 | node:8 | index:8 | peer::Membership`
 //!
-//! Group time and floors are the dedup table's, which seals its own.
+//! The table also holds the group time and the dedup floors, which `time` and `dedup` write.
 //!
-//! `applied` and `membership` change in the transaction that applies the entries
-//! they speak of: G1 of the store.
+//! `applied` and `membership` change in the same transaction that applies their entries (G1).
 
 use std::path::Path;
 
@@ -28,7 +27,7 @@ use crate::membership::{self, LogId, StoredMembership};
 use crate::seal;
 use crate::tables::Tables;
 
-/// The version of everything the state keeps on disk.
+/// The version of the state's disk format.
 pub(crate) const FORMAT: u8 = 4;
 
 const KEY_FORMAT: &[u8] = b"format";
@@ -37,18 +36,18 @@ const KEY_GROUP: &[u8] = b"group";
 const KEY_APPLIED: &[u8] = b"applied";
 const KEY_MEMBERSHIP: &[u8] = b"membership";
 
-/// What a group's state says about itself.
+/// The format and owner of a group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
-    /// The layout's version.
+    /// The version of the disk format.
     pub format: u8,
-    /// The cluster it belongs to.
+    /// The cluster that the state belongs to.
     pub cluster: ClusterId,
-    /// The group it belongs to.
+    /// The group that the state belongs to.
     pub group: GroupId,
 }
 
-/// How far a group's state is applied.
+/// The applied position of a group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     /// The last applied entry.
@@ -57,7 +56,7 @@ pub(crate) struct Position {
     pub membership: StoredMembership,
 }
 
-/// Reads whose state this is; `None` if it was never written.
+/// Reads the state's format and owner. Returns `None` if they were never written.
 pub(crate) fn read_origin(tables: &Tables, txn: &RoTxn<'_>) -> Result<Option<Origin>, Fault> {
     let read = |key| -> Result<Option<Reader>, Fault> {
         let body = seal::read(tables.system, txn, key, tables.path())?;
@@ -77,7 +76,7 @@ pub(crate) fn read_origin(tables: &Tables, txn: &RoTxn<'_>) -> Result<Option<Ori
     decode().map(Some).map_err(|error| malformed(&error, tables.path()))
 }
 
-/// Writes whose state this is. Once, into an empty state.
+/// Writes the state's format and owner. This is done once, when the state is created.
 pub(crate) fn write_origin(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
@@ -88,7 +87,7 @@ pub(crate) fn write_origin(
     put(tables, txn, KEY_GROUP, origin.group.0.to_be_bytes().to_vec())
 }
 
-/// Reads how far the state is applied.
+/// Reads the applied position.
 pub(crate) fn read_position(tables: &Tables, txn: &RoTxn<'_>) -> Result<Position, Fault> {
     let applied = seal::read(tables.system, txn, KEY_APPLIED, tables.path())?;
     let membership = seal::read(tables.system, txn, KEY_MEMBERSHIP, tables.path())?;
@@ -107,7 +106,7 @@ pub(crate) fn read_position(tables: &Tables, txn: &RoTxn<'_>) -> Result<Position
     decode().map_err(|error| malformed(&error, tables.path()))
 }
 
-/// Writes the last applied entry.
+/// Writes the id of the last applied entry.
 pub(crate) fn write_applied(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
@@ -127,7 +126,7 @@ pub(crate) fn write_membership(
     put(tables, txn, KEY_MEMBERSHIP, encode_membership(membership))
 }
 
-/// `has id:1 | term:8 | node:8 | index:8 | peer::Membership`.
+/// Encodes a membership as `has id:1 | term:8 | node:8 | index:8 | peer::Membership`.
 pub(crate) fn encode_membership(stored: &StoredMembership) -> Vec<u8> {
     let mut body = Vec::new();
     put_optional_log_id(&mut body, stored.log_id().as_ref());
@@ -135,9 +134,9 @@ pub(crate) fn encode_membership(stored: &StoredMembership) -> Vec<u8> {
     body
 }
 
-/// Reads [`encode_membership`]'s form back.
+/// Decodes the output of [`encode_membership`].
 pub(crate) fn decode_membership(body: Bytes) -> Result<StoredMembership, Malformed> {
-    // A reader takes whole fields only, so the message behind the id is sliced off here.
+    // A `Reader` only reads whole fields, so slice off the message that follows the id.
     let short = Malformed::Short { field: "membership" };
     if body.len() < OPTIONAL_LOG_ID_BYTES {
         return Err(short);
@@ -151,13 +150,13 @@ pub(crate) fn decode_membership(body: Bytes) -> Result<StoredMembership, Malform
 
 const OPTIONAL_LOG_ID_BYTES: usize = 1 + 24;
 
-/// `has id:1 | term:8 | node:8 | index:8`, zeros without an id.
+/// Appends `has id:1 | term:8 | node:8 | index:8`, which is all zeros if there is no id.
 pub(crate) fn put_optional_log_id(body: &mut Vec<u8>, id: Option<&LogId>) {
     body.push(u8::from(id.is_some()));
     put_log_id(body, &id.copied().unwrap_or_else(|| membership::log_id(0, NodeId(0), 0)));
 }
 
-/// Takes [`put_optional_log_id`]'s form off the front of `reader`.
+/// Reads a log id written by [`put_optional_log_id`].
 pub(crate) fn read_optional_log_id(reader: &mut Reader) -> Result<Option<LogId>, Malformed> {
     let present = reader.u8("log id flag")?;
     let id = read_log_id(reader)?;
@@ -197,7 +196,7 @@ mod tests {
 
     use super::*;
 
-    /// None, one set of voters, and two while it changes.
+    /// An empty membership, a simple one, and a joint one.
     fn memberships() -> [StoredMembership; 3] {
         let member = |id: u64| {
             let (name, peer) = (format!("rdb_replica_{id}"), format!("localhost:{}", 7420 + id));

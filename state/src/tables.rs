@@ -1,7 +1,7 @@
-//! Tables: the named LMDB databases of one group's environment.
+//! The named LMDB databases of one group's environment.
 //!
-//! Every group has all of them; the meta group leaves the data tables empty,
-//! and data groups keep their moves in `meta`. Byte layouts: docs/disk-format.md.
+//! Every group has all of them. The meta group leaves the data tables empty, and data groups keep
+//! their moves in `meta`. See docs/internals/disk-format.md for the byte layouts.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use heed::{Database, RoTxn, RwTxn};
 /// A table of byte keys and byte values, sorted by key.
 pub(crate) type Table = Database<Bytes, Bytes>;
 
-/// Named databases of an environment, with room for tables to come.
+/// The most named databases in an environment. This leaves capacity for future tables.
 pub(crate) const TABLES_MAX: u32 = 16;
 
-/// How many there are.
+/// The number of tables in the current format.
 const TABLES: u64 = 10;
 
 /// Handles to the tables. Valid as long as the environment is open.
@@ -26,7 +26,8 @@ pub(crate) struct Tables {
     pub rows: Table,
     /// `band:2 | number:8` -> a changed row that may not be in `rows` yet: see `memtable`.
     pub recent: Table,
-    /// `shard:2 | cid:4 | value part | mark:2 | key part` -> user key, if the part is cut.
+    /// `shard:2 | cid:4 | value part | mark:2 | key part` -> user key, if the key part is
+    /// truncated.
     /// In the order of (value, key): see `data::index`.
     pub values: Table,
     /// `cid:4` -> which rows of the collection are in `values`.
@@ -39,7 +40,7 @@ pub(crate) struct Tables {
     pub dedup: Table,
     /// `cid:4` -> the config that fenced the collection, and whether it is swept.
     pub fences: Table,
-    /// The meta group's tables, told apart by the key's first byte.
+    /// The meta group's records, distinguished by the key's first byte, or a data group's moves.
     pub meta: Table,
     /// Fixed keys: format, cluster, group, applied log id, membership, group time, floors.
     pub system: Table,
@@ -47,7 +48,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Opens the tables, which are made in a new environment.
+    /// Opens the tables, or creates them in a new environment.
     pub(crate) fn create(
         environment: &Environment,
         txn: &mut RwTxn<'_>,
@@ -59,14 +60,15 @@ impl Tables {
             environment
                 .heed()
                 .create_database(txn, Some(name))
-                .or_fault("make state table", environment.path())
+                .or_fault("create state table", environment.path())
         })
     }
 
-    /// Opens the tables that are there, to be used with `txn` only unless it is
-    /// committed; `None` in a new environment. One that has some of them and not
-    /// all, or others, was damaged: a table whose name changed must not count as
-    /// an empty one.
+    /// Opens the existing tables. Returns `None` in a new environment. The handles are valid only
+    /// within `txn`, unless it is committed.
+    ///
+    /// An environment with missing or unexpected tables is corrupt: a table whose name was damaged
+    /// must not be mistaken for an empty one.
     pub(crate) fn open(
         environment: &Environment,
         txn: &RoTxn<'_>,
@@ -79,15 +81,15 @@ impl Tables {
         }
         let tables = Self::of_each(environment.path(), |name| {
             let table = heed.open_database(txn, Some(name)).or_fault("open state table", path)?;
-            table.ok_or_else(|| damaged(format!("there is no table {name}")))
+            table.ok_or_else(|| damaged(format!("table {name} is missing")))
         })?;
         if found != TABLES {
-            return Err(damaged(format!("{found} tables, not {TABLES}")));
+            return Err(damaged(format!("found {found} tables, expected {TABLES}")));
         }
         Ok(Some(tables))
     }
 
-    /// The environment's directory, to name in faults.
+    /// The environment's directory, for use in fault messages.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -108,7 +110,7 @@ impl Tables {
         ]
     }
 
-    /// All tables, each as `table` gives it for its name.
+    /// Builds the set of tables by calling `table` with each name.
     fn of_each(
         path: &Path,
         mut table: impl FnMut(&'static str) -> Result<Table, Fault>,
@@ -129,7 +131,7 @@ impl Tables {
     }
 }
 
-/// How many tables an environment has, whatever they are.
+/// Counts the tables in an environment, whatever their names.
 fn count(environment: &Environment, txn: &RoTxn<'_>) -> Result<u64, Fault> {
     let heed = environment.heed();
     let names = heed

@@ -1,4 +1,5 @@
-//! What the tests of several modules share: an environment, a dump, and the script runner.
+//! Test helpers shared by several modules: an environment, a table dump, and the golden script
+//! runner.
 
 use std::fmt::Write;
 use std::fs;
@@ -11,7 +12,7 @@ use disk::{Environment, Options, Sync};
 use crate::tables::{TABLES_MAX, Tables};
 use crate::view::View;
 
-/// Every byte of every table: name, key, value.
+/// The contents of all tables, as table name, key and value.
 pub(crate) type Dump = Vec<(&'static str, Vec<u8>, Vec<u8>)>;
 
 /// Opens the tables in `directory`, or creates them.
@@ -25,8 +26,8 @@ pub(crate) fn open(directory: &Path) -> (Environment, Arc<Tables>) {
     (environment, tables)
 }
 
-/// Everything that can be read, each row also by looking it up. Whether a row is in the memtable
-/// differs between replicas, and does not show.
+/// Dumps all readable data, and checks that a point lookup finds each row too. The dump does not
+/// show whether a row is in the memtable, because that differs between replicas.
 pub(crate) fn dump(view: &View) -> Dump {
     let mut dump = Dump::new();
     for row in view.range(&(Bound::Unbounded, Bound::Unbounded)).unwrap() {
@@ -47,8 +48,8 @@ pub(crate) fn dump(view: &View) -> Dump {
 
 /// Runs each golden script in `state/scripts/<folder>` on a new subject.
 ///
-/// A block is commands, `---`, and what they answered, up to an empty line.
-/// `RDB_WRITE_SCRIPTS=1` writes the answers of this run into the scripts.
+/// A block consists of commands, `---`, and their expected output, up to an empty line. With
+/// `RDB_WRITE_SCRIPTS=1`, the scripts are rewritten with the actual output.
 pub(crate) fn run_scripts<S>(folder: &str, new: fn() -> S, run: fn(&mut S, &[&str], &mut String)) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(folder);
     let mut scripts: Vec<PathBuf> =
@@ -71,7 +72,7 @@ pub(crate) fn run_scripts<S>(folder: &str, new: fn() -> S, run: fn(&mut S, &[&st
                 block.push(line);
             }
         }
-        assert!(block.is_empty(), "commands without an answer: {block:?}");
+        assert!(block.is_empty(), "commands without expected output: {block:?}");
         if std::env::var_os("RDB_WRITE_SCRIPTS").is_some() {
             fs::write(&path, &answered).unwrap();
         } else {

@@ -1,10 +1,10 @@
-//! Time: what time is it in a group?
+//! Group time: the deterministic clock of a Raft group.
 //!
-//! The leader stamps every entry. Group time is the largest stamp applied so
-//! far, the only time that applying an entry knows: how long a request id is
-//! remembered, and whether a request is too old, are judged by it.
+//! The leader timestamps every entry, and group time is the largest timestamp applied so far. It is
+//! the only clock available while applying an entry. It determines when a request id expires, and
+//! whether a request is too old.
 //!
-//! Kept sealed in the `system` table: `group time` -> `milliseconds:8`.
+//! It is stored sealed in the `system` table: `group time` -> `milliseconds:8`.
 //!
 //! # Invariants
 //!
@@ -22,17 +22,17 @@ use crate::tables::Tables;
 
 const KEY_GROUP_TIME: &[u8] = b"group time";
 
-/// A group's time, milliseconds.
+/// A group's time, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupTime(u64);
 
 impl GroupTime {
-    /// Reads the time; 0 before the first entry.
+    /// Reads the time, which is 0 before the first entry.
     pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         read_number(tables, txn, KEY_GROUP_TIME).map(|time| Self(time.unwrap_or_default()))
     }
 
-    /// Takes an entry's stamp into account and returns the time now.
+    /// Advances the time to an entry's timestamp if that is later, and returns the current time.
     pub(crate) fn advance(
         &mut self,
         tables: &Tables,
@@ -49,13 +49,14 @@ impl GroupTime {
         Ok(self.0)
     }
 
-    /// The time.
+    /// The time in milliseconds.
     pub(crate) fn millis(self) -> u64 {
         self.0
     }
 }
 
-/// The clock that an injected bug reads: less than a second, so that requests are still admitted.
+/// The wall-clock offset that an injected bug adds. It is below one second, so that requests are
+/// still accepted.
 fn clock_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.subsec_millis().into()

@@ -1,9 +1,9 @@
-//! View: one consistent look at a group's state.
+//! A consistent, read-only view of a group's state.
 //!
-//! A view is one LMDB read transaction, with the row table that belongs to it. Rows,
-//! shard ownership, fences and the applied index all come from it, so what it answers
-//! was true at one instant. An open view keeps freed pages from being reused and a
-//! snapshot install waiting: take one, read, drop it.
+//! A view is one LMDB read transaction with its matching row table. Rows, shard ownership, fences
+//! and the applied index all come from that transaction, so they describe the same instant. An open
+//! view blocks the reuse of freed pages and delays snapshot installs, so drop it as soon as
+//! possible.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ type ReadTxn = RoTxn<'static, WithoutTls>;
 pub struct View {
     pub(crate) txn: ReadTxn,
     pub(crate) tables: Arc<Tables>,
-    /// As of the same transaction.
+    /// The row table as of `txn`.
     pub(crate) rows: Arc<RowTable>,
 }
 
@@ -32,7 +32,7 @@ impl View {
         Self { txn, tables: rows.tables.clone(), rows }
     }
 
-    /// A view of an environment that no store has open; `None` if it has no tables.
+    /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.
     pub(crate) fn load(environment: &Environment) -> Result<Option<Self>, Fault> {
         let txn = begin_read(environment)?;
         let Some(tables) = Tables::open(environment, &txn)? else { return Ok(None) };
@@ -40,7 +40,7 @@ impl View {
         Ok(Some(Self::new(txn, rows.frozen())))
     }
 
-    /// The stored rows with keys in `bounds`, in order.
+    /// Iterates in order over the stored rows with keys in `bounds`.
     pub(crate) fn range(&self, bounds: &KeyBounds<'_>) -> Result<Rows<'_>, Fault> {
         self.rows.range(&self.txn, bounds).or_fault("read rows", self.path())
     }

@@ -1,4 +1,4 @@
-//! Backup: all that one view has of some shards, as the parts of a move.
+//! Exports shards from one view for a backup, in the same parts that a move uses.
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,20 @@ use crate::view::View;
 /// The size of a part, which becomes a log entry when it is restored.
 const PART_BYTES: usize = 512 << 10;
 
-/// What a backup takes of a group.
+/// The shards and collections of a group that a backup includes.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// The shards.
+    /// The shards to export.
     pub shards: ShardSet,
-    /// Collections from this one on are left out.
+    /// Collections with this id or a higher one are excluded.
     pub next_collection: CollectionId,
-    /// So are these.
+    /// Dropped collections, which are excluded too.
     pub dropped: BTreeSet<CollectionId>,
 }
 
 impl View {
-    /// Gives `emit` the rows, the remembered requests, and then the end of each shard.
+    /// Calls `emit` with the parts that hold the rows and dedup items, and then with one final part
+    /// for each shard.
     pub fn back_up<E: From<Fault>>(
         &self,
         selection: &Selection,
@@ -53,12 +54,13 @@ impl View {
         Ok(())
     }
 
-    /// How much each collection has in these shards.
+    /// Returns the size of each collection in `shards`.
     pub fn sizes(&self, shards: ShardSet) -> Result<Vec<(CollectionId, Size)>, Fault> {
         Ok(self.end(shards)?.counts.into_iter().map(|(id, size, _)| (id, size)).collect())
     }
 
-    /// The shards of which it has every row, served or not, each with its last version.
+    /// Returns the shards for which this group has every row, whether or not it serves them, each
+    /// with its last version.
     pub fn whole_shards(&self) -> Result<Vec<(ShardId, u64)>, Fault> {
         let complete = self.sides()?.into_iter().filter(|(_, side)| side.stage == Stage::Complete);
         let arrived = complete.fold(ShardSet::default(), |all, (_, side)| all | side.shards);

@@ -1,8 +1,8 @@
-//! Batch: runs the commands of one entry of a data group, in order.
+//! Executes the commands of one log entry of a data group, in order.
 //!
 //! # Invariants
 //!
-//! * K7: every command sees the rows and counts that all commands before it left.
+//! * K7: every command sees the rows and counts as all earlier commands left them.
 
 use api::limits::ANSWER_VALUES_BYTES_MAX;
 use api::outcome::Value;
@@ -19,11 +19,11 @@ use crate::dedup::Dedup;
 use crate::key;
 use crate::row_table::RowTable;
 
-/// What the commands of one entry share.
+/// The state shared by the commands of one entry.
 pub(crate) struct Batch {
-    /// Bytes of values that their answers may still carry.
+    /// How many more bytes of values the entry's results may include.
     answer_bytes_left: usize,
-    /// The index of the entry, and the number of the command in it.
+    /// The index of the entry, and the number of the current command within it.
     place: (u64, u16),
 }
 
@@ -32,7 +32,7 @@ impl Batch {
         Self { answer_bytes_left: ANSWER_VALUES_BYTES_MAX, place: (index, 0) }
     }
 
-    /// Judges a command and, if it may run, runs it on its row.
+    /// Checks that a command may run, and executes it on its row if so.
     pub(crate) fn run(
         &mut self,
         rows: &mut RowTable,
@@ -70,8 +70,9 @@ impl Batch {
         Ok(dedup.record(header, Outcome { verdict, number: version, value }))
     }
 
-    /// The value of an answer, if the entry's answers have room for it: many small
-    /// commands that miss on large rows must not fill the memory of every replica.
+    /// Returns the value to include in a result, or `Omitted` if it exceeds the entry's remaining
+    /// budget. Without the budget, many small commands whose conditions fail on large rows could
+    /// exhaust the memory of every replica.
     fn carry(&mut self, bytes: usize, value: impl FnOnce() -> Bytes) -> Value {
         let Some(left) = self.answer_bytes_left.checked_sub(bytes) else { return Value::Omitted };
         self.answer_bytes_left = left;

@@ -1,13 +1,13 @@
-//! Counts: how much of a collection is in a shard, and is it the same everywhere?
+//! The row count, size and digest of each collection in each shard.
 //!
-//! `shard:2 | cid:4` -> sealed `rows:8 | bytes:8 | digest:16`. The digest is the
-//! sum of the rows' checks modulo 2^128: it depends on the rows, not on the order
-//! they came in, and costs nothing to keep. No rows, no row here: whoever looks
-//! for a collection's rows asks only shards that have counts.
+//! `shard:2 | cid:4` -> sealed `rows:8 | bytes:8 | digest:16`. The digest is the sum of the rows'
+//! checksums modulo 2^128, so it does not depend on the order of writes and is cheap to maintain. A
+//! collection with no rows in a shard has no record here, which lets scans and sweeps skip that
+//! shard.
 //!
 //! # Invariants
 //!
-//! * K3: counts equal what counting the rows gives.
+//! * K3: the stored counts equal the result of counting the rows.
 
 use std::collections::BTreeMap;
 
@@ -24,26 +24,26 @@ use crate::row::Row;
 use crate::seal::{self, Key, Record};
 use crate::tables::{Table, Tables};
 
-/// How much there is.
+/// The number, size and digest of a set of rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Rows.
+    /// The number of rows.
     pub rows: u64,
-    /// Bytes of their keys and values.
+    /// The total bytes of their keys and values.
     pub bytes: u64,
-    /// The sum of their checks. The same on every replica at the same applied index.
+    /// The sum of the rows' checksums. It is the same on every replica at the same applied index.
     pub digest: u128,
 }
 
 impl Counts {
-    /// Takes a row in.
+    /// Adds a row to the counts.
     pub(crate) fn add(&mut self, user_key: &[u8], row: &Row<'_>) {
         self.rows += 1;
         self.bytes += row.counted_bytes(user_key);
         self.digest = self.digest.wrapping_add(row.check);
     }
 
-    /// Takes a row out; `None` if it cannot have been in.
+    /// Removes a row from the counts. Returns `None` if the counts cannot have included it.
     pub(crate) fn subtract(&mut self, bytes: u64, check: u128) -> Option<()> {
         self.rows = self.rows.checked_sub(1)?;
         self.bytes = self.bytes.checked_sub(bytes)?;
@@ -51,7 +51,7 @@ impl Counts {
         (self.rows > 0 || *self == Self::default()).then_some(())
     }
 
-    /// The counts of two sets of rows together.
+    /// Returns the combined counts of two sets of rows.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -62,7 +62,7 @@ impl Counts {
     }
 }
 
-/// Size and digest of each collection that has rows in these shards, in order.
+/// Returns the size and digest of each collection that has rows in `shards`, ordered by id.
 pub(crate) fn by_collection(
     tables: &Tables,
     txn: &RoTxn<'_>,

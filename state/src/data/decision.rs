@@ -1,7 +1,7 @@
-//! Decision: what does an operation do to the row that is there?
+//! Decides the effect of an operation on a row.
 //!
-//! A pure function of the operation and the present row. What it decides is
-//! carried out by the entry's batch.
+//! The decision is a pure function of the operation and the current row. The entry's batch then
+//! applies it.
 
 use api::limits::{KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 use api::{Operation, Verdict};
@@ -9,43 +9,43 @@ use bytes::{Bytes, BytesMut};
 
 use crate::row::Row;
 
-/// What an operation comes to.
+/// The effect and the result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Decision {
     /// What happens to the row.
     pub change: Change,
-    /// How the operation ends.
+    /// The verdict to report to the client.
     pub verdict: Verdict,
-    /// Which value the answer carries.
+    /// Which value the result includes.
     pub reply: Reply,
 }
 
 /// What happens to a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Nothing.
+    /// The row stays as it is.
     Keep,
-    /// It is written, with a new version.
+    /// The row is written with this value and a new version.
     Write(Bytes),
-    /// It is removed.
+    /// The row is removed.
     Remove,
 }
 
-/// Which value an answer carries.
+/// Which value a result includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// None.
+    /// No value.
     Nothing,
-    /// The value that was there before.
+    /// The row's value before the operation.
     Present,
     /// The value that was written.
     Written,
 }
 
-/// Decides what `operation` does to the row that is there.
+/// Decides what `operation` does to the row `present`.
 pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decision {
-    // Limits of the format, judged again: nothing longer may reach the tables,
-    // whatever the proposing node let through.
+    // The format's limits are checked again here: an oversized key or value must not reach the
+    // tables, whatever the proposing node accepted.
     if operation.key().len() > KEY_BYTES_MAX {
         return keep(Verdict::TooLarge);
     }

@@ -1,8 +1,8 @@
-//! Export: the source of a move reads the next part.
+//! Reads the next part of a move on the source group.
 //!
-//! First come the rows, in order; then the remembered requests and the rows that have changed,
-//! again and again. Parts need no common snapshot, nor the same replica: a row that changes after
-//! it was read has a note behind the cursor.
+//! The source first exports the rows in key order. After that, it repeatedly exports new dedup
+//! items and changed rows. Parts need not come from the same snapshot or even the same replica,
+//! because a row that changes after it was exported gets a change record beyond the cursor.
 
 use std::ops::Bound;
 
@@ -21,23 +21,24 @@ use crate::row::{self, Row};
 use crate::seal::{self, Record};
 use crate::view::View;
 
-/// The cursor behind all rows.
+/// A row cursor that sorts after every row.
 const PAST_ROWS: &[u8] = &[0xff];
 
-/// What looking at a row counts as, beside its bytes.
+/// The fixed cost of reading a row, charged to a part's budget on top of the row's bytes.
 const ROW_BYTES: usize = 32;
 
-/// A part, and how far it is from being the last.
+/// An exported part, and how far the copy still lags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Export {
-    /// The part.
+    /// The exported part.
     pub part: Part,
-    /// Over how many entries of the source's log the writers are ahead, summed over changed rows
-    /// and requests; `None` while what is older is read. With 0 the copy has caught up.
+    /// How many entries of the source's log the copy lags behind the writers, summed over changed
+    /// rows and dedup items. `None` while older data is still being read, and 0 once the copy has
+    /// caught up.
     pub behind: Option<u64>,
 }
 
-/// A part in the making.
+/// A part being built, and its remaining byte budget.
 pub(crate) struct Filling {
     pub(crate) part: Part,
     pub(crate) shards: ShardSet,
@@ -66,8 +67,8 @@ impl Filling {
 }
 
 impl View {
-    /// The part behind `cursor`, which ends with the row that reaches `bytes_max`. `None` unless
-    /// this replica is sending the move, or has frozen it.
+    /// Returns the part that follows `cursor`. The part ends with the row that reaches `bytes_max`.
+    /// Returns `None` unless the move is in the stage `Sending` or `Frozen` on this replica.
     pub fn export(
         &self,
         id: MoveId,
@@ -91,7 +92,7 @@ impl View {
         Ok(Some(Export { part: Part { end, ..filling.part }, behind }))
     }
 
-    /// Returns whether none is left.
+    /// Adds rows until the part is full. Returns whether all rows have been exported.
     pub(super) fn export_rows(&self, filling: &mut Filling) -> Result<bool, Fault> {
         let last = filling.part.next.row.clone();
         for shard in filling.shards.iter() {
@@ -104,7 +105,7 @@ impl View {
                 let (row_key, stored) = found.or_fault("export rows", self.path())?;
                 let broken = |what| row::broken(row_key, what, self.path());
                 let (_, collection, user_key) =
-                    key::split(row_key).ok_or_else(|| broken("key is short"))?;
+                    key::split(row_key).ok_or_else(|| broken("key is too short"))?;
                 filling.spend(ROW_BYTES);
                 filling
                     .push(row_key, Some(Row::open(collection, user_key, stored).map_err(broken)?));
@@ -118,7 +119,8 @@ impl View {
         Ok(true)
     }
 
-    /// [`Export::behind`] while requests are left. All notes count as unread.
+    /// Computes [`Export::behind`] while dedup items remain to be exported. All change records
+    /// count as unread.
     fn requests_behind(&self, id: MoveId, cursor: &Cursor) -> Result<Option<u64>, Fault> {
         let (prefix, applied) = (changes_prefix(id), self.applied_index()?);
         let unread = self.unread_requests(&cursor.requests)?;
@@ -130,7 +132,7 @@ impl View {
         Ok(noted.map(|noted| unread.into_iter().chain([noted]).map(ahead).sum()))
     }
 
-    /// Returns [`Export::behind`].
+    /// Adds changed rows until the part is full. Returns the value for [`Export::behind`].
     fn export_changes(&self, id: MoveId, filling: &mut Filling) -> Result<u64, Fault> {
         let (prefix, path) = (changes_prefix(id), self.path());
         let after = [&prefix, &filling.part.next.change[..]].concat();
@@ -147,7 +149,7 @@ impl View {
             }
             filling.spend(ROW_BYTES);
             filling.part.next.change = Bytes::copy_from_slice(place);
-            // A row that was written again has a later note.
+            // If the row was written again, a later change record covers it.
             let row = self.rows.get(&self.txn, row_key)?;
             if row.is_none_or(|row| row.version == u64::from_be_bytes(*version)) {
                 filling.push(row_key, row);

@@ -1,9 +1,8 @@
-//! Fences: which collections does a group answer nothing for any more?
+//! Fences mark the collections that a group no longer serves.
 //!
-//! `cid:4` -> sealed `config:8 | swept:1`. A collection being dropped is fenced
-//! in every group before the drop is decided, so that nobody sees half of it
-//! gone. Its rows are swept later, step by step. Collection ids are never
-//! reused and a fence is never removed: what was dropped cannot come back.
+//! `cid:4` -> sealed `config:8 | swept:1`. Every group fences a collection before its drop takes
+//! effect, so that no client sees it partly deleted. Its rows are swept later, in steps. Collection
+//! ids are never reused and fences are never removed, so a dropped collection cannot come back.
 
 use api::codec::{Malformed, Reader};
 use api::{CollectionId, ConfigVersion};
@@ -12,12 +11,12 @@ use bytes::Bytes;
 use crate::seal::Record;
 use crate::tables::{Table, Tables};
 
-/// A collection that is being dropped, or was.
+/// Marks a collection that is being dropped or has been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fence {
-    /// The config that decided it.
+    /// The config that began the drop.
     pub config: ConfigVersion,
-    /// Whether the group holds no row of it any more.
+    /// Whether the group has deleted all rows of the collection.
     pub swept: bool,
 }
 

@@ -1,11 +1,13 @@
-//! Import: the target of a move takes in one part.
+//! Imports one part of a move on the target group.
 //!
-//! Collections that the target has fenced are left out, and are not compared. The source's fences
-//! need not travel: it sweeps only what every group has fenced.
+//! Collections that the target has fenced are skipped, and their counts are not compared. The
+//! source's fences need not be transferred, because the source sweeps only collections that every
+//! group has fenced.
 //!
 //! # Invariants
 //!
-//! * O3: what is activated is what was frozen: rows, versions, counts, requests, floors.
+//! * O3: the activated shards equal the frozen ones in rows, versions, counts, dedup items and
+//!   floors.
 
 use api::ShardSet;
 use api::limits::KEY_BYTES_MAX;
@@ -20,7 +22,7 @@ use crate::dedup::Dedup;
 use crate::key;
 use crate::row_table::RowTable;
 
-/// Returns the stage that the move is in afterwards.
+/// Imports `part`, and returns the move's new stage.
 pub(super) fn part(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,

@@ -1,20 +1,19 @@
-//! Index: which rows of a collection hold which value, in order?
+//! The value index, which orders the rows of a collection by value.
 //!
-//! One entry per row that is [`indexed`](super::indexed), in the table `values`:
+//! The table `values` has one entry for each [`indexed`](super::indexed) row:
 //!
 //! * key: `shard:2 | cid:4 | value part | mark:2 | key part`
 //! * value: empty, or the user key if it does not fit the key part
 //!
-//! The value part is the value's first [`VALUE_PART_BYTES`] bytes with every
-//! `00` written as `00 ff`, so that the mark behind it ends it: `00 00` if the
-//! whole value is there, `00 01` if it is cut. The key part is the user key if
-//! it has at most [`KEY_PART_BYTES`] bytes, else that many of them and its
-//! xxh3_128. Compared as bytes, entries are then in the order of (value, key),
-//! except among those that differ only behind a cut.
+//! The value part is the value's first [`VALUE_PART_BYTES`] bytes, with every `00` escaped as
+//! `00 ff` so that the mark can terminate it. The mark is `00 00` if the value is complete, and
+//! `00 01` if it is truncated. The key part is the user key if that has at most [`KEY_PART_BYTES`]
+//! bytes, and otherwise a prefix of that length followed by the key's xxh3_128. Entries therefore
+//! sort bytewise by (value, key), except for those that differ only after a truncation point.
 //!
-//! Those form a *class*: entries of a class are adjacent, and classes are in
-//! the order of (value, key). A reader sorts the rows of one class itself; a
-//! class of one entry, the usual case, needs no sorting.
+//! Such entries form a *class*. The entries of a class are adjacent, and classes sort by (value,
+//! key). A reader sorts the rows within a class itself. Most classes have a single entry and need
+//! no sorting.
 //!
 //! # Invariants
 //!
@@ -29,10 +28,10 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::key::{self, LMDB_KEY_BYTES_MAX, PREFIX_BYTES};
 use crate::tables::Tables;
 
-/// Bytes of a value that order its entry.
+/// How many leading bytes of a value determine the order of its entry.
 pub(crate) const VALUE_PART_BYTES: usize = 160;
 
-/// Bytes of a user key that order its entry.
+/// How many leading bytes of a user key determine the order of its entry.
 pub(crate) const KEY_PART_BYTES: usize = 160;
 
 const MARK_WHOLE: [u8; 2] = [0x00, 0x00];
@@ -49,29 +48,29 @@ const _: () = assert!(
 /// One entry of the index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry<'k> {
-    /// Its key in the table.
+    /// The entry's key in the table `values`.
     pub key: Vec<u8>,
-    /// Its value in the table.
+    /// The entry's value in the table `values`.
     pub value: &'k [u8],
 }
 
-/// A stored entry, taken apart.
+/// A parsed index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Parsed<'t> {
-    /// The entry's class: its key without place and without what is behind a cut.
+    /// The entry's class: its key without shard and collection, up to the first truncation point.
     pub class: &'t [u8],
     /// The user key of the row.
     pub user_key: &'t [u8],
 }
 
-/// The entry of a row.
+/// Builds the index entry of a row.
 pub(crate) fn entry<'k>(
     shard: ShardId,
     collection: CollectionId,
     user_key: &'k [u8],
     value: &[u8],
 ) -> Entry<'k> {
-    // Room for all but values full of zeros.
+    // This capacity is enough unless the value has many zeros to escape.
     let parts = value.len().min(VALUE_PART_BYTES) + user_key.len().min(KEY_PART_BYTES);
     let mut key = Vec::with_capacity(PREFIX_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
     key.extend_from_slice(&key::prefix(shard, collection));
@@ -89,7 +88,7 @@ pub(crate) fn entry<'k>(
     }
 }
 
-/// The class of the entry that a row has or would have.
+/// Returns the class of the entry for a row with this value and key.
 pub(crate) fn class(value: &[u8], user_key: &[u8]) -> Vec<u8> {
     let mut class = Vec::new();
     put_value(&mut class, value);
@@ -99,33 +98,31 @@ pub(crate) fn class(value: &[u8], user_key: &[u8]) -> Vec<u8> {
     class
 }
 
-/// What the classes of all rows with exactly this value start with.
+/// Returns the prefix shared by the classes of all rows with exactly this value.
 pub(crate) fn value_class(value: &[u8]) -> Vec<u8> {
     let mut class = Vec::new();
     put_value(&mut class, value);
     class
 }
 
-/// Where entries of values that are not below `value` begin: no class of such
-/// a value is below this.
+/// Returns an inclusive lower bound for the classes of all values at or above `value`.
 pub(crate) fn lower_edge(value: &[u8]) -> Vec<u8> {
     let mut edge = Vec::new();
     put_escaped(&mut edge, cut(value, VALUE_PART_BYTES).unwrap_or(value));
     edge
 }
 
-/// Where entries of values that are below `value` end: every class of such a
-/// value is below this.
+/// Returns an exclusive upper bound for the classes of all values below `value`.
 pub(crate) fn upper_edge(value: &[u8]) -> Vec<u8> {
     let mut edge = lower_edge(value);
     if cut(value, VALUE_PART_BYTES).is_some() {
-        // Some values with this part are below, some not: all are in.
+        // Values with this prefix may sort on either side of `value`, so include them all.
         edge.extend_from_slice(&[0x00, 0x02]);
     }
     edge
 }
 
-/// Takes a stored entry apart; `None` if it is not one.
+/// Parses a stored entry. Returns `None` if it is malformed.
 pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<Parsed<'t>> {
     let entry = stored_key.get(PREFIX_BYTES..)?;
     let (mark, mark_end) = find_mark(entry)?;
@@ -139,7 +136,7 @@ pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<
     Some(Parsed { class: entry.get(..class_end)?, user_key })
 }
 
-/// Writes the entry of an indexed row that has none.
+/// Inserts the entry of an indexed row that does not have one yet.
 pub(crate) fn insert(tables: &Tables, txn: &mut RwTxn<'_>, entry: &Entry<'_>) -> Result<(), Fault> {
     tables.values.put(txn, &entry.key, entry.value).or_fault("write value index", tables.path())
 }
@@ -149,13 +146,13 @@ pub(crate) fn remove(tables: &Tables, txn: &mut RwTxn<'_>, entry_key: &[u8]) -> 
     match tables.values.delete(txn, entry_key).or_fault("delete from value index", tables.path())? {
         true => Ok(()),
         false => {
-            let what = format!("K4: a row has no entry {}", hex::encode(entry_key));
+            let what = format!("K4: index entry {} is missing", hex::encode(entry_key));
             Err(Fault::corrupt("delete from value index", tables.path(), what))
         }
     }
 }
 
-/// The first `bytes_max` bytes, if there are more.
+/// Returns the first `bytes_max` bytes, or `None` if `bytes` needs no truncation.
 fn cut(bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
     match bytes.split_at_checked(bytes_max) {
         Some((part, rest)) if !rest.is_empty() => Some(part),
@@ -178,7 +175,7 @@ fn put_escaped(key: &mut Vec<u8>, bytes: &[u8]) {
     }
 }
 
-/// The mark in an entry's key, and where it ends.
+/// Finds the mark in an entry's key. Returns the mark and the offset just past it.
 fn find_mark(entry: &[u8]) -> Option<([u8; 2], usize)> {
     let mut from = 0;
     loop {
@@ -207,7 +204,7 @@ mod tests {
         entry(PLACE.0, PLACE.1, user_key, value)
     }
 
-    /// Byte strings that share long beginnings and have many zeros, around a length.
+    /// Byte strings of about `length` bytes, with long common prefixes and many zeros.
     fn near(length: usize) -> impl Strategy<Value = Vec<u8>> {
         let lengths = prop_oneof![0..4_usize, length - 2..length + 3];
         let last = proptest::collection::vec(prop_oneof![Just(0_u8), Just(1), any::<u8>()], 0..3);
@@ -269,7 +266,7 @@ mod tests {
         }
     }
 
-    /// The stored value stands behind the stored key, whose length is in front.
+    /// The input is the length of the stored key, the stored key, and the stored value.
     #[test]
     fn fuzz_index_entries() {
         let long = [0_u8; 400];

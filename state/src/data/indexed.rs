@@ -1,9 +1,8 @@
-//! Indexed: which rows of a collection are in the value index?
+//! Tracks which rows of a collection are in the value index.
 //!
-//! `cid:4` -> sealed `all:1 | row key`. There is no row until a collection is
-//! searched by value for the first time: an index that nobody reads would cost
-//! every put more than the row itself. Then its rows are added in steps, in the
-//! order of their keys; those up to the row key are in.
+//! `cid:4` -> sealed `all:1 | row key`. A collection has no record until it is first searched by
+//! value, because an unused index would cost every put more than writing the row itself. Its rows
+//! are then indexed in steps, in key order. The row key is that of the last row indexed so far.
 
 use api::CollectionId;
 use api::codec::{Malformed, Reader};
@@ -16,14 +15,14 @@ use crate::tables::{Table, Tables};
 /// Which rows of a collection are in the value index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Indexed {
-    /// Those whose key in `rows` is at most this one; none if it is empty.
+    /// The rows whose key in `rows` is at most this key. An empty key means no rows.
     UpTo(Vec<u8>),
-    /// All, now and from now on.
+    /// All rows, including future ones.
     All,
 }
 
 impl Indexed {
-    /// What holds for a collection without a record.
+    /// The state of a collection that has no record.
     pub(crate) const NONE: Self = Self::UpTo(Vec::new());
 
     /// Whether the row with this key in `rows` has an entry, or gets one when it is written.
@@ -41,7 +40,7 @@ impl Record for Indexed {
     const NAME: &str = "indexed";
     const READ: &str = "read indexed";
     const WRITE: &str = "write indexed";
-    const DELETE: &str = "forget indexed";
+    const DELETE: &str = "delete indexed";
 
     fn table(tables: &Tables) -> Table {
         tables.indexed

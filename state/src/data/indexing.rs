@@ -1,8 +1,8 @@
-//! Indexing: how do the rows of a collection get into the value index?
+//! Builds the value index of a collection.
 //!
-//! In bounded steps through the log, so that every replica has the same index and
-//! none stands still for it. A row that is written meanwhile gets its entry at
-//! once if a step has passed its place, and else from the step that comes there.
+//! The index is built in bounded steps that go through the log, so that every replica has the same
+//! index and none stalls while building it. A row that is written during the build is indexed
+//! immediately if the build has passed its key, and otherwise by the step that reaches it.
 
 use api::limits::SHARDS;
 use api::{CollectionId, ShardId};
@@ -14,8 +14,8 @@ use super::indexed::Indexed;
 use crate::key;
 use crate::row_table::RowTable;
 
-/// Adds the next rows of a collection to the index, `rows_max` at most. One that is
-/// being dropped is left alone.
+/// Adds up to `rows_max` more rows of a collection to the index. Does nothing if the collection is
+/// being dropped.
 pub(crate) fn step(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
@@ -42,7 +42,7 @@ pub(crate) fn step(
             last = row_key;
         }
     }
-    // A step that ends exactly on the last row leaves it to the next one to find that out.
+    // If a step ends exactly on the last row, the next step detects that the index is complete.
     let indexed = if left > 0 { Indexed::All } else { Indexed::UpTo(last) };
     *rows.indexed.get(txn, collection)? = Some(indexed);
     Ok(())

@@ -1,10 +1,10 @@
-//! Lifecycle: what does a new group learn first, and what does a last one leave behind?
+//! Prepares a newly added data group, and closes a group when the last groups are removed.
 //!
-//! Both are numbers in the `system` table: `first sequence`, and `closed`.
+//! Each step stores a number in the `system` table: `first sequence` and `closed`.
 //!
 //! # Invariants
 //!
-//! * O6: a group has the fence of every earlier drop before it has a shard.
+//! * O6: a group has the fence of every earlier drop before it gets a shard.
 
 use api::CollectionId;
 use api::payload::Prepare;
@@ -26,7 +26,10 @@ use crate::view::View;
 const KEY_FIRST_SEQUENCE: &[u8] = b"first sequence";
 const KEY_CLOSED: &[u8] = b"closed";
 
-/// Without rows, there is nothing to sweep or to index. So it is ignored once there may be some.
+/// Gives a new group the fences, index states and watermark that it starts from.
+///
+/// A group without rows has nothing to sweep or index, so both are marked as complete. For that
+/// reason the entry is ignored once the group has a shard, and so may have rows.
 pub(crate) fn prepare(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
@@ -51,7 +54,7 @@ pub(crate) fn prepare(
     dedup.raise_floors(&rows.tables, txn, [watermark.time_ms; 2])
 }
 
-/// Stops serving, for good.
+/// Stops serving all shards, permanently.
 pub(crate) fn close(rows: &mut RowTable, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
     rows.shards.write_back(txn)?;
     for (number, shard) in Shard::read_all(&rows.tables, txn)? {
@@ -66,13 +69,14 @@ pub(crate) fn is_closed(tables: &Tables, txn: &RoTxn<'_>) -> Result<bool, Fault>
     Ok(read_number(tables, txn, KEY_CLOSED)?.is_some())
 }
 
-/// The sequence of a shard that is assigned, not moved, to this group.
+/// Returns the initial sequence for a shard that is assigned to this group rather than moved to it.
 pub(super) fn first_sequence(tables: &Tables, txn: &RoTxn<'_>) -> Result<u64, Fault> {
     Ok(read_number(tables, txn, KEY_FIRST_SEQUENCE)?.unwrap_or(0))
 }
 
 impl View {
-    /// How far the group has got. Final once it is closed.
+    /// Returns the highest version and time that the group has reached. The result is final once
+    /// the group is closed.
     pub fn watermark(&self) -> Result<Watermark, Fault> {
         let shards = Shard::read_all(&self.tables, &self.txn)?;
         Ok(Watermark {

@@ -1,30 +1,30 @@
-//! Data: what a data group's log adds up to.
+//! The state machine of a data group.
 //!
-//! A command is judged in this order, and the first "no" is its answer:
+//! A command must pass these checks, in order. The first one that fails determines its result.
 //!
-//! 1. Does the group serve the shard? An old owner must not answer from memory.
-//! 2. Did the request run before? Then that is the answer.
-//! 3. Is the collection fenced?
-//! 4. Is the request's issue time within bounds?
+//! 1. The group serves the shard. This comes first, because a former owner must not respond from
+//!    its dedup table.
+//! 2. The request has not run before. If it has, the result is its first outcome.
+//! 3. The collection is not fenced.
+//! 4. The request's issue time is within bounds.
 //!
-//! Then it runs, and what it comes to is remembered. A rejected command changes
-//! nothing, is not remembered, and does not hold up the others of its entry.
+//! The command then runs, and its outcome is recorded. A rejected command changes nothing, is not
+//! recorded, and does not affect the other commands in its entry.
 //!
-//! * `decision`: what an operation does to a row; pure.
-//! * `batch`: runs the commands of an entry.
-//! * `sweep`: how the rows of dropped collections go away.
-//! * `indexing`: how rows get into the value index.
-//! * [`moves`], [`export`], `import`: how shards go to another group.
-//! * [`backup`]: all of some shards, in the same parts.
-//! * `lifecycle`: the first entry of an added group, and the last of a closed one.
-//! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their bytes.
-//! * [`verify`]: whether the tables agree with each other.
+//! * `decision`: the effect of an operation on a row, as a pure function.
+//! * `batch`: executes the commands of an entry.
+//! * `sweep`: deletes the rows of dropped collections.
+//! * `indexing`: builds the value index.
+//! * [`moves`], [`export`], `import`: move shards to another group.
+//! * [`backup`]: exports whole shards, in the same parts as a move.
+//! * `lifecycle`: the first entry of an added group, and the last entry of a closed one.
+//! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their encodings.
+//! * [`verify`]: checks that the tables are consistent with each other.
 //!
 //! # Invariants
 //!
-//! K1 (row checks) in `row`, K2 (versions) in `row_table`, K3 (counts) in `counts`,
-//! K4 (value index) in `index`, D1-D3 (exactly once) in `dedup`, X1 (group time)
-//! in `time`.
+//! K1 (row checksums) is in `row`, K2 (versions) in `row_table`, K3 (counts) in `counts`, K4 (value
+//! index) in `index`, D1-D3 (exactly once) in `dedup`, and X1 (group time) in `time`.
 
 pub mod backup;
 pub(crate) mod batch;
@@ -45,5 +45,5 @@ pub mod verify;
 #[cfg(test)]
 mod tests;
 
-/// Rows that a system step looks up at once: bounds the memory of a step of any size.
+/// How many rows a system step reads at once. This bounds the memory used by a step of any size.
 const SLICE_ROWS: usize = 256;

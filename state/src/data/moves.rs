@@ -1,17 +1,19 @@
-//! Moves: what the steps of a move do in its source and its target.
+//! Applies the steps of a shard move in the source and target groups.
 //!
-//! Leaders may propose a step twice, or late. So a move begins only on shards that have seen no
-//! later one, and after that its stage decides.
+//! Leaders may propose a step twice, or late. A move therefore starts only on shards that have not
+//! been part of a later move, and from then on its stage determines which steps are valid.
 //!
-//! Kept sealed in the table `meta`:
+//! The table `meta` holds these sealed records:
 //!
 //! * `1 | move:8` -> `stage:1 | shards:128 | cursor`
-//! * `2 | move:8 | log index:8 | command:2` -> `version:8 | row key`: a row has changed
+//! * `2 | move:8 | log index:8 | command:2` -> `version:8 | row key`: a change record, for a row
+//!   that changed during the move
 //!
 //! # Invariants
 //!
-//! * O2: no client's command takes effect between a shard's freeze and the decision.
-//! * O5: rows of a shard that is not served are seen by nobody, and an absent shard has none.
+//! * O2: no client command takes effect between a shard's freeze and the move's commit or abort.
+//! * O5: the rows of a shard that is not served are invisible to clients, and an absent shard has
+//!   no rows.
 
 use std::ops::Bound;
 
@@ -35,36 +37,36 @@ use crate::view::View;
 const KIND_MOVE: u8 = 1;
 const KIND_CHANGE: u8 = 2;
 
-/// A move, as one of its two groups knows it.
+/// The state of a move in one of its two groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Side {
-    /// How far it is here.
+    /// The stage of the move in this group.
     pub stage: Stage,
-    /// Its shards.
+    /// The shards being moved.
     pub shards: ShardSet,
-    /// In the target: where the next part begins.
+    /// Where the next part begins. Only the target uses this.
     pub cursor: Cursor,
 }
 
-/// How far a move is in one group.
+/// The progress of a move in one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The source serves the shards, and notes what changes.
+    /// The source serves the shards, and records which rows change.
     Sending,
-    /// It waits for the decision.
+    /// The source has stopped serving the shards, and waits for the commit or abort.
     Frozen,
-    /// The target takes in parts.
+    /// The target is importing parts.
     Receiving,
-    /// It has all that was frozen, and waits for the decision.
+    /// The target has all of the frozen data, and waits for the commit or abort.
     Complete,
-    /// It got something else than what was frozen. The move can only be aborted.
+    /// The target's copy differs from the frozen data. The move can only be aborted.
     Failed,
-    /// Either has heard the decision, and deletes what it does not need.
+    /// The move is committed or aborted, and the group is deleting data that it no longer needs.
     Clearing,
 }
 
 impl Stage {
-    /// In the order of their tags.
+    /// All stages, in the order of their tags.
     const ALL: [Self; 6] = [
         Self::Sending,
         Self::Frozen,
@@ -75,7 +77,8 @@ impl Stage {
     ];
 }
 
-/// Takes the step (`Done`), unless it is out of turn (`Mismatch`). `Conflict`: it has failed.
+/// Applies one step of a move. Returns `Done` on success, `Mismatch` if the step is not valid in
+/// the current stage, and `Conflict` if the move has failed.
 pub(crate) fn step(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
@@ -133,7 +136,7 @@ pub(crate) fn step(
     Ok(if stage == Some(Stage::Failed) { Verdict::Conflict } else { Verdict::Done })
 }
 
-/// Whether all shards are in this state, and have seen only earlier moves.
+/// Whether all `shards` are in `state`, and have only been part of moves before `id`.
 fn are_free(
     rows: &mut RowTable,
     txn: &RoTxn<'_>,
@@ -150,7 +153,7 @@ fn are_free(
     Ok(!shards.is_empty())
 }
 
-/// Deletes up to `left` notes and rows. Returns whether that was all.
+/// Deletes up to `left` change records and rows. Returns whether nothing remains to be deleted.
 fn clear(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
@@ -162,7 +165,7 @@ fn clear(
         forget_changes(&rows.tables, txn, id, left).or_fault("clear move", rows.tables.path())?;
     for number in shards.iter() {
         let mut shard = rows.shards.get(txn, number)?.unwrap_or_default();
-        // After an abort, the source may have begun another move of it.
+        // After an abort, the source may have started another move of this shard.
         while left > 0 && shard.state == Ownership::Leaving && shard.last_migration == id.0 {
             let slice = SLICE_ROWS.min(left);
             let swept = rows.sweep(txn, &number.0.to_be_bytes(), slice)?;
@@ -188,12 +191,12 @@ fn forget_changes(
     tables.meta.delete_range(txn, &(Bound::Included(&first[..]), Bound::Included(&last[..])))
 }
 
-/// What the keys of a move's notes start with.
+/// Returns the key prefix of a move's change records.
 pub(super) fn changes_prefix(id: MoveId) -> Vec<u8> {
     [&[KIND_CHANGE][..], &id.0.to_be_bytes()].concat()
 }
 
-/// Notes that a command of the entry at `index` wrote or deleted this version of a row.
+/// Records that a command of the entry at `index` wrote or deleted this version of a row.
 pub(super) fn note_change(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
@@ -204,13 +207,13 @@ pub(super) fn note_change(
 ) -> Result<(), Fault> {
     let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
     let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
-    tables.meta.put(txn, &key, &value).or_fault("note changed row", tables.path())
+    tables.meta.put(txn, &key, &value).or_fault("record changed row", tables.path())
 }
 
-/// Decodes all shards and moves, and checks that each shard on its way has its move.
+/// Decodes all shard and move records, and checks that every moving shard has a move record.
 pub(super) fn verify(view: &View) -> Result<(), Fault> {
     let shards = Shard::read_all(&view.tables, &view.txn)?;
-    // The meta group has no shards, and other rows in the table of the moves.
+    // The meta group has no shards, and uses the table `meta` for other records.
     let sides = if shards.is_empty() { Vec::new() } else { view.sides()? };
     let is_closed = lifecycle::is_closed(&view.tables, &view.txn)?;
     for (number, Shard { state, last_migration, .. }) in shards {
@@ -224,12 +227,13 @@ pub(super) fn verify(view: &View) -> Result<(), Fault> {
 }
 
 impl View {
-    /// A move that this data group is not done with.
+    /// Returns the state of a move in this data group, or `None` if the group has finished the move
+    /// or never started it.
     pub fn side(&self, id: MoveId) -> Result<Option<Side>, Fault> {
         Side::read(&self.tables, &self.txn, id)
     }
 
-    /// All of them, oldest first.
+    /// Returns all unfinished moves of this data group, oldest first.
     pub fn sides(&self) -> Result<Vec<(MoveId, Side)>, Fault> {
         Side::read_all(&self.tables, &self.txn)
     }

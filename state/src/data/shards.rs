@@ -1,12 +1,12 @@
-//! Shards: which shards does a group own, since when, and how often were they written?
+//! A group's record of each shard: its ownership, epoch and version counter.
 //!
-//! `shard:2` -> sealed `state:1 | epoch:8 | last migration:8 | sequence:8`. A
-//! shard that the group never owned has no row.
+//! `shard:2` -> sealed `state:1 | epoch:8 | last migration:8 | sequence:8`. A shard that the group
+//! never owned has no record.
 //!
-//! * epoch: the config in which the owner was decided; only rises.
-//! * last migration: the last move that it took part in here; survives the shard's absence.
-//! * sequence: changes executed in the shard, the source of row versions. It moves
-//!   with the shard and is never reset, so a version never comes twice.
+//! * epoch: the config in which the owner was decided. It never decreases.
+//! * last migration: the shard's last move in this group. It is kept after the shard has left.
+//! * sequence: the number of changes executed in the shard, and the source of row versions. It
+//!   moves with the shard and is never reset, so no version is used twice.
 
 use api::codec::{Malformed, Reader};
 use api::limits::SHARDS;
@@ -20,39 +20,39 @@ use crate::row_table::RowTable;
 use crate::seal::Record;
 use crate::tables::{Table, Tables};
 
-/// A shard, as one group knows it.
+/// The state of a shard in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shard {
-    /// Whether the group serves it.
+    /// Whether the group serves the shard.
     pub state: Ownership,
-    /// The config in which that was decided.
+    /// The config in which the shard's owner was decided.
     pub epoch: Epoch,
-    /// The last migration it took part in.
+    /// The id of the last move that the shard was part of.
     pub last_migration: u64,
-    /// Changes executed in it.
+    /// The number of changes executed in the shard.
     pub sequence: u64,
 }
 
 /// Whether a group serves a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Ownership {
-    /// The group holds nothing of it.
+    /// The group has no data of the shard.
     #[default]
     Absent,
-    /// The group owns it and serves it.
+    /// The group owns and serves the shard.
     Serving,
-    /// The same, and it notes which rows change: they are being copied.
+    /// The group serves the shard while it is being copied, and records which rows change.
     Sending,
-    /// It has all rows, and they do not change any more.
+    /// The group has all rows of the shard, and they no longer change.
     Frozen,
-    /// It is getting the rows.
+    /// The group is importing the shard's rows.
     Arriving,
-    /// It is deleting them.
+    /// The group is deleting the shard's rows.
     Leaving,
 }
 
 impl Ownership {
-    /// In the order of their tags.
+    /// All states, in the order of their tags.
     const ALL: [Self; 6] =
         [Self::Absent, Self::Serving, Self::Sending, Self::Frozen, Self::Arriving, Self::Leaving];
 }
@@ -62,9 +62,11 @@ impl Shard {
         matches!(self.state, Ownership::Serving | Ownership::Sending)
     }
 
-    /// The shard after the group was told to own it in `epoch`. A decision older
-    /// than the known one changes nothing; rows and sequence stay as they are. Only moves
-    /// decide about a shard that has taken part in one (O1).
+    /// Returns the shard's state after it is assigned to this group in `epoch`. Rows and sequence
+    /// are unaffected.
+    ///
+    /// The assignment is ignored if it is older than the known epoch. It is also ignored if the
+    /// shard has been part of a move, because only moves decide its ownership from then on (O1).
     pub(crate) fn assigned(self, epoch: Epoch) -> Self {
         if epoch < self.epoch || self.last_migration > 0 {
             return self;
@@ -110,7 +112,8 @@ impl Record for Shard {
     }
 }
 
-/// Makes the group serve `shards`. Numbers beyond the format are skipped: no key is in them.
+/// Makes the group serve `shards`. Shard numbers that are out of range are skipped, because no key
+/// maps to them.
 pub(crate) fn assign(
     rows: &mut RowTable,
     txn: &RoTxn<'_>,
@@ -122,7 +125,7 @@ pub(crate) fn assign(
         let shard =
             rows.shards.get(txn, *number)?.get_or_insert(Shard { sequence, ..Shard::default() });
         let after = shard.assigned(epoch);
-        assert!(after.epoch >= shard.epoch, "the epoch of shard {number} sank");
+        assert!(after.epoch >= shard.epoch, "the epoch of shard {number} decreased");
         *shard = after;
     }
     Ok(())

@@ -1,8 +1,7 @@
-//! Sweep: how do the rows of a dropped collection go away?
+//! Deletes the rows of a dropped collection.
 //!
-//! In steps, each an entry of its own, so that no step holds up the clients'
-//! entries for long. Where to go on is not remembered: the counts say which
-//! shards still hold rows.
+//! The sweep runs in steps, one log entry each, so that client entries are never delayed for long.
+//! It needs no cursor, because the counts show which shards still have rows.
 
 use api::CollectionId;
 use disk::Fault;
@@ -15,8 +14,8 @@ use crate::key;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 
-/// Deletes up to `rows_max` rows of a fenced collection and marks it swept when
-/// none is left. A collection without a fence is left alone.
+/// Deletes up to `rows_max` rows of a fenced collection, and marks it as swept when no rows remain.
+/// Does nothing if the collection is not fenced.
 pub(crate) fn step(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
@@ -35,7 +34,7 @@ pub(crate) fn step(
             }
             let swept = rows.sweep(txn, &key::prefix(shard, collection), SLICE_ROWS.min(left))?;
             if swept == 0 {
-                let what = format!("K3: collection {collection} has counts but no row");
+                let what = format!("K3: collection {collection} has counts but no rows");
                 return Err(Fault::corrupt("sweep collection", rows.tables.path(), what));
             }
             left -= swept;

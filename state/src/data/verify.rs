@@ -1,9 +1,9 @@
-//! Verify: do a group's tables agree with each other?
+//! Checks that a group's tables are consistent with each other.
 //!
-//! A full scrub: every byte of every data table is read and checked, counts and
-//! digests are computed again, and rows and index entries are matched both ways.
-//! What is wrong is reported, not repaired: the durable truth of a group is its
-//! snapshot and its log, and a state that does not agree is rebuilt from them.
+//! A full check reads and verifies every byte of every data table, recomputes counts and digests,
+//! and matches rows and index entries in both directions. Problems are reported, not repaired: a
+//! group's source of truth is its snapshot and its log, and an inconsistent state is rebuilt from
+//! them.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -25,32 +25,33 @@ use crate::seal::{self, Record};
 use crate::tables::Table;
 use crate::view::View;
 
-/// Problems that are described; more are only counted.
+/// The most problems that a report describes. Further problems are only counted.
 const DESCRIBED_MAX: usize = 100;
 
-/// What a scrub found.
+/// The result of a consistency check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// All rows together.
+    /// The counts of all rows together.
     pub total: Counts,
-    /// Remembered requests.
+    /// The number of dedup items.
     pub dedup_items: u64,
-    /// Rows of every table that were looked at.
+    /// The number of rows read, across all tables.
     pub rows_read: u64,
-    /// How many things are wrong.
+    /// The number of problems found.
     pub problems: u64,
-    /// The first of them, described.
+    /// Descriptions of the first problems.
     pub described: Vec<String>,
 }
 
 impl Report {
-    /// Whether nothing is wrong.
+    /// Whether no problem was found.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.problems == 0
     }
 
-    /// A fault if anything is wrong: the first thing, and how many there are.
+    /// Returns a fault if any problem was found. It describes the first problem and counts the
+    /// others.
     pub(crate) fn into_fault(self, operation: &'static str, path: &Path) -> Result<Self, Fault> {
         let Some(first) = self.described.first() else { return Ok(self) };
         let more = self.problems - 1;
@@ -67,16 +68,16 @@ impl Report {
 }
 
 impl View {
-    /// Checks all tables against themselves and each other. Reads everything;
-    /// memory does not grow with the tables. An `Err` is a fault of the storage
-    /// below, what is wrong with the bytes is in the report.
+    /// Checks each table, and the tables against each other. Reads all data, in constant memory.
+    ///
+    /// An `Err` is a fault of the underlying storage. Corrupt data is listed in the report instead.
     pub fn verify(&self) -> Result<Report, Fault> {
         let mut report = Report::default();
         let all = (Bound::Unbounded, Bound::Unbounded);
         let indexed = verify_rows(self, &all, &mut report)?;
         let entries = self.tables.values.len(&self.txn).or_fault("verify index", self.path())?;
-        // Each indexed row has an entry, and no two rows have the same: with as many
-        // entries as such rows, no entry is without one.
+        // Each indexed row has an entry, and no two rows share one. So if there are as many entries
+        // as indexed rows, every entry has a row.
         if !report.is_sound() || entries != indexed {
             verify_index(self, &all, &mut report)?;
         }
@@ -86,7 +87,7 @@ impl View {
         Ok(report)
     }
 
-    /// A fault unless everything is sound.
+    /// Runs [`Self::verify`], and returns a fault if it finds a problem.
     pub(crate) fn expect_sound(&self) -> Result<(), Fault> {
         self.verify()?.into_fault("check state", self.path()).map(drop)
     }
@@ -102,7 +103,7 @@ impl View {
         verify_counts(self, &keys, report)
     }
 
-    /// The first shard from `shard` on that has anything in these tables.
+    /// Returns the first shard at or after `shard` that has rows, index entries or counts.
     pub(crate) fn shard_from(&self, shard: ShardId) -> Result<Option<ShardId>, Fault> {
         let from = shard.0.to_be_bytes();
         let keys = &(Bound::Included(&from[..]), Bound::Unbounded);
@@ -117,15 +118,15 @@ impl View {
         Ok(first.map(ShardId))
     }
 
-    /// Rows of remembered requests.
+    /// Returns the number of rows in the dedup table.
     pub(crate) fn request_rows(&self) -> Result<u64, Fault> {
         self.tables.dedup.len(&self.txn).or_fault("count requests", self.path())
     }
 }
 
-/// Every row passes its check (K1), is in a shard that is here and whose
-/// sequence covers it (K2), is counted (K3), and has its entry if it is indexed (K4).
-/// Returns how many are.
+/// Checks that every row has a valid checksum (K1), is in a shard that is present and whose
+/// sequence covers its version (K2), is counted (K3), and has an index entry if it is indexed (K4).
+/// Returns the number of indexed rows.
 fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<u64, Fault> {
     let mut indexed = Coverage::new(view);
     let mut indexed_rows = 0;
@@ -135,7 +136,7 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
         let (row_key, stored) = found.or_fault("verify rows", view.path())?;
         report.rows_read += 1;
         let Some((shard, collection, user_key)) = key::split(row_key) else {
-            report.problem(|| format!("row {}: key is short", hex::encode(row_key)));
+            report.problem(|| format!("row {}: key is too short", hex::encode(row_key)));
             continue;
         };
         let partition = (shard, collection);
@@ -158,7 +159,7 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
             let entry = index::entry(shard, collection, user_key, row.value);
             let found = view.tables.values.get(&view.txn, &entry.key);
             if found.or_fault("verify rows", view.path())? != Some(entry.value) {
-                report.problem(|| format!("K4: row {} has no entry", hex::encode(row_key)));
+                report.problem(|| format!("K4: row {} has no index entry", hex::encode(row_key)));
             }
         }
         let its = match known {
@@ -174,10 +175,11 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
     Ok(indexed_rows)
 }
 
-/// Which rows are indexed, collection by collection.
+/// Looks up which rows are indexed, and caches that for one collection at a time.
 struct Coverage<'v> {
     view: &'v View,
-    /// `None`: what is indexed cannot be read; that is reported once, by itself.
+    /// The cached collection and its index state. The state is `None` if its record is corrupt,
+    /// which is reported once, separately.
     last: Option<(CollectionId, Option<Indexed>)>,
 }
 
@@ -186,7 +188,7 @@ impl<'v> Coverage<'v> {
         Self { view, last: None }
     }
 
-    /// Whether this row has an entry.
+    /// Whether this row should have an index entry.
     fn has(&mut self, collection: CollectionId, row_key: &[u8]) -> Result<bool, Fault> {
         if self.last.as_ref().is_none_or(|(last, _)| *last != collection) {
             self.last = Some((collection, readable(self.view.indexed(collection))?));
@@ -196,7 +198,7 @@ impl<'v> Coverage<'v> {
     }
 }
 
-/// `None` for a damaged record: the check of its own table reports it, once.
+/// Maps a corrupt record to `None`. The check of the record's own table reports it, once.
 fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
     match read {
         Err(fault) if fault.is_corruption() => Ok(None),
@@ -207,13 +209,15 @@ fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
 fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Report) {
     let (version, sequence) = (row.version, shard.sequence);
     if shard.state == Ownership::Absent {
-        report.problem(|| format!("row {} is in no served shard", hex::encode(row_key)));
+        report.problem(|| format!("row {} is in an absent shard", hex::encode(row_key)));
     } else if version == 0 || version > sequence {
-        report.problem(|| format!("K2: row {} has {version} of {sequence}", hex::encode(row_key)));
+        report.problem(|| {
+            format!("K2: row {} has version {version}, not in 1..={sequence}", hex::encode(row_key))
+        });
     }
 }
 
-/// Compares what was counted of a collection in a shard with what is stored (K3).
+/// Compares the recomputed counts of a collection in a shard with the stored ones (K3).
 fn close_partition(
     view: &View,
     counted: Option<(Partition, Counts)>,
@@ -224,13 +228,13 @@ fn close_partition(
     let stored = readable(view.shard_counts(partition.0, partition.1))?;
     if let Some(stored) = stored.filter(|stored| *stored != counted) {
         let partition = format!("collection {} in shard {}", partition.1, partition.0);
-        report.problem(|| format!("K3: {partition} counts {stored:?}, holds {counted:?}"));
+        report.problem(|| format!("K3: {partition}: stored {stored:?}, actual {counted:?}"));
     }
     Ok(())
 }
 
-/// Every index entry has its row (K4). Together with the rows' own check, entries
-/// and indexed rows match one to one.
+/// Checks that every index entry has its row (K4). Together with `verify_rows`, this shows that
+/// entries and indexed rows match one to one.
 fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
     let mut indexed = Coverage::new(view);
     let entries = view.tables.values.range(&view.txn, keys);
@@ -239,32 +243,34 @@ fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Resul
         report.rows_read += 1;
         let parsed = index::parse(stored_key, stored_value);
         let (Some((shard, collection, _)), Some(parsed)) = (key::split(stored_key), parsed) else {
-            report.problem(|| format!("index entry {} is none", hex::encode(stored_key)));
+            report.problem(|| format!("index entry {} is malformed", hex::encode(stored_key)));
             continue;
         };
         let row_key = key::row(shard, collection, parsed.user_key);
         let stored = view.rows.stored(&view.txn, &row_key);
         let Some(stored) = stored.or_fault("verify index", view.path())? else {
-            report.problem(|| format!("K4: entry {} has no row", hex::encode(stored_key)));
+            report.problem(|| format!("K4: index entry {} has no row", hex::encode(stored_key)));
             continue;
         };
         if !indexed.has(collection, &row_key)? {
             report.problem(|| {
-                format!("K4: entry {} is of a row that has none", hex::encode(stored_key))
+                format!("K4: index entry {} belongs to an unindexed row", hex::encode(stored_key))
             });
             continue;
         }
-        // A row that does not open was reported with the rows.
+        // `verify_rows` has already reported a corrupt row.
         let Ok(row) = Row::open(collection, parsed.user_key, stored) else { continue };
         let entry = index::entry(shard, collection, parsed.user_key, row.value);
         if (&entry.key[..], entry.value) != (stored_key, stored_value) {
-            report.problem(|| format!("K4: entry {} is not its row's", hex::encode(stored_key)));
+            report.problem(|| {
+                format!("K4: index entry {} does not match its row", hex::encode(stored_key))
+            });
         }
     }
     Ok(())
 }
 
-/// Counts are of rows that exist: nothing is counted where there is no row.
+/// Checks that every counts record is readable, and that its collection has rows in its shard.
 fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
     let counted = view.tables.counts.range(&view.txn, keys);
     for found in counted.or_fault("verify counts", view.path())? {
@@ -278,13 +284,13 @@ fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Resu
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut rows = view.range(&(Bound::Included(key), past))?;
         if rows.next().transpose().or_fault("verify counts", view.path())?.is_none() {
-            report.problem(|| format!("K3: counts {}, but there is no row", hex::encode(key)));
+            report.problem(|| format!("K3: counts {} have no rows", hex::encode(key)));
         }
     }
     Ok(())
 }
 
-/// Checks the seals of the small tables, and decodes the records that are seldom read.
+/// Checks the seals of the small tables, and decodes the records that are rarely read.
 pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
     let sealed: [(&str, Table); 6] = [
         ("recent", view.tables.recent),
@@ -299,7 +305,7 @@ pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Faul
             let (key, value) = found.or_fault("verify sealed rows", view.path())?;
             report.rows_read += 1;
             if seal::open(key, value).is_none() {
-                report.problem(|| format!("{name} row {}: broken seal", hex::encode(key)));
+                report.problem(|| format!("{name} row {}: checksum mismatch", hex::encode(key)));
             }
         }
     }
@@ -324,8 +330,8 @@ pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Faul
     Ok(())
 }
 
-/// Dedup rows pass their seals, decode, and are not from the future. Looks at
-/// `rows_max` rows behind `after`; returns the last one if there may be more.
+/// Checks that dedup rows have valid seals, decode, and are not ahead of the group's time. Reads up
+/// to `rows_max` rows that follow `after`, and returns the last key read if more may remain.
 pub(crate) fn verify_dedup(
     view: &View,
     after: Option<&[u8]>,
@@ -341,7 +347,7 @@ pub(crate) fn verify_dedup(
         report.rows_read += 1;
         match seal::open(key, value).and_then(count_items) {
             Some(items) => report.dedup_items += items,
-            None => report.problem(|| format!("dedup row {} is broken", hex::encode(key))),
+            None => report.problem(|| format!("dedup row {} is corrupt", hex::encode(key))),
         }
         match dedup::parse_key(key) {
             Ok((time_ms, _)) if time_ms > now_ms => {

@@ -1,7 +1,7 @@
-//! Export: what another group needs of this one's remembered requests.
+//! Exports a group's dedup items for a move or a backup.
 //!
-//! Items go with their shards. Those that expired here are covered by the group's time, and
-//! those that were evicted by its floors; both go along.
+//! Items move with their shards. The group's time covers the items that have expired, and its
+//! floors cover those that were evicted. Both are exported too.
 
 use std::ops::Bound;
 
@@ -19,11 +19,12 @@ use crate::seal;
 use crate::time::read_number;
 use crate::view::View;
 
-/// Passing over the items of other shards counts as this fraction of their bytes.
+/// Scanning a dedup row, with its items of other shards, costs its bytes divided by this number.
 const SKIPPED_PARTS: usize = 32;
 
 impl View {
-    /// Adds the items of the part's shards. Returns whether none is left.
+    /// Adds the dedup items of the part's shards until the part is full. Returns whether all items
+    /// have been exported.
     pub(crate) fn export_requests(&self, filling: &mut Filling) -> Result<bool, Fault> {
         let [mut internal, mut client] = filling.part.next.requests.clone();
         let is_all = self.export_class(RequestClass::Internal, &mut internal, filling)?
@@ -56,7 +57,7 @@ impl View {
         Ok(true)
     }
 
-    /// For each class with rows behind the cursor, the log index of the first.
+    /// Returns the log index of the first row after the cursor, for each class that has one.
     pub(crate) fn unread_requests(&self, cursor: &[Bytes; 2]) -> Result<Vec<u64>, Fault> {
         let (mut unread, path) = (Vec::new(), self.path());
         for (class, last) in [RequestClass::Internal, RequestClass::Client].iter().zip(cursor) {
@@ -70,14 +71,14 @@ impl View {
         Ok(unread)
     }
 
-    /// The floor of each class; 0 if it has none.
+    /// Returns the floor of each class, or 0 for a class without one.
     pub(crate) fn floors_ms(&self) -> Result<[u64; 2], Fault> {
         let floor = |class| read_number(&self.tables, &self.txn, floor_key(class));
         Ok([floor(RequestClass::Internal)?, floor(RequestClass::Client)?]
             .map(Option::unwrap_or_default))
     }
 
-    /// The latest issue time that is remembered or was evicted.
+    /// Returns the latest issue time among the stored and evicted requests.
     pub(crate) fn latest_issued_ms(&self) -> Result<u64, Fault> {
         let ([internal, client], path) = (self.floors_ms()?, self.path());
         let mut latest = internal.max(client);
@@ -90,7 +91,7 @@ impl View {
     }
 }
 
-/// The items of one row that belong to these shards, and their bytes.
+/// Returns the items of one row that belong to `shards`, and their encoded size.
 fn items_of(
     body: &[u8],
     class: RequestClass,

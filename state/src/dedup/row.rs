@@ -1,8 +1,9 @@
-//! Row: the remembered requests of one entry and class, as bytes.
+//! Encodes the dedup items of one log entry and request class as one row.
 //!
 //! * key: `class:1 | group time:8 | log index:8`
-//! * sealed value: `latest issue time:8 | items:4 | item...`; the count's top bit says "imported"
-//! * item: `shard:2 | id:16 | fingerprint:8 | outcome` (its log form)
+//! * sealed value: `latest issue time:8 | items:4 | item...`; the top bit of the count marks the
+//!   row as imported
+//! * item: `shard:2 | id:16 | fingerprint:8 | outcome`, with the outcome encoded as in the log
 
 use api::codec::{Malformed, Reader};
 use api::limits::REPLAY_RESULT_BYTES_MAX;
@@ -12,33 +13,33 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 const IMPORTED: u32 = 1 << 31;
 
-/// One item of a row.
+/// The record of one executed request.
 pub(crate) struct Item {
-    /// The shard it goes with when that moves.
+    /// The request's shard. The item moves with this shard.
     pub shard: ShardId,
-    /// The request.
+    /// The request's id.
     pub id: RequestId,
-    /// What it asked.
+    /// A hash of the request's content, which distinguishes a retry from a reused id.
     pub fingerprint: Fingerprint,
-    /// What it came to.
+    /// The request's outcome.
     pub outcome: Outcome,
 }
 
-/// A row in the making.
+/// The row being built for the current entry.
 #[derive(Default)]
 pub(super) struct Pending {
-    /// Group time and index of the entry, once it began.
+    /// The group time and index of the entry, once it has begun.
     pub mark: Option<(u64, u64)>,
-    /// Items so far.
+    /// The number of items so far.
     pub count: u32,
-    /// They ran in another group.
+    /// Whether the requests ran in another group.
     pub imported: bool,
     latest_issued_ms: u64,
     items: BytesMut,
 }
 
 impl Pending {
-    /// Adds an item; returns how far it is behind the first.
+    /// Adds an item, and returns its byte offset from the first item.
     pub(super) fn push(&mut self, header: &Header, outcome: &Outcome) -> u32 {
         let offset = u32::try_from(self.items.len()).expect("an entry's items fit 4 GiB");
         self.items.put_u16(header.shard.0);
@@ -56,12 +57,12 @@ impl Pending {
         offset
     }
 
-    /// The item at `offset`.
+    /// Decodes the item at `offset`.
     pub(super) fn item(&self, offset: u32) -> Result<Item, Malformed> {
         decode_one(self.items.get(offset as usize..).unwrap_or_default())
     }
 
-    /// The row's body.
+    /// Encodes the row's body.
     pub(super) fn body(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(RowReader::HEAD_BYTES + self.items.len() + 8);
         body.extend_from_slice(&self.latest_issued_ms.to_be_bytes());
@@ -76,7 +77,7 @@ impl Pending {
 pub(crate) struct RowReader {
     /// The latest issue time of the row's requests.
     pub latest_issued_ms: u64,
-    /// They ran in another group.
+    /// Whether the requests ran in another group.
     pub imported: bool,
     left: u32,
     bytes: usize,
@@ -86,7 +87,7 @@ pub(crate) struct RowReader {
 impl RowReader {
     const HEAD_BYTES: usize = 8 + 4;
 
-    /// Starts before the first item of an opened row.
+    /// Creates a reader at the first item of a row body, whose seal has been checked.
     pub(crate) fn new(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
         let latest_issued_ms = reader.u64("latest issue time")?;
@@ -95,7 +96,7 @@ impl RowReader {
         Ok(Self { latest_issued_ms, imported, left, bytes: 0, reader })
     }
 
-    /// The next item, and how far it is behind the first.
+    /// Returns the next item and its byte offset from the first item.
     pub(crate) fn next(&mut self) -> Result<Option<(u32, Item)>, Malformed> {
         let Some(left) = self.left.checked_sub(1) else {
             self.reader.clone().end()?;
@@ -113,7 +114,7 @@ impl RowReader {
 impl Item {
     const HEAD_BYTES: usize = 2 + 16 + 8;
 
-    /// An outcome with the longest value that is kept.
+    /// The encoded size of an outcome with the longest value that is stored.
     const OUTCOME_BYTES_MAX: usize = 1 + 8 + 1 + 4 + REPLAY_RESULT_BYTES_MAX;
 
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
@@ -134,19 +135,19 @@ impl Item {
     }
 }
 
-/// The item at `offset` of an opened row.
+/// Decodes the item at `offset` in a row body.
 pub(super) fn item_at(body: &[u8], offset: u32) -> Result<Item, Malformed> {
     decode_one(body.get(RowReader::HEAD_BYTES + offset as usize..).unwrap_or_default())
 }
 
-/// The item at the front of `bytes`, whatever follows it.
+/// Decodes the item at the start of `bytes`, and ignores the rest.
 fn decode_one(bytes: &[u8]) -> Result<Item, Malformed> {
     let longest = Item::HEAD_BYTES + Item::OUTCOME_BYTES_MAX;
     let front = bytes.get(..longest).unwrap_or(bytes);
     Item::decode(&mut Reader::new(Bytes::copy_from_slice(front)))
 }
 
-/// The key of a row.
+/// Encodes the key of a dedup row.
 pub(super) fn row_key(class: RequestClass, time_ms: u64, index: u64) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + 8 + 8);
     key.push(class.tag());
@@ -155,7 +156,7 @@ pub(super) fn row_key(class: RequestClass, time_ms: u64, index: u64) -> Vec<u8> 
     key
 }
 
-/// The group time and log index in a row's key.
+/// Decodes the group time and log index from a row's key.
 pub(crate) fn parse_key(key: &[u8]) -> Result<(u64, u64), Malformed> {
     let mut reader = Reader::new(Bytes::copy_from_slice(key));
     let _class = RequestClass::from_tag(reader.u8("request class")?)?;
@@ -206,7 +207,7 @@ mod tests {
         Target::new("dedup rows", bodies()).memory(memory).run(|input| {
             match input.decode(items) {
                 Ok(items) => {
-                    // An item that is short enough to be kept is found by its place, too.
+                    // An item within the size limit can also be read by its offset.
                     for (offset, item) in items {
                         if item.encoded_bytes() <= Item::HEAD_BYTES + Item::OUTCOME_BYTES_MAX {
                             let alone = item_at(input.bytes, offset).unwrap();

@@ -1,4 +1,4 @@
-//! Failing: breaks another flush at a chosen write, for tests and simulation.
+//! Wraps a flush so that it fails at a chosen write, for tests and simulation.
 
 use std::fs::File;
 use std::io;
@@ -10,8 +10,8 @@ use heed::RwTxn;
 
 use super::Flush;
 
-/// A flush whose k-th write fails, and with it all later ones, of every group that
-/// shares it. What a real disk leaves behind then is unknown, so both can be had.
+/// A flush whose k-th write and all later writes fail, in every group that shares it. A failed
+/// write may or may not reach a real disk, so both cases can be simulated.
 #[derive(Debug)]
 pub struct FailingFlush<F> {
     inner: F,
@@ -22,8 +22,8 @@ pub struct FailingFlush<F> {
 }
 
 impl<F: Flush> FailingFlush<F> {
-    /// Fails the `fail_at`-th commit, sync or copy, counted from 1. If `kept`, it was
-    /// done and only the answer is an error.
+    /// Fails the `fail_at`-th commit, sync or copy, counting from 1. If `kept` is set, that write
+    /// takes effect but still returns an error.
     pub fn new(inner: F, fail_at: u64, kept: bool) -> Self {
         assert!(fail_at > 0, "writes are counted from 1");
         let failed = AtomicBool::new(false);

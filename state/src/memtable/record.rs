@@ -1,29 +1,30 @@
-//! Record: one buffered change of a row, as bytes.
+//! Encodes one buffered change of a row.
 //!
 //! `band:2 | number:8` -> `key length:2 | key in rows | stored row`. A record without a row cancels
-//! the earlier ones of its key: `rows` is up to date.
+//! the earlier records of its key, and means that `rows` is up to date.
 //!
-//! A band is [`BAND_SHARDS`] neighbouring shards, named by the first one. Its rows are merged
+//! A band is [`BAND_SHARDS`] adjacent shards, identified by the first one. Its rows are merged
 //! together, and then its older records are deleted as one range.
 
-/// With fewer, records would go sooner, and each transaction would add to more pages.
+/// The number of shards in a band. With smaller bands, records would be deleted sooner, but each
+/// transaction would append to more pages.
 const BAND_SHARDS: u16 = 64;
 
 const KEY_BYTES: usize = 2 + 8;
 
-/// The first shard of neighbours whose records are together.
+/// A range of adjacent shards whose records are stored together, identified by its first shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Band(u16);
 
 impl Band {
-    /// The one with the shard of this row.
+    /// Returns the band that contains this row's shard.
     pub(super) fn of(row_key: &[u8]) -> Self {
         // A key that is too short is reported when its row is read.
         let shard = row_key.first_chunk().map_or(0, |shard| u16::from_be_bytes(*shard));
         Self(shard - shard % BAND_SHARDS)
     }
 
-    /// The key of its record with this number.
+    /// Returns the key of the band's record with this number.
     pub(super) fn key(self, number: u64) -> [u8; KEY_BYTES] {
         let mut key = [0; KEY_BYTES];
         key[..2].copy_from_slice(&self.0.to_be_bytes());
@@ -31,23 +32,23 @@ impl Band {
         key
     }
 
-    /// A lower bound of the keys of its rows.
+    /// Returns a lower bound for the keys of the band's rows.
     pub(super) fn begin(self) -> [u8; 2] {
         self.0.to_be_bytes()
     }
 }
 
-/// Band and number of the record that stands under this key; `None` if none does.
+/// Parses a record's key into band and number. Returns `None` if it is malformed.
 pub(super) fn parse(key: &[u8]) -> Option<(Band, u64)> {
     let (band, number) = key.split_first_chunk()?;
     let number = number.try_into().ok().map(u64::from_be_bytes)?;
     Some((Band(u16::from_be_bytes(*band)), number))
 }
 
-/// The bytes of a record, before they are sealed.
+/// Encodes a record, without its seal.
 pub(super) fn encode(row_key: &[u8], row: &[u8]) -> Vec<u8> {
     let key_bytes = u16::try_from(row_key.len()).expect("keys are short");
-    // With room for the seal.
+    // Reserve capacity for the seal too.
     let mut body = Vec::with_capacity(2 + row_key.len() + row.len() + 8);
     body.extend_from_slice(&key_bytes.to_be_bytes());
     body.extend_from_slice(row_key);
@@ -55,7 +56,7 @@ pub(super) fn encode(row_key: &[u8], row: &[u8]) -> Vec<u8> {
     body
 }
 
-/// The key and the row in a record; `None` if it is none.
+/// Decodes a record into row key and row. Returns `None` if it is malformed.
 pub(super) fn decode(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (key_bytes, rest) = body.split_first_chunk()?;
     rest.split_at_checked(u16::from_be_bytes(*key_bytes).into())

@@ -1,4 +1,4 @@
-//! Tests of the memtable against a map that knows nothing of levels.
+//! Checks the memtable against a plain in-memory map.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,7 +20,7 @@ const CHANGES: u32 = 20;
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Everything that is read equals the model.
+/// Checks that range reads and point reads match the model.
 fn check(memtable: &Memtable, tables: &Tables, txn: &RoTxn<'_>, model: &Model) {
     let all = (Bound::Unbounded, Bound::Unbounded);
     let rows = memtable.range(tables, txn, &all).unwrap().map(Result::unwrap);
@@ -31,7 +31,7 @@ fn check(memtable: &Memtable, tables: &Tables, txn: &RoTxn<'_>, model: &Model) {
     }
 }
 
-/// In one of ten shards, which are in six bands.
+/// Returns a key in one of ten shards, which span six bands.
 fn row_key(number: u32) -> Vec<u8> {
     let shard = u16::try_from(number % 10).unwrap() * 40;
     key::row(ShardId(shard), COLLECTION, &number.to_be_bytes())
@@ -79,11 +79,11 @@ fn k6_rows_are_the_same_wherever_they_are() {
             version += 1;
             change(&mut random, &mut writer, &tables, &mut txn, version, &mut model);
         }
-        // Whoever applies the next entry sees it before the transaction ends.
+        // The next entry must see these changes before the transaction ends.
         check(&writer, &tables, &txn, &model);
         writer.write_back(&tables, &mut txn).unwrap();
         if number % 10 == 9 {
-            // It is lost, with all that was in memory.
+            // Lose the transaction and all in-memory state, as in a crash.
             txn.abort();
             model.clone_from(&before);
             let txn = environment.heed().read_txn().unwrap();
@@ -97,7 +97,7 @@ fn k6_rows_are_the_same_wherever_they_are() {
         check(&Memtable::load(&tables, &txn).unwrap(), &tables, &txn, &model);
         most = most.max(tables.recent.len(&txn).unwrap());
     }
-    // Rows have waited, and records are not kept for good.
+    // Rows were buffered, and their records were eventually deleted.
     assert!(most > 100 && most < u64::from(TRANSACTIONS * CHANGES) / 4, "{most}");
     assert!(environment.close(Duration::from_secs(5)));
 }

@@ -1,10 +1,11 @@
-//! Writer: decides which rows are buffered, and merges them into `rows`.
+//! Decides which rows are buffered, and merges them into `rows`.
 //!
-//! A small table is written directly: the changes of one transaction share its pages anyway.
+//! A small table is written directly, because the changes of one transaction share its pages
+//! anyway.
 //!
-//! Buffered rows are merged in passes, one [`Band`] of neighbouring shards after the other. Each
-//! transaction merges as many bytes as it buffered, so that none of them is long. When a pass ends,
-//! the band's records from before its start are all merged, and can be deleted.
+//! Buffered rows are merged in passes, one [`Band`] of adjacent shards at a time. Each transaction
+//! merges as many bytes as it buffered, so that no transaction takes long. When a pass ends, all of
+//! the band's records from before the pass are merged, and can be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -20,37 +21,39 @@ use crate::row::Row;
 use crate::seal;
 use crate::tables::Tables;
 
-/// Merging starts at this many pages of records at the latest: 128 MiB. That is some 700,000 rows
-/// of 100 bytes, each with about 100 bytes of memory. In a table of 5,000,000 such rows, each page
-/// that is written then gets four of them.
+/// Merging starts at no more than this many pages of records, or 128 MiB. That is about 700,000
+/// rows of 100 bytes, each of which also takes about 100 bytes of memory. In a table of 5,000,000
+/// such rows, each page write then merges four rows.
 const RECENT_PAGES_MAX: usize = 32 << 10;
 
-/// In a smaller state it starts at one page of records for this many pages of rows, when several
-/// rows are buffered for each of those.
+/// In a smaller state, merging starts at one page of records per this many pages of rows. Several
+/// rows are then buffered for each page of `rows`.
 const ROWS_PER_RECENT: usize = 4;
 
 /// Rows are buffered if the table has more than this many pages per change of a transaction. With
 /// fewer, changes share most pages anyway.
 const PAGES_PER_CHANGE: usize = 2;
 
-/// Rows merged at once.
+/// How many rows are merged at once.
 const SLICE_ROWS: usize = 256;
 
 /// The part of a memtable that readers do not need.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// Whether changed rows are buffered at present.
+    /// Whether changed rows are currently buffered.
     buffering: bool,
-    /// Changes of the open transaction.
+    /// The number of changes in the open transaction.
     changed: usize,
-    /// Rows that it changed directly in `rows`, and whose older records must be cancelled.
+    /// Rows that the open transaction changed directly in `rows`, and whose older records must be
+    /// cancelled.
     placed: BTreeSet<RowKey>,
-    /// Bytes of the records that it wrote, and one for each row of a run that it removed.
+    /// The bytes of records that the open transaction wrote, plus one for each row that it removed
+    /// in a run.
     recorded_bytes: usize,
-    /// The numbers of its first record, and of the next one.
+    /// The numbers of the open transaction's first record, and of the next record.
     begun_at: u64,
     next: u64,
-    /// Bands that have records, each with the number of the last one.
+    /// The bands that have records, each with the number of its last record.
     bands: BTreeMap<Band, u64>,
     pass: Option<Pass>,
     /// The band of the last finished pass.
@@ -62,14 +65,14 @@ pub(super) struct Writer {
 /// The merge of one band, which spans transactions.
 struct Pass {
     band: Band,
-    /// The first record that was written since it began.
+    /// The number of the first record written after the pass began.
     begun_at: u64,
-    /// The last row that was merged.
+    /// The key of the last merged row.
     behind: RowKey,
 }
 
 impl Writer {
-    /// Notes a record that an earlier transaction wrote.
+    /// Registers a record that an earlier transaction wrote.
     pub(super) fn found(&mut self, band: Band, number: u64) {
         self.next = self.next.max(number + 1);
         self.begun_at = self.next;
@@ -83,7 +86,7 @@ impl Writer {
             || self.merged.is_some_and(|(merged, _)| merged == band)
     }
 
-    /// A pass over the next band, round robin.
+    /// Returns a pass over the next band, in round-robin order.
     fn next_pass(&self) -> Option<Pass> {
         let behind = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.bands.range((behind, Bound::Unbounded)).next();
@@ -93,7 +96,7 @@ impl Writer {
 }
 
 impl Memtable {
-    /// Writes a row: `directly` into `rows`, or wherever that is cheaper.
+    /// Writes a row. If `directly` is set it goes into `rows`, and otherwise wherever is cheaper.
     pub(crate) fn write(
         &mut self,
         tables: &Tables,
@@ -104,10 +107,10 @@ impl Memtable {
         assert!(row.version > 0, "versions start at 1");
         if self.writer.buffering && !is_long(row) && !directly {
             let mut stored = Vec::with_capacity(row.stored_bytes());
-            row.write_to(&mut stored).expect("memory takes it");
+            row.write_to(&mut stored).expect("writing to a Vec cannot fail");
             return self.buffer(tables, txn, (row_key, &stored));
         }
-        // Written straight into the page: a value of megabytes is copied once.
+        // Write straight into the page, so that a value of several megabytes is copied only once.
         let written =
             tables.rows.put_reserved(txn, row_key, row.stored_bytes(), |space| row.write_to(space));
         self.note_placed(row_key);
@@ -123,11 +126,11 @@ impl Memtable {
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
         let was_buffered = self.note_placed(row_key);
-        assert!(was_placed || was_buffered, "a row that was read is removed");
+        assert!(was_placed || was_buffered, "a row that is removed must exist");
         Ok(())
     }
 
-    /// Removes existing rows that follow each other.
+    /// Removes a run of adjacent, existing rows.
     pub(crate) fn remove_run(
         &mut self,
         tables: &Tables,
@@ -145,15 +148,16 @@ impl Memtable {
         let merged = Vec::from_iter(keys.iter().filter(|key| self.writer.was_merged(key)).cloned());
         self.writer.placed.extend(merged);
         self.writer.changed += keys.len();
-        // Merging goes on in a table that only shrinks, so that its records go as well.
+        // Keep merging in a table that only shrinks, so that its records are deleted too.
         self.writer.recorded_bytes += keys.len();
         Ok(())
     }
 
-    /// Notes that `rows` is up to date for this key. Returns whether a row was buffered.
+    /// Marks `rows` as up to date for this key. Returns whether the row was buffered.
     fn note_placed(&mut self, row_key: &[u8]) -> bool {
         self.writer.changed += 1;
-        // Removing copies the nodes that readers share, whether the key is there or not.
+        // A removal copies the map nodes shared with readers even if the key is absent, so check
+        // first.
         let was_buffered = self.writer.bands.contains_key(&Band::of(row_key))
             && self.buffered.contains_key(row_key);
         if was_buffered {
@@ -175,7 +179,7 @@ impl Memtable {
         self.writer.changed += 1;
         self.writer.placed.remove(row_key);
         let last = self.buffered.get(row_key).copied();
-        // A row that changes all the time has one record for each transaction.
+        // Reuse this transaction's record, so that a hot row has only one per transaction.
         let last = last.filter(|last| *last >= self.writer.begun_at);
         let number = last.unwrap_or(self.writer.next);
         self.record(tables, txn, number, (row_key, row))?;
@@ -198,7 +202,7 @@ impl Memtable {
         tables.recent.put(txn, &key, &value).or_fault("write recent row", tables.path())
     }
 
-    /// Ends the transaction's work: cancels outdated records, and merges if it is time.
+    /// Finishes the transaction: cancels outdated records, and merges rows if a merge is due.
     pub(crate) fn write_back(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         for row_key in mem::take(&mut self.writer.placed) {
             self.record(tables, txn, self.writer.next, (&row_key, &[]))?;
@@ -245,8 +249,8 @@ impl Memtable {
             pass.behind = last.clone();
             for (row_key, number) in slice {
                 let row = recorded(tables.recent, txn, (&row_key, number));
-                let row = row.or_fault("move row", tables.path())?.to_vec();
-                tables.rows.put(txn, &row_key, &row).or_fault("move row", tables.path())?;
+                let row = row.or_fault("merge row", tables.path())?.to_vec();
+                tables.rows.put(txn, &row_key, &row).or_fault("merge row", tables.path())?;
                 self.buffered.remove(&row_key);
                 moved += row_key.len() + row.len();
             }
@@ -262,7 +266,7 @@ impl Memtable {
         records_max: usize,
     ) -> Result<(), Fault> {
         let Some((band, end)) = self.writer.merged else { return Ok(()) };
-        let fault = "forget recent rows";
+        let fault = "delete recent rows";
         let (first, past) = (band.key(0), band.key(end));
         let merged = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
         let mut records = tables.recent.range(txn, &merged).or_fault(fault, tables.path())?;
@@ -282,7 +286,7 @@ impl Memtable {
     }
 }
 
-/// Whether a row has pages to itself, so that buffering gains nothing.
+/// Whether a row fills its own pages, so that buffering it gains nothing.
 pub(crate) fn is_long(row: &Row<'_>) -> bool {
     row.stored_bytes() > BUFFERED_BYTES_MAX
 }

@@ -1,7 +1,7 @@
-//! Apply: what a meta command does to the state. Pure: no table, no clock.
+//! Applies a meta command to the in-memory state. This is pure: it uses no table and no clock.
 //!
-//! Every command is judged before it is proposed; what slips through must still
-//! end the same way on every replica, so every case has an outcome.
+//! Commands are validated before they are proposed. An invalid command that still reaches the log
+//! must have the same result on every replica, so every case has an outcome.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use api::{
 use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
 use super::{history, restore};
 
-/// What a command came to, and what it changed.
+/// The outcome of a command, and the parts of the state that it changed.
 pub(super) struct Step {
     pub outcome: Outcome,
     pub changes: Vec<Change>,
@@ -24,13 +24,13 @@ pub(super) struct Step {
 /// A part of the state that has to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// The cluster and its first nodes.
+    /// The cluster's bootstrap parameters and its initial members.
     Founding,
-    /// The topology, from level 1 on.
+    /// The topology, which is stored from cluster version 1 on.
     Topology,
-    /// Config number and next collection id.
+    /// The config number and the next collection id.
     Counters,
-    /// The catalogue's row of this name.
+    /// The catalogue entry with this name.
     Collection(Arc<str>),
     /// The drop of this collection.
     Drop(CollectionId),
@@ -40,14 +40,14 @@ pub(super) enum Change {
     Shard(ShardId),
     /// Pins and moves.
     Sharding,
-    /// What differs from the map before.
+    /// The difference from the previous shard map.
     Map(history::Groups),
-    /// This part of the rights.
+    /// This part of the auth state.
     Auth(auth::Part),
 }
 
-/// Whether the operation must wait: until a drop is decided, or until there is
-/// a cluster that has groups to keep a collection in.
+/// Whether the operation must wait. A collection cannot be created before the cluster is
+/// bootstrapped, or while a collection of the same name is being dropped.
 pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
     match operation {
         MetaOperation::CreateCollection { name } => {
@@ -65,7 +65,7 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
     }
 }
 
-/// Runs an operation that was issued at `now_ms` on the state.
+/// Applies an operation that was issued at `now_ms` to the state.
 pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64) -> Step {
     let config = state.config;
     let step = match operation {
@@ -88,11 +88,12 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
     };
     let moved = step.changes.contains(&Change::Counters);
     let expected = config.0 + u64::from(moved);
-    assert_eq!(state.config.0, expected, "M2: config moves by one, and only with what it counts");
+    assert_eq!(state.config.0, expected, "M2: config advances by one, and only with the counters");
     step
 }
 
-/// From level 2 on, the nodes of the data groups belong to the numbered map.
+/// Changes the topology. From cluster version 2 on, the numbered map includes the nodes of each
+/// data group, so changing them advances the config.
 fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
     let before = state.clone();
     let verdict = Arc::make_mut(&mut state.topology).apply(change);
@@ -125,7 +126,8 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
     Step { outcome: AuthResult { verdict, auth_version: state.auth.version() }.into(), changes }
 }
 
-/// What differs after a change of nodes, groups or shards. That makes no collection and no drop.
+/// Lists what differs after a change of nodes, groups or shards. Such a change never creates a
+/// collection or a drop.
 fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
     let mut changes =
         Vec::from_iter((before.topology != after.topology).then_some(Change::Topology));
@@ -153,7 +155,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
         None => {}
     }
     let Founding { shards, groups, .. } = founding;
-    // Without groups, only a cluster that can add one is of use.
+    // A cluster may start without data groups only if its version lets it add one.
     let groups_min = u32::from(state.topology.cluster_version < api::version::RESHARDING);
     if shards != SHARDS
         || !(groups_min..=GROUPS_MAX).contains(&groups)
@@ -168,7 +170,7 @@ fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]
         epoch,
     };
     state.founding = Some(founding);
-    // Settings may have come before.
+    // Cluster settings may have been changed before the bootstrap, so keep them.
     let topology = Arc::unwrap_or_clone(std::mem::take(&mut state.topology));
     state.topology = Arc::new(topology.founded(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
@@ -195,7 +197,7 @@ fn create_collection(state: &mut MetaState, name: &str) -> Step {
     let name: Arc<str> = name.into();
     let collection = Collection { id, dropping: false, indexed: false };
     let before = Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
-    assert_eq!(before, None, "a name means one collection");
+    assert_eq!(before, None, "collection names are unique");
     advance(state);
     done(id, vec![Change::Counters, Change::Collection(name)])
 }
@@ -233,8 +235,8 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if drop.fenced != *groups {
         return done(id, vec![Change::Drop(id)]);
     }
-    // The last group has fenced it: here the collection is gone.
-    let (name, _) = find(state, id).expect("M4: its name is taken until now");
+    // The last group has fenced the collection, so the drop takes effect now.
+    let (name, _) = find(state, id).expect("M4: the name is taken until the last fence");
     Arc::make_mut(&mut state.collections).remove(&name);
     advance(state);
     done(id, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
@@ -248,7 +250,7 @@ fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if !groups.contains(&group) {
         return unchanged(Verdict::NotFound, id);
     }
-    // Rows go only after the collection is gone for everyone.
+    // Rows may be swept only after every group has fenced the collection.
     if drop.fenced != *groups {
         return unchanged(Verdict::Mismatch, id);
     }
@@ -273,8 +275,8 @@ fn index_values(state: &mut MetaState, id: CollectionId) -> Step {
     done(id, vec![Change::Counters, Change::Collection(name)])
 }
 
-/// A report about a collection that is not being dropped: it lives, its drop is
-/// finished, or it never was.
+/// Handles a fence or sweep report for a collection that is not being dropped: it is live, its drop
+/// has finished, or it never existed.
 fn not_dropping(state: &MetaState, id: CollectionId, made: bool) -> Step {
     match (made && id.0 != 0, find(state, id).is_some()) {
         (true, true) => unchanged(Verdict::Mismatch, id),
@@ -283,7 +285,7 @@ fn not_dropping(state: &MetaState, id: CollectionId, made: bool) -> Step {
     }
 }
 
-/// The collection that has this id, live or being dropped, and its name.
+/// Finds the collection with this id, whether live or being dropped, and its name.
 fn find(state: &MetaState, id: CollectionId) -> Option<(Arc<str>, Collection)> {
     let found = state.collections.iter().find(|(_, collection)| collection.id == id);
     found.map(|(name, collection)| (name.clone(), *collection))

@@ -1,7 +1,7 @@
-//! Audit: the last commands that changed something and named who asked.
+//! The audit log: the most recent commands that changed the state and named their actor.
 //!
-//! `11 | number:8` -> `last group:4 | command`. The group is the highest id after the command,
-//! and so the one that it made, if it made one.
+//! `11 | number:8` -> `last group:4 | command`. The group is the highest group id after the
+//! command. If the command created a group, this is its id.
 
 use std::ops::Bound;
 
@@ -28,7 +28,7 @@ fn number(key: &[u8]) -> Option<u64> {
     key.strip_prefix(&[KIND_AUDIT])?.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// Keeps the command that led to `state`, and forgets the oldest beyond `kept_max`.
+/// Appends the command that produced `state`, and deletes the oldest record beyond `kept_max`.
 pub(super) fn record(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
@@ -45,11 +45,11 @@ pub(super) fn record(
         .put(txn, &key(next), &seal::seal(&key(next), body))
         .or_fault("write audit", path)?;
     let oldest = key(next.saturating_sub(kept_max));
-    tables.meta.delete(txn, &oldest).map(drop).or_fault("forget audit", path)
+    tables.meta.delete(txn, &oldest).map(drop).or_fault("trim audit", path)
 }
 
 impl View {
-    /// The meta group's records behind this number, until they take a page.
+    /// Returns one page of the meta group's audit records, starting after the number `after`.
     pub fn audit(&self, after: u64, topology: &Topology) -> Result<Vec<Record>, Fault> {
         let (after, path) = (key(after), self.path());
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_AUDIT + 1][..]));

@@ -1,7 +1,7 @@
-//! History: which groups, nodes and shards did the cluster have in an earlier config?
+//! The history of the shard map: the groups, nodes and shards of earlier configs.
 //!
-//! Each change of the map leaves a row that undoes it. An earlier map is the latest one with all
-//! later changes undone, so a cluster that has not changed needs no row.
+//! Each change of the map stores a row that undoes it. An earlier map is computed by undoing all
+//! later changes, starting from the latest map. A cluster that has never changed needs no rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -23,11 +23,11 @@ use crate::seal;
 use crate::tables::Tables;
 use crate::view::View;
 
-/// A map, or the groups that differ between two.
+/// A shard map, or the groups that differ between two maps.
 pub(super) type Groups = BTreeMap<GroupId, Group>;
 
-/// What a group has; in a difference, what it has in only one of the maps. A group that does not
-/// exist has nothing, and every other one has nodes.
+/// The nodes, shards and pins of a group. In a difference, it holds those that are in only one of
+/// the two maps. A group that does not exist is empty, and every existing group has nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {
     nodes: BTreeSet<NodeId>,
@@ -35,7 +35,7 @@ pub(super) struct Group {
     pinned: ShardSet,
 }
 
-/// What differs between the maps of two states.
+/// Returns the difference between the maps of two states.
 pub(super) fn difference(before: &MetaState, after: &MetaState) -> Groups {
     toggled(groups(before), groups(after))
 }
@@ -64,7 +64,7 @@ fn key(config: u64) -> Vec<u8> {
     [&[KIND_HISTORY][..], &config.to_be_bytes()].concat()
 }
 
-/// Keeps the change that led to `state`, and forgets the oldest beyond `kept_max`.
+/// Stores the change that produced `state`, and deletes the oldest change beyond `kept_max`.
 pub(super) fn record(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
@@ -84,11 +84,12 @@ pub(super) fn record(
         tables.meta.get_greater_than(txn, &[KIND_HISTORY]).or_fault("read history", path)?;
     let config = oldest.and_then(|(key, _)| key.last_chunk()).copied();
     sharding.forgotten = u64::from_be_bytes(config.ok_or_else(|| seal::broken(&newest, path))?);
-    tables.meta.delete(txn, &key(sharding.forgotten)).map(drop).or_fault("forget history", path)
+    tables.meta.delete(txn, &key(sharding.forgotten)).map(drop).or_fault("trim history", path)
 }
 
 impl View {
-    /// The configuration with this number, or else the latest. Reads every later change.
+    /// Returns the map of the config with this number, or the latest map by default. Reads every
+    /// later change.
     pub fn map(&self, number: Option<u64>) -> Result<Result<Map, RequestError>, Fault> {
         let (state, path) = (rows::load(&self.tables, &self.txn)?, self.path());
         let (oldest, latest) = (state.sharding.forgotten.max(1), state.config.0);

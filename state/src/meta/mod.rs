@@ -1,21 +1,21 @@
-//! Meta: what does the cluster know of itself?
+//! The state machine of the meta group, which holds the cluster's metadata.
 //!
-//! The meta group's log adds up to the cluster's id, its nodes and groups, who
-//! owns which shard, the catalogue of collections, and the rights. [`MetaState`] holds all
-//! of it in memory; `MetaMachine` applies commands to it and writes every
-//! change through to the `meta` table. Readers get the state of the last commit
-//! from a watch.
+//! The meta group's log determines the cluster id, the nodes and groups, the owner of each shard,
+//! the catalogue of collections, and the roles and tokens. [`MetaState`] holds all of this in
+//! memory. `MetaMachine` applies commands to it, and writes every change through to the `meta`
+//! table. Readers get the state as of the last commit from a watch channel.
 //!
-//! A command is judged like a data command: did it run before, is the
-//! collection being dropped, is its issue time within bounds? Then it runs.
+//! A meta command passes the same checks as a data command before it runs: it has not run before,
+//! its collection is not being dropped, and its issue time is within bounds.
 //!
 //! # Invariants
 //!
-//! * M1: a collection id is given once, for ever.
+//! * M1: a collection id is never reused.
 //! * M2: the config number grows by one with every change that a router sees.
-//! * M3: a shard's owner is one of the groups. It has none only after the last ones were removed.
-//! * M4: a name whose collection is being dropped stays taken until every group
-//!   has fenced it, so nobody sees the drop half done.
+//! * M3: a shard's owner is one of the groups. A shard has no owner only after the last groups were
+//!   removed.
+//! * M4: the name of a collection that is being dropped stays taken until every group has fenced
+//!   it, so no client sees a partial drop.
 
 mod apply;
 mod audit;
@@ -47,13 +47,13 @@ pub type MetaView = Arc<MetaState>;
 
 /// The part of the state machine that only the meta group has.
 pub(crate) struct MetaMachine {
-    /// After the last applied command, committed or not.
+    /// The state after the last applied command, whether or not it is committed.
     pub(crate) state: MetaState,
-    /// After the last commit.
+    /// Publishes the state as of the last commit.
     pub(crate) views: watch::Sender<MetaView>,
-    /// The length of the history: a constant of the format, smaller in tests.
+    /// How many changes the map history keeps. This is a constant of the format; tests lower it.
     pub(crate) changes_kept: u64,
-    /// The same for the audit log.
+    /// How many records the audit log keeps. This is a constant of the format; tests lower it.
     pub(crate) records_kept: u64,
 }
 
@@ -68,7 +68,7 @@ impl MetaMachine {
         })
     }
 
-    /// Judges a command and, if it may run, runs it.
+    /// Checks that a command may run, and executes it if so.
     pub(crate) fn run(
         &mut self,
         tables: &Tables,
@@ -94,7 +94,7 @@ impl MetaMachine {
         Ok(dedup.record(header, outcome))
     }
 
-    /// Shows the state to subscribers, once its transaction is committed.
+    /// Publishes the state to subscribers. Call this only after its transaction is committed.
     pub(crate) fn publish(&self) {
         if **self.views.borrow() != self.state {
             self.views.send_replace(Arc::new(self.state.clone()));

@@ -1,11 +1,10 @@
-//! Reshard: what can happen to groups, pins and moves, and under which conditions. Pure.
+//! The state transitions of groups, pins and moves, as pure functions.
 //!
-//! These rules are part of the log's format. Which moves are worth making is the proposer's to
-//! decide.
+//! These rules are part of the log format. The proposer decides which moves are worth making.
 //!
 //! # Invariants
 //!
-//! * O4: a move is committed or aborted, never both, and a shard is in one undecided move at most.
+//! * O4: a move is committed or aborted, never both, and a shard is in at most one undecided move.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,9 +26,13 @@ fn require(holds: bool) -> Checked {
 }
 
 impl MetaState {
-    /// Makes the change (`Done`), or nothing: it is made already (`Already`), its group or move
-    /// is unknown (`NotFound`) or in another state (`Mismatch`), it would remove the last group
-    /// (`Conflict`) or make too many (`TooLarge`).
+    /// Applies `change` and returns `Done`, or leaves the state unchanged and returns:
+    ///
+    /// * `Already` if the change is already in effect.
+    /// * `NotFound` if its group or move is unknown.
+    /// * `Mismatch` if its group or move is in the wrong state.
+    /// * `Conflict` if it would remove the last group.
+    /// * `TooLarge` if it would create too many groups.
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> ReshardResult {
         let mut next = self.clone();
         let is_open =
@@ -92,7 +95,8 @@ impl MetaState {
         if self.group_state(group)? == GroupState::Forming {
             self.set_group_state(group, GroupState::Active);
             Arc::make_mut(&mut self.groups).insert(group);
-            // Earlier drops do not wait for it: it fences them before it has a shard (O6).
+            // Earlier drops need not wait for the new group, because it fences them before it gets
+            // a shard (O6).
             for drop in Arc::make_mut(&mut self.drops).values_mut() {
                 drop.fenced.insert(group);
                 drop.swept.insert(group);
@@ -145,7 +149,8 @@ impl MetaState {
         Ok(())
     }
 
-    /// Nothing waits for the group any more. It has no shard and no undecided move.
+    /// Removes a group, so that no move or drop waits for it any longer. The group must have no
+    /// shards and no undecided moves.
     fn forget_group(&mut self, group: GroupId) {
         Arc::make_mut(&mut self.topology).end_group(group);
         Arc::make_mut(&mut self.groups).remove(&group);
@@ -221,7 +226,8 @@ impl MetaState {
         Ok(())
     }
 
-    /// The first new group gets the shards of the closed ones, once all of those have reported.
+    /// Assigns the shards of the closed groups to the first new group, once every closing group has
+    /// reported its watermark.
     fn assign_unowned(&mut self) {
         let first =
             |state| self.topology.data_groups().find(|(_, it)| it.state == state).map(|it| it.0);

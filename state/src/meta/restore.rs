@@ -1,4 +1,5 @@
-//! Restore: the catalogue and the rights go into a backup, and out of it into a new cluster. Pure.
+//! Copies the catalogue and the auth state into a backup's manifest, and restores them into a new
+//! cluster. These are pure functions.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use super::apply::{Change, Step};
 use super::state::{Collection, MetaState};
 
 impl MetaState {
-    /// What a backup says of this state. A drop that has begun counts as done.
+    /// Builds a backup manifest from this state. Collections that are being dropped are excluded.
     #[must_use]
     pub fn manifest(&self, id: BackupId, taken_ms: u64) -> Manifest {
         let live = self.collections.iter().filter(|(_, it)| !it.dropping);
@@ -35,7 +36,7 @@ impl MetaState {
     }
 }
 
-/// Takes the step (`Done`), unless it is out of turn (`Mismatch`).
+/// Applies one step of a restore. Returns `Done`, or `Mismatch` if the step is out of order.
 pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     let is_turn = match step {
         Restore::Begin(_) => {

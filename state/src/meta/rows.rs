@@ -1,24 +1,25 @@
-//! Rows: the meta state in the `meta` table.
+//! Stores the meta state in the `meta` table.
 //!
-//! A key is a kind byte and the thing's name; every value is sealed:
+//! A key is a kind byte followed by the item's name or id. Every value is sealed.
 //!
 //! * `1` -> `cluster:16 | shards:2 | groups:4`
 //! * `2` -> `config:8 | next collection:4`
-//! * `3 | node:8` -> `name | peer | incarnation:16`, for each founder
+//! * `3 | node:8` -> `name | peer | incarnation:16`, for each initial member
 //! * `4 | group:4` -> `state:1`, 1 for active
-//! * `5 | shard:2` -> `owner:4 | epoch:8 | 0:1`; owner 0 is none
-//! * `6 | collection name` -> `cid:4 | state:1`, 1 for active, 2 for dropping,
-//!   3 for active and searched by value
+//! * `5 | shard:2` -> `owner:4 | epoch:8 | 0:1`; owner 0 means no owner
+//! * `6 | collection name` -> `cid:4 | state:1`, 1 for active, 2 for dropping, 3 for active and
+//!   indexed by value
 //! * `7 | cid:4` -> `config:8 | fenced | swept`, each `count:4 | group:4...`
-//! * `8` -> the topology as a text, from level 1 on; without it, all founders vote everywhere
-//! * `9` -> pins and moves as a text, from level 2 on
+//! * `8` -> the topology as JSON, from cluster version 1 on; without this row, all initial members
+//!   vote in every group
+//! * `9` -> pins and moves as JSON, from cluster version 2 on
 //! * `10 | config:8` -> a change of the map: see `history`
 //! * `11 | number:8` -> a record of the audit log: see `audit`
-//! * `12` -> that rights are on; `13 | name` -> a role; `14 | id:8` -> a token;
-//!   `15 | common name` -> a certificate's role: each as a text, from level 3 on
+//! * `12` -> present if auth is enabled; `13 | name` -> a role; `14 | id:8` -> a token;
+//!   `15 | common name` -> a certificate's role; each as JSON, from cluster version 3 on
 //!
-//! Texts carry a 32-bit length. Kinds, states and moves that are not listed
-//! are of a later release and stop this one.
+//! Strings and JSON have a 32-bit length prefix. A kind, state or move tag that is not listed here
+//! comes from a later release, and stops this one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -68,7 +69,7 @@ const COLLECTION_INDEXED: u8 = 3;
 pub(super) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<MetaState, Fault> {
     let mut rows = Loading::default();
     let range = |bounds| tables.meta.range(txn, &bounds).or_fault("read meta rows", tables.path());
-    // The history and the audit log stay on the disk.
+    // The history and the audit log are not loaded into memory.
     let before = range((Bound::Unbounded, Bound::Excluded(&[KIND_HISTORY][..])))?;
     let behind = range((Bound::Included(&[KIND_AUDIT + 1][..]), Bound::Unbounded))?;
     for row in before.chain(behind) {
@@ -139,7 +140,7 @@ pub(super) fn write(
     Ok(())
 }
 
-/// The state while its rows are read.
+/// Accumulates the state while its rows are read.
 #[derive(Default)]
 struct Loading {
     founding: Option<Founding>,
@@ -212,11 +213,11 @@ impl Loading {
         let Some((config, next_collection)) = self.counters else {
             let empty = self.founding.is_none() && self.collections.is_empty();
             let state = MetaState { topology, ..MetaState::default() };
-            return if empty { Ok(state) } else { Err("no counters".to_owned()) };
+            return if empty { Ok(state) } else { Err("the counters row is missing".to_owned()) };
         };
         let numbers = self.shards.keys().map(|shard| shard.0);
         if !numbers.eq(0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX)) {
-            return Err("shards without an owner".to_owned());
+            return Err("some shards have no owner row".to_owned());
         }
         Ok(MetaState {
             config,
@@ -241,7 +242,7 @@ fn collection_key(name: &str) -> Vec<u8> {
     key(KIND_COLLECTION, name.as_bytes())
 }
 
-/// The key of a part of the rights, and its body unless it is gone.
+/// Returns the key of a part of the auth state, and its body unless the part was deleted.
 fn rights_row(auth: &AuthStore, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
     let AuthStore { switch, roles, tokens, certificates } = auth;
     match part {
@@ -362,7 +363,7 @@ mod tests {
 
     use super::*;
 
-    /// Key and body of a row, each with its length in front.
+    /// Encodes a row's key and body, each with a length prefix.
     fn seed(key: &[u8], body: &[u8]) -> Vec<u8> {
         let mut seed = BytesMut::new();
         put_bytes(&mut seed, key);
@@ -403,7 +404,7 @@ mod tests {
             let mut rows = Loading::default();
             match input.decode(|_| rows.take(&key, &body)) {
                 Ok(()) => {
-                    // A whole state of one row is refused or holds together; no panic.
+                    // A state made of this one row may be valid or not, but must not panic.
                     let _defect = rows.finish().map(|state| state.defect());
                     Taken::Read
                 }

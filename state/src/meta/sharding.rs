@@ -1,4 +1,4 @@
-//! Sharding: pins and moves, as the meta group keeps them. Stored as one row of JSON.
+//! The meta group's record of pins and moves, stored as one row of JSON.
 
 use std::collections::BTreeMap;
 
@@ -6,67 +6,67 @@ use api::reshard::{Size, Watermark};
 use api::{Epoch, GroupId, MoveId, ShardId, ShardSet};
 use serde::{Deserialize, Serialize};
 
-/// Shards are at rest if no move has followed the last for so long.
+/// Resharding counts as idle once no move has started for this long after the last one finished.
 const REST_MS: u64 = 2_000;
 
-/// All that the meta group knows of shards beside their owners.
+/// The meta group's state of shards, apart from their owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharding {
-    /// The shards that are pinned to each group that has such.
+    /// The pinned shards of each group that has any.
     pub pins: BTreeMap<GroupId, ShardSet>,
-    /// The moves that are undecided, or committed and not finished. So a group that still has
-    /// an earlier move which is missing here knows that it was aborted.
+    /// The moves that are undecided, or committed but not finished. If a group still has an earlier
+    /// move that is missing here, that move was aborted.
     pub moves: BTreeMap<MoveId, Move>,
-    /// For each pair of groups whose last move was aborted.
+    /// One record for each pair of groups whose last move was aborted.
     pub aborts: Vec<Abort>,
-    /// What has moved since the shards were last at rest.
+    /// The totals of the moves since resharding was last idle.
     pub tally: Tally,
-    /// How far the closed groups got.
+    /// The highest version and time that the closed groups reached.
     pub watermark: Watermark,
-    /// How many changes the history has.
+    /// The number of changes in the map history.
     pub(super) changes_kept: u64,
-    /// The config of the last change that it has forgotten.
+    /// The config of the last change that was deleted from the map history.
     pub(super) forgotten: u64,
 }
 
-/// Shards on their way.
+/// A move of shards from one group to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The source.
+    /// The source group.
     pub from: GroupId,
-    /// The target.
+    /// The target group.
     pub to: GroupId,
-    /// The shards.
+    /// The shards being moved.
     pub shards: ShardSet,
-    /// When the target got them; `None` while that is undecided.
+    /// The epoch in which the target became the owner, or `None` while the move is undecided.
     pub committed: Option<Epoch>,
-    /// The one of the two that has finished.
+    /// The source or target, if one of them has finished its part of the move.
     pub finished: Option<GroupId>,
 }
 
-/// Why shards did not get from one group to another.
+/// Records why the last move between two groups was aborted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Abort {
-    /// The source.
+    /// The source group.
     pub from: GroupId,
-    /// The target.
+    /// The target group.
     pub to: GroupId,
-    /// The last move.
+    /// The aborted move.
     pub id: MoveId,
-    /// Its cause.
+    /// The reason for the abort.
     pub why: String,
-    /// How many were aborted in a row.
+    /// How many consecutive moves between the two groups were aborted.
     pub times: u32,
 }
 
-/// Moves that followed each other.
+/// The totals of a series of consecutive moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
-    /// When the first began, by the meta group's time.
+    /// When the first move began, in the meta group's time.
     pub since_ms: u64,
-    /// When the last one finished.
+    /// When the last move finished.
     pub until_ms: u64,
-    /// What they carried.
+    /// The rows and bytes moved.
     pub size: Size,
 }
 
@@ -76,7 +76,7 @@ impl Sharding {
         self.moves.iter().filter(|(_, it)| it.committed.is_none()).map(|(id, it)| (*id, it))
     }
 
-    /// Whether the shard is in one of them.
+    /// Whether the shard is part of an undecided move.
     #[must_use]
     pub fn is_undecided(&self, shard: ShardId) -> bool {
         self.undecided().any(|(_, it)| it.shards.contains(shard))
@@ -88,13 +88,13 @@ impl Sharding {
         self.pins.get(&group).copied().unwrap_or_default()
     }
 
-    /// Those that are pinned to any.
+    /// The shards that are pinned to any group.
     #[must_use]
     pub fn pinned(&self) -> ShardSet {
         self.pins.values().fold(ShardSet::default(), |all, some| all | *some)
     }
 
-    /// The tally, or an empty one if the shards are at rest.
+    /// Returns the current tally, or an empty one if resharding is idle.
     #[must_use]
     pub fn tally_at(&self, now_ms: u64) -> Tally {
         match self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > REST_MS {
@@ -103,7 +103,7 @@ impl Sharding {
         }
     }
 
-    /// Why the last move between two groups was aborted, if it was.
+    /// Returns the abort record for two groups, if their last move was aborted.
     #[must_use]
     pub fn abort(&self, from: GroupId, to: GroupId) -> Option<&Abort> {
         self.aborts.iter().find(|it| (it.from, it.to) == (from, to))
@@ -111,7 +111,7 @@ impl Sharding {
 }
 
 impl Move {
-    /// Whether the group is its source or its target, and has not finished it.
+    /// Whether `group` is the move's source or target, and has not finished its part.
     #[must_use]
     pub fn occupies(&self, group: GroupId) -> bool {
         [self.from, self.to].contains(&group) && self.finished != Some(group)

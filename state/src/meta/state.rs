@@ -1,7 +1,7 @@
-//! State: the cluster, its nodes, groups, shards and collections, in memory.
+//! The in-memory meta state: the cluster and its nodes, groups, shards and collections.
 //!
-//! The maps are shared: a clone is a few counters, and changing one that a
-//! reader still holds copies that map first.
+//! The maps are reference-counted, so a clone is cheap. Changing a map that a reader still holds
+//! copies that map first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, Shard
 
 use super::sharding::Sharding;
 
-/// What the meta group knows, as of one log position.
+/// The meta group's state at one log position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaState {
-    /// The number of this state of routing; 0 before the cluster is founded.
+    /// The version of the routing state. It is 0 before the cluster is bootstrapped.
     pub config: ConfigVersion,
-    /// How the cluster was founded; `None` before.
+    /// The cluster's bootstrap parameters, or `None` before it is bootstrapped.
     pub founding: Option<Founding>,
     /// The nodes, and which of them hold each group.
     pub topology: Arc<Topology>,
     /// The data groups that may own shards: all but those that are forming.
     pub groups: Arc<BTreeSet<GroupId>>,
-    /// Who owns each shard, by its number. Empty before the founding.
+    /// The owner of each shard, indexed by shard number. Empty before the bootstrap.
     pub shards: Arc<Vec<ShardOwner>>,
     /// Pins and moves.
     pub sharding: Arc<Sharding>,
@@ -33,50 +33,51 @@ pub struct MetaState {
     pub drops: Arc<BTreeMap<CollectionId, Drop>>,
     /// The id that the next collection gets.
     pub next_collection: CollectionId,
-    /// Who may do what.
+    /// The roles, tokens and certificate bindings.
     pub auth: Arc<AuthStore>,
 }
 
-/// How the cluster was founded.
+/// The parameters with which the cluster was bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Founding {
     /// The cluster's id.
     pub cluster: ClusterId,
-    /// How many shards it has.
+    /// The number of shards.
     pub shards: u16,
-    /// How many data groups it was founded with.
+    /// The initial number of data groups.
     pub groups: u32,
 }
 
-/// Who owns a shard.
+/// The owner of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardOwner {
-    /// The group that serves it; `None` after the last group was removed.
+    /// The group that serves the shard, or `None` after the last group was removed.
     pub group: Option<GroupId>,
-    /// The config that decided it.
+    /// The config in which the owner was decided.
     pub epoch: Epoch,
 }
 
 /// A collection in the catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Collection {
-    /// Its id.
+    /// The collection's id.
     pub id: CollectionId,
-    /// It is being dropped: nobody answers for it, and the name stays taken
-    /// until every group has fenced it.
+    /// Whether the collection is being dropped. It then serves no requests, and its name stays
+    /// taken until every group has fenced it.
     pub dropping: bool,
-    /// It is searched by value: every group keeps an index of its values.
+    /// Whether the collection is searched by value, so that every group keeps an index of its
+    /// values.
     pub indexed: bool,
 }
 
-/// How far the drop of a collection is.
+/// The progress of dropping a collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drop {
-    /// The config that began it.
+    /// The config that began the drop.
     pub config: ConfigVersion,
-    /// Groups that answer nothing for the collection any more.
+    /// The groups that no longer serve the collection.
     pub fenced: BTreeSet<GroupId>,
-    /// Groups that hold no row of it any more.
+    /// The groups that have deleted all of the collection's rows.
     pub swept: BTreeSet<GroupId>,
 }
 
@@ -99,7 +100,7 @@ impl Default for MetaState {
 }
 
 impl MetaState {
-    /// The cluster's id, once it is founded.
+    /// The cluster's id, once it is bootstrapped.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.founding.map(|founding| founding.cluster)
@@ -111,8 +112,8 @@ impl MetaState {
         self.collections.get(name).copied()
     }
 
-    /// The collection that serves requests for this name. A negative answer is
-    /// true of this view only.
+    /// The collection that serves requests for this name. `None` holds only for this view of the
+    /// state: the collection may have been created since.
     #[must_use]
     pub fn active(&self, name: &str) -> Option<CollectionId> {
         let collection = self.collection(name).filter(|collection| !collection.dropping);
@@ -125,7 +126,7 @@ impl MetaState {
         self.collection(name).is_some_and(|collection| collection.dropping)
     }
 
-    /// Whether the collection of this id is being dropped and not gone yet.
+    /// Whether the collection with this id is being dropped, and some group has not fenced it yet.
     #[must_use]
     pub fn is_collection_dropping(&self, id: CollectionId) -> bool {
         self.drops.get(&id).is_some_and(|drop| drop.fenced != *self.groups)
@@ -143,19 +144,20 @@ impl MetaState {
         indexed.map(|collection| collection.id)
     }
 
-    /// The names that are taken, in order. One whose drop is under way still is.
+    /// The collection names that are taken, in order. This includes collections that are being
+    /// dropped.
     #[must_use]
     pub fn collection_names(&self) -> Vec<String> {
         self.collections.keys().map(|name| name.as_ref().to_owned()).collect()
     }
 
-    /// The group that owns the shard; `None` before the founding, and without groups.
+    /// The group that owns the shard. `None` before the bootstrap, and while there are no groups.
     #[must_use]
     pub fn owner(&self, shard: ShardId) -> Option<GroupId> {
         self.shard(shard)?.group
     }
 
-    /// Who owns the shard, and since when; `None` before the founding.
+    /// The shard's owner and epoch. `None` before the bootstrap.
     #[must_use]
     pub fn shard(&self, shard: ShardId) -> Option<ShardOwner> {
         self.shards.get(usize::from(shard.0)).copied()
@@ -169,13 +171,13 @@ impl MetaState {
         owned.map(|(id, owner)| (id, owner.epoch)).collect()
     }
 
-    /// The same without their epochs.
+    /// The shards that `group` owns.
     #[must_use]
     pub fn owned_by(&self, group: GroupId) -> ShardSet {
         ShardSet::ALL.iter().filter(|shard| self.owner(*shard) == Some(group)).collect()
     }
 
-    /// The shards of every group that has some.
+    /// The shards of each group that owns any.
     #[must_use]
     pub fn owners(&self) -> BTreeMap<GroupId, ShardSet> {
         let mut owners = BTreeMap::<_, ShardSet>::new();
@@ -187,7 +189,7 @@ impl MetaState {
         owners
     }
 
-    /// Ends the drops that wait for no group.
+    /// Completes the drops that no longer wait for any group.
     pub(super) fn conclude_drops(&mut self) {
         let gone = BTreeSet::from_iter(self.dropped_unswept().map(|(id, _)| id));
         Arc::make_mut(&mut self.collections).retain(|_, it| !gone.contains(&it.id));
@@ -204,7 +206,7 @@ impl MetaState {
         self.unfinished().filter(|(_, drop)| drop.fenced == *self.groups)
     }
 
-    /// The collections that `group` has to fence, each with the config that says so.
+    /// The collections that `group` has to fence, each with the config that began its drop.
     #[must_use]
     pub fn unfenced(&self, group: GroupId) -> Vec<(CollectionId, ConfigVersion)> {
         let waiting = self.dropping().filter(|(_, drop)| !drop.fenced.contains(&group));
@@ -222,26 +224,28 @@ impl MetaState {
         self.drops.iter().map(|(id, drop)| (*id, drop))
     }
 
-    /// What is wrong with this state, if anything. M1, M3 and M4.
+    /// Describes the first violation of M1, M3 or M4 in this state, if there is one.
     pub(crate) fn defect(&self) -> Option<String> {
         let mut ids = BTreeSet::new();
         for (name, collection) in self.collections.iter() {
             if collection.id >= self.next_collection || !ids.insert(collection.id) {
-                return Some(format!("collection id {} was given twice", collection.id));
+                return Some(format!("collection id {} was allocated twice", collection.id));
             }
             if collection.dropping && collection.indexed {
-                return Some(format!("collection {name:?} is dropped and indexed"));
+                return Some(format!("collection {name:?} is both dropping and indexed"));
             }
             if collection.dropping != self.drops.contains_key(&collection.id) {
-                return Some(format!("drop of collection {name:?} is not on record"));
+                return Some(format!("collection {name:?} does not match the drop records"));
             }
         }
         if let Some(id) = self.drops.keys().find(|id| **id >= self.next_collection) {
-            return Some(format!("dropped collection {id} was never made"));
+            return Some(format!("dropped collection {id} was never created"));
         }
         for drop in self.drops.values() {
             if !drop.fenced.is_subset(&self.groups) || !drop.swept.is_subset(&drop.fenced) {
-                return Some("a drop is reported by a group that cannot".to_owned());
+                return Some(
+                    "a drop lists an unknown group, or a sweep without a fence".to_owned(),
+                );
             }
         }
         let shards = self.founding.map_or(0, |founding| usize::from(founding.shards));
@@ -250,6 +254,6 @@ impl MetaState {
         }
         let stray =
             self.shards.iter().filter_map(|it| it.group).find(|it| !self.groups.contains(it));
-        stray.map(|group| format!("a shard is owned by group {group}, which is none"))
+        stray.map(|group| format!("a shard is owned by unknown group {group}"))
     }
 }

@@ -1,6 +1,7 @@
-//! Bulk: runs of neighbouring rows that come or go without a client, and so take no versions.
+//! Imports and removes runs of adjacent rows. These are not client writes, so they allocate no
+//! versions.
 //!
-//! One search serves a whole run. A search per row would be most of what a move costs.
+//! One search serves a whole run. A search per row would dominate the cost of a move.
 
 use std::ops::Bound;
 
@@ -15,7 +16,7 @@ use crate::key;
 use crate::row::{self, Row};
 
 impl RowTable {
-    /// Makes rows what they are in another group.
+    /// Writes or deletes rows so that they match another group's.
     pub(crate) fn import(
         &mut self,
         txn: &mut RwTxn<'_>,
@@ -44,7 +45,7 @@ impl RowTable {
         Ok(())
     }
 
-    /// Removes the first rows with this prefix, `rows_max` at most. Returns how many.
+    /// Removes up to `rows_max` rows with this prefix, in key order. Returns the number removed.
     pub(crate) fn sweep(
         &mut self,
         txn: &mut RwTxn<'_>,
@@ -62,7 +63,7 @@ impl RowTable {
             let (row_key, stored) = found.or_fault("sweep rows", path)?;
             let broken = |what| row::broken(row_key, what, path);
             let (shard, collection, user_key) =
-                key::split(row_key).ok_or_else(|| broken("key is short"))?;
+                key::split(row_key).ok_or_else(|| broken("key is too short"))?;
             let row = Row::open(collection, user_key, stored).map_err(broken)?;
             if indexed.get(txn, collection)?.as_ref().is_some_and(|it| it.covers(row_key)) {
                 entries.push(index::entry(shard, collection, user_key, row.value).key);
@@ -70,7 +71,7 @@ impl RowTable {
             let record = counts.get(txn, (shard, collection))?;
             let counted =
                 record.as_mut().and_then(|it| it.subtract(row.counted_bytes(user_key), row.check));
-            counted.ok_or_else(|| broken("K3: it was never counted"))?;
+            counted.ok_or_else(|| broken("K3: row was never counted"))?;
             record.take_if(|counts| counts.rows == 0);
             keys.push(row_key.into());
         }

@@ -1,11 +1,11 @@
-//! Cache: a write-back cache for the small records that every command needs.
+//! A write-back cache for the small records that every command needs.
 //!
 //! Every write increments its shard's sequence and changes its collection's counts. With the
 //! cache, such a record is read from LMDB once, and written at most once per transaction.
 //!
 //! # Limits
 //!
-//! [`CLEAN_MAX`] records of a table are kept from one transaction to the next.
+//! At most [`CLEAN_MAX`] records per table are kept from one transaction to the next.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,15 +17,15 @@ use heed::{RoTxn, RwTxn};
 use crate::seal::Record;
 use crate::tables::Tables;
 
-/// Some megabytes: all shards of a group with a handful of collections.
+/// Enough for all shards of a group with a handful of collections. This takes a few megabytes.
 const CLEAN_MAX: usize = 1 << 14;
 
-/// Records of one table. `None` stands for a record that does not exist.
+/// The cached records of one table. `None` stands for a record that does not exist.
 pub(crate) struct Cache<R: Record> {
     tables: Arc<Tables>,
-    /// What was used since the last write-back: as the table has it, and as it is now.
+    /// The records used since the last write-back, each with its stored and its current value.
     used: BTreeMap<R::Key, (Option<R>, Option<R>)>,
-    /// What the table has.
+    /// Records as they are stored in the table.
     clean: BTreeMap<R::Key, Option<R>>,
 }
 
@@ -34,7 +34,7 @@ impl<R: Record> Cache<R> {
         Self { tables: tables.clone(), used: BTreeMap::new(), clean: BTreeMap::new() }
     }
 
-    /// The record as it is now, to be read or changed in place.
+    /// Returns the current record, to be read or changed in place.
     pub(crate) fn get(&mut self, txn: &RoTxn<'_>, key: R::Key) -> Result<&mut Option<R>, Fault> {
         let (_, now) = match self.used.entry(key) {
             Entry::Occupied(used) => used.into_mut(),
@@ -47,7 +47,7 @@ impl<R: Record> Cache<R> {
         Ok(now)
     }
 
-    /// Writes what changed into the table.
+    /// Writes the changed records to the table.
     pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         for (key, (stored, now)) in std::mem::take(&mut self.used) {
             if stored != now {
@@ -78,7 +78,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
         let txn = &mut environment.heed().write_txn().unwrap();
-        // Empties the table, so that every later read and write of the cache shows.
+        // Empties the table, so that every later read and write by the cache is observable.
         let drain = |txn: &mut RwTxn<'_>| {
             let all = Shard::read_all(&tables, txn).unwrap();
             tables.shards.clear(txn).unwrap();

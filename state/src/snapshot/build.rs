@@ -1,10 +1,10 @@
-//! Build: a running group's state to a new snapshot.
+//! Builds a snapshot of a running group's state.
 //!
-//! Runs beside the state thread: the copy reads one transaction, while later
-//! entries are applied. The environment cannot close while it is copied.
+//! The build runs concurrently with the state thread: it copies one read transaction while later
+//! entries are applied. The environment cannot close during the copy.
 //!
-//! What is copied is packed at once. A copy of its own on the disk would need as much room
-//! as the state again, and the log's syncs would wait for it to be written.
+//! The copy is streamed straight into the compressor. A temporary copy on disk would need as much
+//! space as the state itself, and the log's syncs would have to wait for it to be written.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -21,7 +21,7 @@ use super::{Header, SnapshotFile, pack};
 use crate::store::Shared;
 use crate::system;
 
-/// Builds a snapshot of what is applied now, keeps it and prunes old ones.
+/// Builds a snapshot of the applied state, stores it, and prunes old snapshots.
 pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     let shelf = &shared.shelf;
     let _one_at_a_time = shelf.building.lock();
@@ -30,7 +30,7 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
         let _environment_stays = shelf.copying.lock();
         let environment = shared.gate.environment()?;
         let packed = pack_copy(shared, &environment, &workdir.join("packed"))?;
-        // An inspecting process that was killed must not hold pages for ever.
+        // The reader slot of a killed `rdb inspect` process must not pin pages forever.
         let _cleared = environment
             .heed()
             .clear_stale_readers()
@@ -51,11 +51,11 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     Ok(kept)
 }
 
-/// Packs the last commit into the new file `to` while it is copied.
+/// Copies the last commit, and compresses it into the new file `to` as it is copied.
 fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<SnapshotFile, Fault> {
     environment.read_ahead()?;
     thread::scope(|scope| {
-        let (copy, end) = io::pipe().or_fault("make pipe", to)?;
+        let (copy, end) = io::pipe().or_fault("create pipe", to)?;
         let mut copy = BufReader::with_capacity(1 << 18, copy);
         // N2: no commit may fall between reading the position and the start of the copy.
         let nothing_is_committed = shared.shelf.committing.lock();
@@ -81,16 +81,16 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
             let rest = WhileOpen { copy: &mut copy, shared };
             pack::pack(&mut start.bytes.chain(rest), &header, to)
         });
-        // LMDB writes to the end, whether or not it could be packed.
+        // Drain the pipe, because LMDB writes the whole copy even if packing failed.
         let _left = io::copy(&mut copy, &mut io::sink()).or_fault("read copy", to)?;
         // The copy's error comes first: it is the cause if packing failed too.
-        copying.join().expect("nothing in a copy panics")?;
+        copying.join().expect("the copy thread does not panic")?;
         packed
     })
 }
 
-/// A copy that breaks off when the store is closed: a node that is told to stop does not
-/// wait for a snapshot.
+/// A reader that fails once the store is closed, so that a stopping node does not wait for a
+/// snapshot.
 struct WhileOpen<'s, R> {
     copy: R,
     shared: &'s Shared,

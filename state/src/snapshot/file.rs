@@ -1,4 +1,4 @@
-//! File: one whole snapshot on disk, and whether it is what its name says.
+//! Opens, verifies and unpacks a snapshot file.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
@@ -14,7 +14,7 @@ use super::{BadSnapshot, Header};
 const PREFIX: &str = "state_";
 const SUFFIX: &str = ".gz";
 
-/// Characters of an invalid name that an error shows. A valid name is shorter.
+/// How many characters of an invalid name an error shows. A valid name is shorter.
 const NAME_CHARS_SHOWN: usize = 100;
 
 /// One snapshot file whose name and header were read.
@@ -27,7 +27,7 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Reads name, size and header of the file at `path`. Its content is not looked at.
+    /// Reads the name, size and header of the file at `path`. Does not verify its content.
     pub fn open(path: &Path) -> Result<Self, BadSnapshot> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let sha256 = parse_name(&name)?;
@@ -42,19 +42,19 @@ impl SnapshotFile {
         Self { path, bytes, sha256, header }
     }
 
-    /// Where it lies.
+    /// The file's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// `state_<sha256>.gz`.
+    /// The file's name, `state_<sha256>.gz`.
     #[must_use]
     pub fn name(&self) -> String {
         name_of(&self.sha256)
     }
 
-    /// Its size.
+    /// The file's size.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -66,13 +66,13 @@ impl SnapshotFile {
         self.sha256
     }
 
-    /// What it says about itself.
+    /// The snapshot's metadata.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// Checks that the file's content fits its name.
+    /// Checks that the file's hash matches its name.
     pub fn verify_hash(&self) -> Result<(), BadSnapshot> {
         let file = File::open(&self.path).or_fault("open snapshot", &self.path)?;
         let mut reader = Hashing::new(file);
@@ -80,7 +80,7 @@ impl SnapshotFile {
         self.expect_hash(reader.finish())
     }
 
-    /// Checks that it belongs to this group.
+    /// Checks that the snapshot belongs to this cluster and group.
     pub(crate) fn verify_owner(
         &self,
         cluster: ClusterId,
@@ -94,8 +94,8 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Checks that it does not unpack to more than `bytes_max`. For snapshots of others: a
-    /// state of this node's own is as large as it is.
+    /// Checks that the snapshot unpacks to at most `bytes_max`. This applies only to snapshots from
+    /// peers: a node's own state has no such limit.
     pub(crate) fn verify_size(&self, bytes_max: u64) -> Result<(), BadSnapshot> {
         let bytes = self.header.raw_bytes;
         if bytes > bytes_max {
@@ -104,18 +104,18 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Checks the hash and, by unpacking it to nowhere, the whole file.
+    /// Verifies the hash and the whole file, by unpacking it and discarding the output.
     pub fn verify_content(&self) -> Result<(), BadSnapshot> {
         self.unpack_into(&mut io::sink())
     }
 
-    /// Unpacks the data file into `to`: never more than the header says, and
-    /// only `Ok` if the whole file was read and its hash is right.
+    /// Unpacks the data file into `to`, and stops once it exceeds the size in the header. Returns
+    /// `Ok` only if the whole file was read and its hash matches.
     pub(super) fn unpack_into(&self, to: &mut impl io::Write) -> Result<(), BadSnapshot> {
         let file = File::open(&self.path).or_fault("open snapshot", &self.path)?;
         let decoder = GzDecoder::new(BufReader::with_capacity(CHUNK, Hashing::new(file)));
         if read_header(&decoder)? != self.header {
-            return Err(BadSnapshot::Content { what: "another header".to_owned() });
+            return Err(BadSnapshot::Content { what: "the header has changed".to_owned() });
         }
         let bytes_max = self.header.raw_bytes;
         let mut limited = decoder.take(bytes_max.saturating_add(1));
@@ -127,7 +127,7 @@ impl SnapshotFile {
         let trailing =
             io::copy(&mut rest, &mut io::sink()).or_fault("read snapshot", &self.path)?;
         if trailing != 0 {
-            return Err(malformed(format!("{trailing} bytes after its end")));
+            return Err(malformed(format!("{trailing} trailing bytes")));
         }
         self.expect_hash(rest.into_inner().finish())?;
         if bytes != bytes_max {
@@ -145,17 +145,17 @@ impl SnapshotFile {
         Err(BadSnapshot::Hash { named, found })
     }
 
-    /// The same file after it was moved or copied to `path`.
+    /// Returns a handle to this file after it was moved or copied to `path`.
     pub(super) fn moved_to(&self, path: PathBuf) -> Self {
         Self { path, ..self.clone() }
     }
 
-    /// Removes the file; a file that is not there counts as removed.
+    /// Removes the file. A missing file is not an error.
     pub(super) fn remove(&self) -> Result<(), disk::Fault> {
         disk::file::remove_if_present(&self.path)
     }
 
-    /// The file's size now, if it is there.
+    /// Whether the file still exists with the same size.
     pub(super) fn still_there(&self) -> bool {
         fs::metadata(&self.path).is_ok_and(|file| file.len() == self.bytes)
     }
@@ -163,31 +163,31 @@ impl SnapshotFile {
 
 const CHUNK: usize = 1 << 18;
 
-/// The name of a snapshot with this hash.
+/// Returns the file name of a snapshot with this hash.
 pub(crate) fn name_of(sha256: &[u8; 32]) -> String {
     format!("{PREFIX}{}{SUFFIX}", hex::encode(sha256))
 }
 
-/// The hash in a snapshot's name. Nothing but a plain snapshot name passes, so
-/// a name from a peer cannot lead out of a directory.
+/// Parses the hash from a snapshot's name. Only an exact snapshot name is accepted, so a name from
+/// a peer cannot escape the directory.
 pub(crate) fn parse_name(name: &str) -> Result<[u8; 32], BadSnapshot> {
     let mut sha256 = [0; 32];
     let digits = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_suffix(SUFFIX));
     let decoded = digits.map(|digits| hex::decode_to_slice(digits, &mut sha256));
     match decoded {
         Some(Ok(())) if name_of(&sha256) == name => Ok(sha256),
-        // It may come from a peer, and goes into logs.
+        // Truncate the name, because it may come from a peer and is logged.
         _ => Err(BadSnapshot::Name { name: name.chars().take(NAME_CHARS_SHOWN).collect() }),
     }
 }
 
 fn read_header(decoder: &GzDecoder<impl io::BufRead>) -> Result<Header, BadSnapshot> {
     let extra = decoder.header().and_then(flate2::GzHeader::extra);
-    let extra = extra.ok_or_else(|| malformed("no gzip header of ours"))?;
+    let extra = extra.ok_or_else(|| malformed("no gzip header with snapshot metadata"))?;
     Header::from_extra(extra).map_err(|error| malformed(error.to_string()))
 }
 
-/// Copies, telling apart a bad source from a disk that does not take the copy.
+/// Copies `from` to `to`, and distinguishes a malformed source from a disk error.
 fn copy(from: &mut impl Read, to: &mut impl io::Write, path: &Path) -> Result<u64, BadSnapshot> {
     let mut buffer = vec![0; CHUNK];
     let mut bytes = 0;
@@ -214,7 +214,7 @@ fn malformed(what: impl Into<String>) -> BadSnapshot {
     BadSnapshot::Malformed { what: what.into() }
 }
 
-/// Hashes what passes through, read or written.
+/// A reader or writer that hashes the bytes passing through it.
 pub(super) struct Hashing<F> {
     inner: F,
     hasher: Sha256,

@@ -1,9 +1,9 @@
-//! Header: what is a snapshot a snapshot of?
+//! The metadata of a snapshot: its cluster, group, log position and size.
 //!
-//! It travels as one subfield, `rd`, of the gzip header's extra field:
+//! It is stored as one subfield, `rd`, of the gzip header's extra field:
 //! `version:1 | cluster:16 | group:4 | has last:1 | term:8 | node:8 | index:8 |
 //! raw bytes:8 | membership length:4 | membership | xxh3_64 of all before:8`.
-//! The membership has the form of the system row.
+//! The membership is encoded as in the system row.
 
 use api::codec::{Malformed, Reader};
 use api::{ClusterId, GroupId};
@@ -13,18 +13,18 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::membership::{LogId, StoredMembership};
 use crate::system::{self, FORMAT};
 
-/// What a snapshot says about itself.
+/// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster it belongs to.
+    /// The cluster that the snapshot belongs to.
     pub cluster: ClusterId,
-    /// The group it belongs to.
+    /// The group that the snapshot belongs to.
     pub group: GroupId,
-    /// The last log entry that is in it.
+    /// The last log entry that the snapshot includes.
     pub last: Option<LogId>,
-    /// The last membership that is in it.
+    /// The last membership that the snapshot includes.
     pub membership: StoredMembership,
-    /// Bytes of the data file inside.
+    /// The size of the uncompressed data file.
     pub raw_bytes: u64,
 }
 
@@ -32,7 +32,7 @@ const SUBFIELD: [u8; 2] = *b"rd";
 const SUM_BYTES: usize = 8;
 
 impl Header {
-    /// The gzip extra field; `None` if it does not fit one.
+    /// Encodes the header as a gzip extra field. Returns `None` if it is too long for one.
     pub(crate) fn to_extra(&self) -> Option<Vec<u8>> {
         let mut form = vec![FORMAT];
         form.extend_from_slice(&self.cluster.0);
@@ -53,7 +53,7 @@ impl Header {
         Some(extra)
     }
 
-    /// Reads the gzip extra field.
+    /// Decodes the header from a gzip extra field.
     pub(crate) fn from_extra(extra: &[u8]) -> Result<Self, Malformed> {
         let short = Malformed::Short { field: "snapshot header" };
         let (id, rest) = extra.split_first_chunk::<2>().ok_or(short.clone())?;
@@ -87,12 +87,12 @@ impl Header {
         Ok(header)
     }
 
-    /// Whose it is, in words.
+    /// Describes a snapshot's owner, for error messages.
     pub(crate) fn owner(cluster: ClusterId, group: GroupId) -> String {
         format!("group {group} of cluster {cluster}")
     }
 
-    /// The index of the last log entry in it.
+    /// The index of the last log entry that the snapshot includes.
     #[must_use]
     pub fn last_index(&self) -> Option<u64> {
         self.last.map(|last| last.index)
@@ -101,7 +101,7 @@ impl Header {
 
 #[cfg(test)]
 impl Header {
-    /// Of content that is so long.
+    /// Returns a sample header for content of `raw_bytes` bytes.
     pub(super) fn sample(raw_bytes: u64) -> Self {
         Self {
             cluster: ClusterId([7; 16]),
@@ -136,12 +136,12 @@ mod tests {
         let seeds = [empty, header].map(|header| header.to_extra().unwrap());
         let memory = |bytes| 128 * bytes + 8192;
         Target::new("snapshot headers", seeds).memory(memory).run(|input| {
-            // The checksum keeps chance out; who forges a header makes it fit.
+            // The checksum stops random damage but not a forgery, so also decode without it.
             let forged = input.bytes.get(4..).and_then(|form| form.split_last_chunk::<SUM_BYTES>());
             if let Some((fields, _)) = forged
                 && let Ok(read) = input.decode(|_| Header::decode(Bytes::copy_from_slice(fields)))
             {
-                let again = read.to_extra().expect("it came from a field");
+                let again = read.to_extra().expect("it was decoded from an extra field");
                 assert_eq!(Header::from_extra(&again), Ok(read));
             }
             match input.decode(Header::from_extra) {

@@ -1,4 +1,4 @@
-//! Hostile: any bytes in place of a snapshot file, or in one.
+//! Fuzz tests for snapshot files, their contents and their names.
 
 use std::fs;
 use std::io::{self, Write};
@@ -11,14 +11,14 @@ use sha2::{Digest, Sha256};
 use super::file::name_of;
 use super::{BadSnapshot, Header, SnapshotFile};
 
-/// Two buffers of a quarter MiB, what inflating needs, and a gzip header.
+/// Enough for two buffers of 256 KiB, the decompressor's state, and a gzip header.
 const UNPACK_MEMORY: fn(usize) -> usize = |_| 800 << 10;
 
 fn header(raw_bytes: usize) -> Header {
     Header::sample(raw_bytes as u64)
 }
 
-/// A file whose header says `header`, whatever `content` is.
+/// Builds a snapshot file with this `header`, whether or not it matches `content`.
 fn packed(header: &Header, content: &[u8]) -> Vec<u8> {
     let extra = header.to_extra().unwrap();
     let mut encoder = GzBuilder::new().extra(extra).write(Vec::new(), Compression::fast());
@@ -26,7 +26,7 @@ fn packed(header: &Header, content: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Puts `bytes` where a snapshot of that hash would lie.
+/// Writes `bytes` under the name of a snapshot with this hash.
 fn lay(directory: &Path, bytes: &[u8], sha256: &[u8; 32]) -> PathBuf {
     let path = directory.join(name_of(sha256));
     fs::write(&path, bytes).unwrap();
@@ -37,7 +37,7 @@ fn hash(bytes: &[u8]) -> [u8; 32] {
     Sha256::digest(bytes).into()
 }
 
-/// Opens and unpacks to nowhere; tells how many bytes came out.
+/// Opens and unpacks a snapshot, and discards the output. Returns the unpacked size.
 fn unpack(path: &Path) -> Result<u64, BadSnapshot> {
     let file = SnapshotFile::open(path)?;
     let mut counted = Counted(0);
@@ -59,7 +59,7 @@ impl Write for Counted {
     }
 }
 
-/// A file of a name that does not tell its hash: what a disk does to it.
+/// Simulates disk corruption: the file's bytes no longer match the hash in its name.
 #[test]
 fn no_damage_to_a_snapshot_goes_unseen() {
     let directory = tempfile::tempdir().unwrap();
@@ -72,7 +72,7 @@ fn no_damage_to_a_snapshot_goes_unseen() {
     });
 }
 
-/// A file whose name fits its bytes, whatever they are: what a peer may send.
+/// Simulates a malicious peer: arbitrary bytes, under a name that matches their hash.
 #[test]
 fn fuzz_snapshot_files() {
     let directory = tempfile::tempdir().unwrap();
@@ -84,13 +84,15 @@ fn fuzz_snapshot_files() {
         fs::remove_file(&path).unwrap();
         match unpacked {
             Ok(_) => Taken::Read,
-            Err(BadSnapshot::Fault(fault)) => panic!("no disk is to blame: {fault}"),
+            Err(BadSnapshot::Fault(fault)) => {
+                panic!("malformed input caused a disk fault: {fault}")
+            }
             Err(bad) => Taken::refused(bad),
         }
     });
 }
 
-/// Damaged content under a header, a length, a checksum and a name that fit.
+/// Packs arbitrary content with a valid header, length, checksum and name.
 #[test]
 fn fuzz_snapshot_contents() {
     let directory = tempfile::tempdir().unwrap();
@@ -102,7 +104,7 @@ fn fuzz_snapshot_contents() {
         SnapshotFile::open(&path).unwrap().unpack_into(&mut back).unwrap();
         assert_eq!(back, input.bytes);
         fs::remove_file(&path).unwrap();
-        // The same under a header that promises more.
+        // The same content must be rejected if the header claims a larger size.
         let file = packed(&header(input.bytes.len() + 1), input.bytes);
         let path = lay(directory.path(), &file, &hash(&file));
         assert!(input.decode(|_| unpack(&path)).is_err());

@@ -1,10 +1,9 @@
-//! Install: a snapshot to a group's state.
+//! Replaces a group's state with a snapshot.
 //!
-//! First a data file is unpacked and checked beside the environment, then the
-//! snapshot is kept as the newest, then the data file takes the environment's
-//! place by one rename. A crash before the snapshot is kept leaves the old
-//! state, after it the new one: opening finds a snapshot ahead of the
-//! environment and installs it.
+//! An install has three steps: unpack and verify the data file next to the environment, store the
+//! snapshot as the newest, and replace the environment with one rename. A crash before the snapshot
+//! is stored leaves the old state. A crash after that leads to the new state, because the next open
+//! finds a snapshot that is ahead of the environment and installs it.
 
 use std::fs;
 use std::io;
@@ -26,22 +25,21 @@ use crate::system::{self, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
 use crate::view::View;
 
-/// A data file has two meta pages, of 4 KiB or more. LMDB takes a shorter one
-/// for a new file, which it cannot make where it only reads.
+/// A data file has two meta pages of at least 4 KiB each. LMDB treats a shorter file as new, and
+/// cannot initialize it in read-only mode.
 const RAW_BYTES_MIN: u64 = 2 << 12;
 
-/// A checked, synced data file that waits to become the environment. Dropped,
-/// it goes away.
+/// A verified and synced data file that is ready to become the environment. It is deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     workdir: Workdir,
-    /// Where it is applied to.
+    /// The data file's applied position.
     pub position: Position,
-    /// The snapshot it comes from.
+    /// The snapshot that the data file was unpacked from.
     pub snapshot: SnapshotFile,
 }
 
-/// A directory that is removed with its owner, or at the next open.
+/// A temporary directory that is removed on drop or, failing that, at the next open.
 #[derive(Debug)]
 struct Workdir(PathBuf);
 
@@ -57,19 +55,19 @@ impl Drop for Workdir {
     }
 }
 
-/// Where and how snapshots are installed.
+/// The parts of a store that an install needs.
 pub(crate) struct Site<'a> {
-    /// The group's folder.
+    /// The group's directory.
     pub folder: &'a Folder,
-    /// Its snapshots.
+    /// The group's snapshots.
     pub shelf: &'a SnapshotStore,
-    /// The environment's map.
+    /// The size of the environment's memory map.
     pub map_bytes: usize,
-    /// Where a test looks in.
+    /// The crash point hooks for tests.
     pub steps: &'a Steps,
 }
 
-/// Unpacks and checks `snapshot` beside the environment, which is not touched.
+/// Unpacks and verifies `snapshot` in a temporary directory. Does not touch the environment.
 pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepared, BadSnapshot> {
     site.shelf.check_owner(snapshot)?;
     let differs = |what: &str| BadSnapshot::Content { what: what.to_owned() };
@@ -86,20 +84,20 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     let header = snapshot.header();
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
     if (origin.cluster, origin.group) != (header.cluster, header.group) {
-        return Err(differs("another cluster or group"));
+        return Err(differs("different cluster or group"));
     }
     if position.last != header.last {
-        return Err(differs("another log position"));
+        return Err(differs("different log position"));
     }
     if position.membership != header.membership {
-        return Err(differs("another membership"));
+        return Err(differs("different membership"));
     }
     site.steps.reach(CrashPoint::SnapshotUnpacked)?;
     Ok(Prepared { workdir, position, snapshot: snapshot.clone() })
 }
 
-/// Keeps the prepared snapshot among the group's own, durably. From here on a
-/// crash ends with the new state.
+/// Durably stores the prepared snapshot among the group's snapshots. From here on, recovery from a
+/// crash leads to the new state.
 pub(crate) fn keep(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
     let snapshot = &prepared.snapshot;
     let received = site.folder.incoming().join(snapshot.name());
@@ -107,7 +105,7 @@ pub(crate) fn keep(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
     site.steps.reach(CrashPoint::SnapshotKept)
 }
 
-/// Puts the prepared data file in the environment's place, which is closed.
+/// Replaces the environment, which must be closed, with the prepared data file.
 pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
     site.folder.replace_environment(&prepared.workdir.data())?;
     site.steps.reach(CrashPoint::StateReplaced)?;
@@ -116,8 +114,8 @@ pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault>
     site.steps.reach(CrashPoint::StateUnlocked)
 }
 
-/// Checks the whole environment in `directory`, and reads its owner and position; `None` if it has
-/// no system rows.
+/// Verifies the whole environment in `directory`, and reads its owner and position. Returns `None`
+/// if it has no system rows.
 fn read_content(
     directory: &Path,
     map_bytes: usize,
@@ -129,14 +127,14 @@ fn read_content(
         let Some(view) = view else { return Ok(None) };
         let Some(origin) = system::read_origin(&view.tables, &view.txn)? else { return Ok(None) };
         let position = system::read_position(&view.tables, &view.txn)?;
-        // It will be served without another check.
+        // Verify everything now, because the state will be served without another check.
         Machine::load(group, &view.tables, &view.txn)?;
         view.expect_sound()?;
         Ok(Some((origin, position)))
     });
-    // Its only transaction has ended, so nothing keeps it open.
+    // The only transaction has ended, so nothing keeps the environment open.
     let closed = environment.close(Duration::from_secs(1));
-    assert!(closed, "a checked copy closes at once");
+    assert!(closed, "a verified copy has no open transactions");
     content
 }
 
@@ -146,15 +144,15 @@ fn forget_requests(workdir: &Path, map_bytes: usize) -> Result<(), Fault> {
     let environment = Environment::open(workdir, &options)?;
     let mut txn = environment.heed().write_txn().or_fault("begin write", workdir)?;
     let tables = Tables::create(&environment, &mut txn)?;
-    tables.dedup.clear(&mut txn).or_fault("forget requests", workdir)?;
-    txn.commit().or_fault("forget requests", workdir)?;
+    tables.dedup.clear(&mut txn).or_fault("clear dedup table", workdir)?;
+    txn.commit().or_fault("clear dedup table", workdir)?;
     let closed = environment.close(Duration::from_secs(1));
-    assert!(closed, "nobody looks at an unpacked file");
+    assert!(closed, "an unpacked file has no readers");
     Ok(())
 }
 
-/// A snapshot whose content LMDB or the machine cannot read is a bad snapshot,
-/// not a broken disk of ours.
+/// Classifies a fault from reading an unpacked snapshot. If LMDB or the state machine cannot read
+/// the content, the snapshot is bad, not the local disk.
 fn damaged(fault: Fault) -> BadSnapshot {
     match &fault.cause {
         disk::fault::Cause::Corrupt(_) | disk::fault::Cause::Lmdb(_) => {

@@ -1,4 +1,4 @@
-//! Pack: a data file to a snapshot file, and back.
+//! Compresses a data file into a snapshot file, and unpacks it again.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -20,12 +20,12 @@ pub(crate) fn pack(
     let extra = header
         .to_extra()
         .ok_or_else(|| Fault::corrupt("pack snapshot", to, "membership too long for a header"))?;
-    let file = BulkFile::create(to).or_fault("make snapshot", to)?.unread();
-    // The fast level: a database page compresses nearly as well, in a third of the time.
+    let file = BulkFile::create(to).or_fault("create snapshot", to)?.unread();
+    // At the fast level, database pages compress nearly as well, in a third of the time.
     let mut encoder = GzBuilder::new().extra(extra).write(Hashing::new(file), Compression::fast());
     let bytes = io::copy(data, &mut encoder).or_fault("pack snapshot", to)?;
     if bytes != header.raw_bytes {
-        let what = format!("a copy of {bytes} bytes, not {}", header.raw_bytes);
+        let what = format!("copied {bytes} bytes, expected {}", header.raw_bytes);
         return Err(Fault::corrupt("pack snapshot", to, what));
     }
     let mut packed = encoder.finish().or_fault("pack snapshot", to)?;
@@ -38,7 +38,7 @@ pub(crate) fn pack(
 
 /// Unpacks `snapshot` into the new file `to` and syncs it.
 pub(crate) fn unpack(snapshot: &SnapshotFile, to: &Path) -> Result<(), BadSnapshot> {
-    let mut file = BulkFile::create(to).or_fault("make data file", to)?;
+    let mut file = BulkFile::create(to).or_fault("create data file", to)?;
     snapshot.unpack_into(&mut file)?;
     file.sync().or_fault("sync data file", to)?;
     Ok(())

@@ -1,8 +1,8 @@
-//! Shelf: which snapshots does a group have?
+//! Tracks the snapshot files of a group.
 //!
 //! # Limits
 //!
-//! [`KEPT`] snapshots are kept, and one is on its way in at a time.
+//! [`KEPT`] snapshots are kept, and only one is received at a time.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,8 +19,8 @@ use super::{BadSnapshot, SnapshotFile};
 use crate::folder::Folder;
 use crate::membership::LogId;
 
-/// Snapshots kept of a group: the newest, and the one before in case its disk
-/// blocks go bad.
+/// How many snapshots a group keeps: the newest, and the previous one in case the newest becomes
+/// corrupt.
 pub(crate) const KEPT: usize = 2;
 
 /// The snapshots of one group on this node.
@@ -31,9 +31,9 @@ pub(crate) struct SnapshotStore {
     group: GroupId,
     stock: Mutex<Stock>,
     workdirs: AtomicU64,
-    /// Held while a snapshot is built: one at a time.
+    /// Held while a snapshot is built, so that only one build runs at a time.
     pub(crate) building: Mutex<()>,
-    /// Held for each commit, and by a build until it knows what it copies.
+    /// Held for each commit, and by a build until its copy has started.
     pub(crate) committing: Mutex<()>,
     /// Held while the environment is copied, which keeps it from closing.
     pub(crate) copying: Mutex<()>,
@@ -43,13 +43,13 @@ pub(crate) struct SnapshotStore {
 struct Stock {
     /// Newest first.
     files: Vec<SnapshotFile>,
-    /// Hashes of files whose content was checked in this process.
+    /// The hashes of the files whose content this process has verified.
     verified: BTreeSet<[u8; 32]>,
 }
 
 impl SnapshotStore {
-    /// Looks through the folder. A file that is not a snapshot of this group is
-    /// left alone and never used.
+    /// Lists the snapshots in the directory. A file that is not a snapshot of this group is left in
+    /// place and never used.
     pub(crate) fn scan(folder: &Folder, cluster: ClusterId, group: GroupId) -> Result<Self, Fault> {
         let mut files = Vec::new();
         for path in list(folder.path())? {
@@ -60,7 +60,9 @@ impl SnapshotStore {
             match file {
                 Ok(file) => files.push(file),
                 Err(BadSnapshot::Fault(fault)) => return Err(fault),
-                Err(bad) => tracing::error!(path = %path.display(), %bad, "snapshot not used"),
+                Err(bad) => {
+                    tracing::error!(path = %path.display(), %bad, "ignoring invalid snapshot")
+                }
             }
         }
         sort(&mut files);
@@ -76,13 +78,13 @@ impl SnapshotStore {
         })
     }
 
-    /// All of them, newest first, content unchecked.
+    /// Returns all snapshots, newest first, without verifying their content.
     pub(crate) fn files(&self) -> Vec<SnapshotFile> {
         self.stock.lock().files.clone()
     }
 
-    /// The newest whose content fits its name. Reads a file once per process;
-    /// one that fails is forgotten.
+    /// Returns the newest snapshot whose hash matches its name. Each file is verified once per
+    /// process, and a file that fails is no longer used.
     pub(crate) fn newest(&self) -> Result<Option<SnapshotFile>, Fault> {
         loop {
             let (file, verified) = {
@@ -99,7 +101,7 @@ impl SnapshotStore {
                 }
                 Err(bad) => {
                     let path = file.path().display();
-                    tracing::error!(%path, %bad, "snapshot not used");
+                    tracing::error!(%path, %bad, "ignoring invalid snapshot");
                     self.forget(&file);
                 }
             }
@@ -111,9 +113,9 @@ impl SnapshotStore {
         self.stock.lock().files.retain(|kept| kept.sha256() != file.sha256());
     }
 
-    /// Adds a whole, durable file that lies in the folder under its name.
+    /// Registers a complete, durable file that is already in the directory under its final name.
     pub(crate) fn add(&self, file: SnapshotFile) {
-        assert_eq!(file.path(), self.place(&file), "a snapshot lies under its name");
+        assert_eq!(file.path(), self.place(&file), "a snapshot must be at its final path");
         let mut stock = self.stock.lock();
         stock.verified.insert(file.sha256());
         stock.files.retain(|kept| kept.sha256() != file.sha256());
@@ -121,8 +123,8 @@ impl SnapshotStore {
         sort(&mut stock.files);
     }
 
-    /// Makes a checked file one of the group's snapshots, durably. It is moved if it is in
-    /// `incoming`, else copied.
+    /// Durably adds a verified file to the group's snapshots. The file is moved if it is in
+    /// `incoming`, and copied otherwise.
     pub(crate) fn adopt(&self, file: &SnapshotFile) -> Result<(), BadSnapshot> {
         let place = self.place(file);
         if file.path() != place {
@@ -149,13 +151,13 @@ impl SnapshotStore {
         old.iter().try_for_each(SnapshotFile::remove)
     }
 
-    /// Where a file belongs.
+    /// Returns the final path of a snapshot in the group's directory.
     pub(crate) fn place(&self, file: &SnapshotFile) -> PathBuf {
         self.folder.path().join(file.name())
     }
 
-    /// Where a snapshot of this name is received. Files of other names are
-    /// removed, except the one that was accepted and waits to be installed.
+    /// Returns the path at which to receive the snapshot with this name. Removes all other incoming
+    /// files, except the `accepted` one that is waiting to be installed.
     pub(crate) fn incoming(
         &self,
         name: &str,
@@ -174,25 +176,24 @@ impl SnapshotStore {
         Ok(directory.join(name))
     }
 
-    /// Removes a received file that is bad as it stands: it only keeps its
-    /// sender from starting over.
+    /// Removes an invalid received file, which would otherwise keep its sender from starting over.
     pub(crate) fn reject(&self, path: &Path) {
         assert!(path.starts_with(self.folder.incoming()), "only received files are rejected");
         let _gone_or_next_time = fs::remove_file(path);
     }
 
-    /// The name of a directory to unpack a snapshot in, another each time.
+    /// Returns a unique name for a directory to unpack a snapshot in.
     pub(crate) fn next_workdir(&self) -> String {
         format!("install-{}", self.workdirs.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Checks whose a file from anywhere is.
+    /// Checks that a file belongs to this cluster and group.
     pub(crate) fn check_owner(&self, file: &SnapshotFile) -> Result<(), BadSnapshot> {
         file.verify_owner(self.cluster, self.group)
     }
 }
 
-/// The paths in a directory that have a snapshot's name.
+/// Lists the paths in a directory that have a snapshot's name.
 pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, Fault> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).or_fault("list directory", directory)? {

@@ -1,21 +1,21 @@
-//! Backlog: collects log entries, so that many share one LMDB transaction.
+//! Collects log entries, so that many share one LMDB transaction.
 //!
 //! A transaction writes every page that it touches, so a large one costs less per entry. Entries
-//! are applied in an open transaction: at once on a leader, which must answer clients, and every
-//! [`APPLY_EVERY`] on a follower. The transaction is committed when a reader needs it, when it is
-//! large, or when its time is up.
+//! are applied in an open transaction: immediately on a leader, which must respond to clients, and
+//! every [`APPLY_EVERY`] on a follower. The transaction is committed when a reader needs it, when
+//! it grows large, or when its time limit expires.
 //!
 //! # Invariants
 //!
-//! * G5: entries are applied in the order of the log, whoever waits for them.
+//! * G5: entries are applied in log order, whether or not a caller waits for them.
 //!
 //! # Limits
 //!
-//! [`PENDING_BYTES_MAX`], so that a reader never waits for much.
+//! At most [`PENDING_BYTES_MAX`] are uncommitted, so that a reader never waits long.
 //!
 //! # Not here
 //!
-//! Durability: after a restart, pending entries come from the log again.
+//! The backlog is not durable. After a restart, pending entries are replayed from the log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,51 +30,55 @@ use tokio::time::{Instant, timeout_at};
 use super::thread::{Apply, Done, HandOut, Order};
 use super::{Entry, Store};
 
-/// The longest transaction on a follower. In a busy group, most pages that are written then hold
-/// several changed rows.
+/// The longest time that a transaction stays open on a follower. In a busy group, most written
+/// pages then hold several changed rows.
 const FOLLOWER_COMMIT_MAX: Duration = Duration::from_secs(4);
 
-/// The longest one on a leader, where the next clients wait for answers during the commit.
+/// The longest time that a transaction stays open on a leader. It is shorter, because clients wait
+/// for their responses during the commit.
 const LEADER_COMMIT_MAX: Duration = Duration::from_millis(300);
 
-/// A follower applies in pieces: seconds of work at once would starve other threads.
+/// How often a follower applies pending entries. Applying several seconds of work at once would
+/// starve other threads.
 pub(super) const APPLY_EVERY: Duration = Duration::from_millis(50);
 
-/// Bytes of payload that force a commit: some forty thousand small writes.
+/// The payload size that forces a commit: about forty thousand small writes.
 const PENDING_BYTES_MAX: usize = 8 << 20;
 
-/// So does this fraction of the map: a small command changes several pages, and changed pages
-/// need room beside the old ones.
+/// A payload of the map size divided by this number also forces a commit. A small command changes
+/// several pages, and the changed pages need space next to the old ones.
 const MAP_PARTS: usize = 2048;
 
 /// The entries of one group that are not visible yet.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// Entries are taken out and queued under this one lock, so none overtakes another (G5).
+    /// Entries are removed and sent to the state thread under this lock, so they stay in order
+    /// (G5).
     pending: Mutex<Pending>,
-    /// The greatest index that a reader asked for.
+    /// The highest index that a reader has requested.
     wanted: AtomicU64,
     reader_came: Notify,
 }
 
-/// What came since a commit was last ordered.
+/// The entries received since the last commit was requested.
 #[derive(Default)]
 struct Pending {
-    /// Those that the state thread was not given yet.
+    /// The entries that have not been sent to the state thread yet.
     entries: Vec<Entry>,
-    /// The index of the first one, given or not.
+    /// The index of the first uncommitted entry, whether or not it was sent.
     first: Option<u64>,
-    /// Payload of all of them.
+    /// The payload bytes of all uncommitted entries.
     bytes: usize,
     has_timer: bool,
 }
 
 impl Store {
-    /// Applies entries in their order. `hand_out` is given one list of answers per entry:
-    /// those of a data group before the entries can be read, since a read waits for the
-    /// position; those of the meta group afterwards.
+    /// Applies entries in order, and calls `hand_out` with one list of results per entry.
     ///
-    /// Ends when the entries are applied, or with the store's fault.
+    /// In a data group, the callback runs before the entries are visible. That is safe, because a
+    /// read waits for the applied position. In the meta group, it runs after they are visible.
+    ///
+    /// Returns when the entries are applied, or with the store's fault.
     pub async fn apply(
         &self,
         entries: Vec<Entry>,
@@ -89,7 +93,7 @@ impl Store {
         self.submit(Some(Box::new(hand_out)), push).await
     }
 
-    /// Takes over entries that nobody waits for, and applies them soon.
+    /// Queues entries whose results no caller waits for, and applies them soon.
     pub async fn apply_soon(&self, entries: Vec<Entry>) -> Result<(), Fault> {
         self.shared.health.check()?;
         let is_due = self.push(&mut self.backlog.pending.lock(), entries, self.follower_delay());
@@ -99,7 +103,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes the entries up to `index` visible without delay, now or when they come.
+    /// Makes the entries up to `index` visible without delay, now or as soon as they arrive.
     pub fn want(&self, index: u64) {
         self.backlog.wanted.fetch_max(index, Ordering::AcqRel);
         if !self.shared.applied.borrow().covers(index) {
@@ -107,7 +111,7 @@ impl Store {
         }
     }
 
-    /// Applies and commits all entries that have come, and waits until they are visible.
+    /// Applies and commits all received entries, and waits until they are visible.
     pub async fn settle(&self) -> Result<(), Fault> {
         self.submit(None, |_| true).await
     }
@@ -122,7 +126,7 @@ impl Store {
         let bytes_max = PENDING_BYTES_MAX.min(self.shared.options.map_bytes / MAP_PARTS);
         let is_due = pending.bytes >= bytes_max
             || pending.first.is_some_and(|first| first <= wanted)
-            // This node itself waits for what the meta group decides.
+            // This node itself waits for the meta group's decisions.
             || self.group() == GroupId::META;
         if !is_due && !std::mem::replace(&mut pending.has_timer, true) {
             tokio::spawn(self.clone().commit_within(delay));
@@ -133,7 +137,7 @@ impl Store {
     async fn commit_within(self, delay: Duration) {
         let end = Instant::now() + delay;
         let mut is_due = false;
-        // A closed store is let go of at once, so that its files can be deleted.
+        // Release a closed store immediately, so that its files can be deleted.
         while !is_due && !self.shared.health.is_closing() {
             let next = end.min(Instant::now() + APPLY_EVERY);
             let reader_came = timeout_at(next, self.backlog.reader_came.notified()).await.is_ok();
@@ -150,16 +154,17 @@ impl Store {
         }
     }
 
-    /// At least half of [`FOLLOWER_COMMIT_MAX`], and different for each node and group: such
-    /// commits take long, and must not coincide on all nodes.
+    /// Returns how long a follower delays a commit. The delay is at least half of
+    /// [`FOLLOWER_COMMIT_MAX`], and varies by node and group, because these commits are slow and
+    /// must not coincide on all nodes.
     fn follower_delay(&self) -> Duration {
         let [chance, ..] = self.shared.options.incarnation.0;
         let share = (u32::from(chance) + 89 * (self.group().0 % 256)) % 256;
         FOLLOWER_COMMIT_MAX / 2 + FOLLOWER_COMMIT_MAX / 2 * share / 256
     }
 
-    /// Gives the pending entries to the state thread and waits for it, and so for all earlier
-    /// orders. `prepare` may add entries, and says whether to commit.
+    /// Sends the pending entries to the state thread, and waits until it has processed them and all
+    /// earlier messages. `prepare` may add entries, and returns whether to commit.
     async fn submit(
         &self,
         hand_out: Option<HandOut>,
@@ -182,7 +187,7 @@ impl Store {
     }
 }
 
-/// Bytes of what clients and the system put into an entry.
+/// Returns the size of an entry's payload. Blank and membership entries count as 0.
 pub(crate) fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),

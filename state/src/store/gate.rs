@@ -1,10 +1,10 @@
-//! Gate: hands out views, and holds them back while a snapshot replaces the environment.
+//! Creates views, and blocks new ones while a snapshot replaces the environment.
 //!
-//! That wait is short: the snapshot is unpacked and checked before the gate closes.
+//! That wait is short, because the snapshot is unpacked and verified before the gate closes.
 //!
-//! A view pairs an LMDB transaction with the row table of the same transaction. LMDB shows a
-//! transaction as soon as it commits, so the row table is announced before the commit, under the
-//! transaction's number.
+//! A view pairs an LMDB transaction with the row table of the same transaction. LMDB makes a
+//! transaction visible as soon as it commits, so the row table is registered before the commit,
+//! under the transaction's id.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::row_table::RowTable;
 use crate::view::{View, begin_read};
 
-/// The way to the environment.
+/// Controls access to the environment.
 pub(crate) struct Gate {
     path: Arc<Path>,
     state: Mutex<State>,
@@ -31,7 +31,7 @@ enum State {
 
 struct Open {
     environment: Environment,
-    /// The rows of the last transaction, and of the one that may be committed next.
+    /// The row tables of the last transaction and of the one that may commit next, with their ids.
     versions: [(usize, Arc<RowTable>); 2],
 }
 
@@ -48,24 +48,24 @@ impl Gate {
         Self { path: path.into(), state, changed: Condvar::new() }
     }
 
-    /// One consistent look at what is committed.
+    /// Opens a consistent view of the committed state.
     pub(crate) fn view(&self) -> Result<View, Fault> {
         loop {
             let txn = begin_read(&self.environment()?)?;
             if let Some(rows) = self.rows_of(txn.id()) {
                 return Ok(View::new(txn, rows));
             }
-            // Transactions were committed meanwhile, or the environment is another one.
+            // More transactions have committed, or the environment was replaced. Try again.
         }
     }
 
-    /// Gives the rows for views of transaction `number`, which is about to be committed.
+    /// Registers the row table for views of transaction `number`, which is about to commit.
     pub(crate) fn announce(&self, number: usize, rows: Arc<RowTable>) {
         let _old = {
             let mut state = self.state.lock();
             let State::Open(open) = &mut *state else { return };
             let [last, next] = &mut open.versions;
-            // One that was announced under the same number was not committed.
+            // An earlier row table with the same id was never committed, so overwrite it.
             if next.0 != number {
                 std::mem::swap(last, next);
             }
@@ -84,7 +84,7 @@ impl Gate {
         matches!(*self.state.lock(), State::Open(_))
     }
 
-    /// The environment. It cannot close while the caller keeps it.
+    /// Returns the environment. It cannot close while the caller holds it.
     pub(crate) fn environment(&self) -> Result<Environment, Fault> {
         let mut state = self.state.lock();
         loop {
@@ -92,15 +92,15 @@ impl Gate {
                 State::Open(open) => return Ok(open.environment.clone()),
                 State::Swapping => self.changed.wait(&mut state),
                 State::Closed => {
-                    let error = io::Error::other("it is closed");
+                    let error = io::Error::other("the store is closed");
                     return Err(Fault::io("use state", &*self.path, error));
                 }
             }
         }
     }
 
-    /// Takes the environment out to be replaced. Until [`Gate::reopen`] or
-    /// [`Gate::close`] everyone waits.
+    /// Takes the environment out so that it can be replaced. All callers block until
+    /// [`Gate::reopen`] or [`Gate::close`].
     pub(crate) fn take(&self) -> Option<Environment> {
         let mut state = self.state.lock();
         match std::mem::replace(&mut *state, State::Swapping) {
@@ -112,14 +112,14 @@ impl Gate {
         }
     }
 
-    /// Puts the new environment in.
+    /// Installs the new environment, and wakes blocked callers.
     pub(crate) fn reopen(&self, environment: Environment, rows: Arc<RowTable>) {
         let open = Open::new(environment, rows);
         *self.state.lock() = State::Open(open);
         self.changed.notify_all();
     }
 
-    /// Nobody gets in any more. Gives back the environment if it is there.
+    /// Closes the gate permanently. Returns the environment, if the gate holds it.
     pub(crate) fn close(&self) -> Option<Environment> {
         let state = std::mem::replace(&mut *self.state.lock(), State::Closed);
         self.changed.notify_all();

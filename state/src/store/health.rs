@@ -1,4 +1,4 @@
-//! Health: has the store met a fault, and who was told?
+//! Tracks whether a store has failed or is closing, and reports its first fault.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,21 +26,22 @@ impl Health {
         }
     }
 
-    /// Notes a fault. The first one is told to the store's owner.
+    /// Records a fault. Only the first one is reported to the store's owner.
     pub(crate) fn fail(&self, fault: &Fault) {
         if self.first.set(fault.to_string()).is_ok() {
             (self.on_fault)(fault);
         }
     }
 
-    /// The same for background work, which a close may have cut short.
+    /// Records a fault of background work, unless the store is closing. Closing interrupts such
+    /// work, which is not a failure.
     pub(crate) fn fail_unless_closing(&self, fault: &Fault) {
         if !self.is_closing() {
             self.fail(fault);
         }
     }
 
-    /// An error if the store met a fault or is closed.
+    /// Returns an error if the store has failed or is closed.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         if self.first.get().is_some() || self.is_closing() {
             return Err(self.gone());
@@ -48,26 +49,26 @@ impl Health {
         Ok(())
     }
 
-    /// Whether a fault was met.
+    /// Whether a fault has occurred.
     pub(crate) fn has_failed(&self) -> bool {
         self.first.get().is_some()
     }
 
-    /// From here on nothing new is served.
+    /// Marks the store as closing, so that it accepts no new work.
     pub(crate) fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }
 
-    /// Whether the store is being closed, or is.
+    /// Whether the store is closing or closed.
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }
 
-    /// What callers get who come after the first fault, or after the close.
+    /// Returns the error for calls made after a fault or after the close.
     pub(crate) fn gone(&self) -> Fault {
         let why = match self.first.get() {
             Some(first) => format!("stopped by an earlier fault: {first}"),
-            None => "it is closed".to_owned(),
+            None => "the store is closed".to_owned(),
         };
         Fault::io("use state", &self.path, io::Error::other(why))
     }

@@ -1,16 +1,17 @@
-//! Meter: what a store measures of its own work.
+//! The metrics that a store collects.
 
 use api::meter::{Counter, DurationHistogram};
 
-/// What was done to one group's state since it was opened.
+/// The metrics of one group's state since it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Transactions of applied entries.
+    /// The duration of transactions that apply entries.
     pub(crate) apply: DurationHistogram,
-    /// Snapshots built.
+    /// The duration of snapshot builds.
     pub(crate) build: DurationHistogram,
-    /// Snapshots installed, from the first look at the file to the new state.
+    /// The duration of snapshot installs, from first reading the file until the new state is
+    /// visible.
     pub(crate) install: DurationHistogram,
-    /// Snapshots that were not built because the disk is nearly full.
+    /// The number of snapshot builds that were deferred because the disk is nearly full.
     pub(crate) builds_deferred: Counter,
 }

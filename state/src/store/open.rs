@@ -1,4 +1,4 @@
-//! Open: recovers and checks the environment in a group's folder.
+//! Opens, recovers and verifies the environment in a group's directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,13 +19,14 @@ use crate::system::{self, FORMAT, Origin, Position};
 use crate::tables::{TABLES_MAX, Tables};
 use crate::view::{View, begin_read};
 
-/// Views open at once. A slot costs 64 bytes; callers limit how many they take.
+/// The most views that can be open at once. A slot costs 64 bytes, and callers limit how many they
+/// take.
 const READERS_MAX: u32 = 4096;
 
 /// How long closing an environment without views may take.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// An opened folder.
+/// The result of opening a group's directory.
 pub(super) struct Opened {
     pub shelf: SnapshotStore,
     pub environment: Environment,
@@ -33,9 +34,8 @@ pub(super) struct Opened {
     pub position: Position,
 }
 
-/// Opens the folder at `directory`: forgets an environment that may be torn,
-/// brings in a snapshot that is ahead of what is left, and reads everything once:
-/// nothing is served before it has passed.
+/// Opens a group's directory. Discards an environment that may be torn, installs the newest
+/// snapshot that is ahead of what remains, and verifies all data before any of it is served.
 pub(super) fn open(
     folder: &Folder,
     options: &OpenOptions,
@@ -45,8 +45,8 @@ pub(super) fn open(
     let forgotten = recovery::enter(folder, &options.marker(), steps)?;
     if forgotten {
         let path = folder.path().display();
-        let why = "the machine went down, or the disk failed";
-        tracing::warn!(%path, "{why}; state is rebuilt from snapshot and log");
+        let why = "the machine crashed or a disk write failed";
+        tracing::warn!(%path, "{why}; rebuilding the state from snapshot and log");
     }
     let shelf = SnapshotStore::scan(folder, options.cluster, options.group)?;
     let site = Site { folder, shelf: &shelf, map_bytes: options.map_bytes, steps };
@@ -54,11 +54,11 @@ pub(super) fn open(
         open_environment(folder, options, Environment::open)?;
     if let Some(prepared) = prepare_newer(&site, &position)? {
         let closed = environment.close(CLOSE_PATIENCE);
-        assert!(closed, "nobody looks at an environment that is being opened");
+        assert!(closed, "an environment that is being opened has no readers");
         install::replace(&site, &prepared)?;
         (environment, tables, position) =
             open_environment(folder, options, Environment::open_checked)?;
-        assert_eq!(position, prepared.position, "the prepared file is the one that opened");
+        assert_eq!(position, prepared.position, "the opened file must be the prepared one");
         let snapshot = prepared.snapshot.name();
         tracing::info!(snapshot, index = ?position.last, "state rebuilt");
     }
@@ -71,14 +71,14 @@ pub(super) fn open(
     Ok(Opened { shelf, environment, rows, position })
 }
 
-/// Unpacks the newest good snapshot that is ahead of `position`. Bad ones are not used again.
+/// Unpacks the newest valid snapshot that is ahead of `position`. Invalid ones are not used again.
 fn prepare_newer(site: &Site<'_>, position: &Position) -> Result<Option<Prepared>, Fault> {
     for snapshot in site.shelf.files().iter().filter(|file| file.header().last > position.last) {
         match install::prepare(site, snapshot) {
             Ok(prepared) => return Ok(Some(prepared)),
             Err(BadSnapshot::Fault(fault)) => return Err(fault),
             Err(bad) => {
-                tracing::error!(snapshot = snapshot.name(), %bad, "snapshot not used");
+                tracing::error!(snapshot = snapshot.name(), %bad, "ignoring invalid snapshot");
                 site.shelf.forget(snapshot);
             }
         }
@@ -89,7 +89,8 @@ fn prepare_newer(site: &Site<'_>, position: &Position) -> Result<Option<Prepared
 /// [`Environment::open`], or [`Environment::open_checked`].
 type OpenPages = fn(&Path, &Options) -> Result<Environment, Fault>;
 
-/// Opens the folder's environment for writing; a new one says whose it is.
+/// Opens the environment for writing. Records the owner in a new environment, and checks it in an
+/// existing one.
 pub(super) fn open_environment(
     folder: &Folder,
     options: &OpenOptions,

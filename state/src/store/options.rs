@@ -1,4 +1,4 @@
-//! Options: what a store must know to open.
+//! The options for opening a store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,67 +10,67 @@ use crate::flush::{Flush, LmdbFlush};
 use crate::recovery::Marker;
 use crate::system::FORMAT;
 
-/// The environment's map by default: address space, not disk.
+/// The default size of the environment's memory map. It reserves address space, not disk space.
 pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
 
-/// Twice the largest `storage.map_size`: no state is larger. This node's own setting does not
-/// count, because it must accept the snapshot of a peer with a larger one.
+/// Twice the largest `storage.map_size`, which no state exceeds. This node's own setting is
+/// irrelevant, because it must accept a snapshot from a peer with a larger one.
 const SNAPSHOT_RAW_BYTES_MAX: u64 = 2 << 40;
 
-/// How long an install waits for views to end, by default. Views are short.
+/// How long an install waits by default for open views to be dropped. Views are short-lived.
 const DRAIN_PATIENCE_DEFAULT: Duration = Duration::from_secs(30);
 
-/// How far the group's log is durable on this node.
+/// Reports how far the group's log is durable on this node.
 pub trait LogWatermark: Send + Sync {
-    /// Waits until the entry at `index` is flushed; `false` if `patience` ran out.
+    /// Waits until the entry at `index` is flushed. Returns `false` if `patience` expires first.
     fn wait_until(&self, index: u64, patience: Duration) -> bool;
 
-    /// The index up to which entries are gone from the log, if any are. A
-    /// snapshot that ends before it is of no use to a peer.
+    /// The index up to which the log is purged, if any. A snapshot that ends before this index is
+    /// useless to a peer.
     fn purged(&self) -> Option<u64> {
         None
     }
 }
 
-/// Who changes the state.
+/// Selects the thread on which the state is changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Driver {
-    /// A thread named `state-<group>`.
+    /// A dedicated thread named `state-<group>`.
     #[default]
     Thread,
-    /// Whoever asks for it: deterministic, for simulation.
+    /// The caller's thread. This is deterministic, for simulation.
     Inline,
 }
 
-/// What a store must know to open.
+/// The options for opening a store.
 #[derive(Clone)]
 pub struct OpenOptions {
     /// The cluster the state belongs to.
     pub cluster: ClusterId,
     /// The group the state belongs to.
     pub group: GroupId,
-    /// The life of the data directory.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// This boot of the machine: [`disk::machine::boot_id`].
+    /// The machine's current boot id, from [`disk::machine::boot_id`].
     pub boot_id: String,
-    /// How large the environment's map is. It is larger over a file that nearly fills it.
+    /// The size of the environment's memory map. A larger map is used if the file nearly fills it.
     pub map_bytes: usize,
-    /// The most a peer's snapshot may unpack to.
+    /// The largest unpacked size accepted for a peer's snapshot.
     pub snapshot_raw_bytes_max: u64,
-    /// How long an install or a close waits for views to end.
+    /// How long an install or a close waits for open views to be dropped.
     pub drain_patience: Duration,
-    /// Who changes the state.
+    /// The thread on which the state is changed.
     pub driver: Driver,
-    /// How changes get to the disk.
+    /// Writes changes to the disk.
     pub flush: Arc<dyn Flush>,
     /// The group's log.
     pub log: Arc<dyn LogWatermark>,
-    /// Called once, with the first fault, on whichever thread meets it.
+    /// Called once with the first fault, on the thread where it occurs.
     pub on_fault: Arc<dyn Fn(&Fault) + Send + Sync>,
 }
 
 impl OpenOptions {
-    /// Default sizes and patience; a fault is logged.
+    /// Creates options with the default sizes and timeout, and a fault handler that logs the fault.
     #[must_use]
     pub fn new(
         cluster: ClusterId,
@@ -90,11 +90,11 @@ impl OpenOptions {
             driver: Driver::default(),
             flush: Arc::new(LmdbFlush),
             log,
-            on_fault: Arc::new(|fault| tracing::error!(%fault, "state is broken")),
+            on_fault: Arc::new(|fault| tracing::error!(%fault, "state store failed")),
         }
     }
 
-    /// The marker of a folder that this store has open.
+    /// Returns the marker for a directory that this store has open.
     pub(crate) fn marker(&self) -> Marker {
         Marker {
             cluster: self.cluster,

@@ -1,4 +1,4 @@
-//! Orders: the queue to the state thread or, in a simulation, a direct call in its place.
+//! Sends messages to the state thread, or executes them directly in a simulation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::Shared;
 use super::options::Driver;
 use super::thread::{Inbox, Order, StateWorker};
 
-/// Orders that may wait for the state thread.
+/// The capacity of the state thread's queue.
 pub(super) const ORDERS_MAX: usize = 4;
 
-/// How often an inline store looks whether the log is flushed.
+/// How often an inline store checks whether the log is flushed.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// Where orders go. Clones give to the same.
+/// The sending side of the state thread's queue. Clones send to the same queue.
 #[derive(Clone)]
 pub(super) enum Orders {
     Thread(mpsc::Sender<Order>),
@@ -36,8 +36,8 @@ impl Orders {
         }
     }
 
-    /// Has an inline store wait until the log has flushed entry `last`. The thread waits when it
-    /// commits; an inline store would block the simulation there.
+    /// In an inline store, waits until the log has flushed the entry `last`. The state thread waits
+    /// when it commits instead, but an inline store would block the simulation there.
     pub(super) async fn wait_for_log(
         &self,
         last: impl Fn() -> Option<u64>,
@@ -52,7 +52,7 @@ impl Orders {
         Ok(())
     }
 
-    /// Waits for room in the queue.
+    /// Waits for a free slot in the queue.
     pub(super) async fn reserve(&self, store: &Shared) -> Result<Slot<'_>, Fault> {
         store.health.check()?;
         match self {
@@ -63,7 +63,7 @@ impl Orders {
         }
     }
 
-    /// Gives an order from outside the runtime; `None` if the thread has ended.
+    /// Sends a message from outside the async runtime. Returns `None` if the thread has ended.
     pub(super) fn give_blocking(&self, order: Order) -> Option<()> {
         match self {
             Self::Thread(orders) => orders.blocking_send(order).ok(),
@@ -75,7 +75,7 @@ impl Orders {
     }
 }
 
-/// Room for one order. Giving it needs no `await`, so it may be done under a lock.
+/// A reserved slot for one message. Sending needs no `await`, so it can be done under a lock.
 pub(super) enum Slot<'o> {
     Thread(mpsc::Permit<'o, Order>),
     Inline(&'o Mutex<StateWorker>),

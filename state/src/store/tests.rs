@@ -1,5 +1,5 @@
-//! Tests of the store with the meta machine in it: small, and all of its state
-//! is in a view that can be compared.
+//! Tests of the store. Most use the meta machine, because its state is small and can be compared as
+//! a whole.
 
 mod apply;
 mod backlog;

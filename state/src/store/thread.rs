@@ -1,4 +1,4 @@
-//! Thread: the one place that changes a group's state.
+//! The state thread, which is the only writer of a group's state.
 
 use std::io;
 use std::sync::Arc;
@@ -22,27 +22,26 @@ use crate::snapshot::install::{self, Prepared};
 use crate::system::{self, Position};
 use crate::view::begin_read;
 
-/// How long the thread waits for the log before it looks whether to stop, and
-/// says that it waits.
+/// How long the thread waits for the log before it checks whether to stop, and logs a warning.
 const LOG_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Receives the answers, one list per entry.
+/// A callback that receives one list of results per entry.
 pub(crate) type HandOut = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
 
-/// What the thread is asked to do.
+/// A message to the state thread.
 pub(crate) enum Order {
     /// Apply entries.
     Apply(Apply),
-    /// Put this data file in the environment's place.
+    /// Replace the environment with this data file.
     Install {
-        /// The checked file, whose snapshot is kept.
+        /// The verified data file, whose snapshot is already stored.
         prepared: Box<Prepared>,
-        /// Told when the new state is visible.
+        /// Notified when the new state is visible.
         done: Done,
     },
-    /// Sync, close and end.
+    /// Sync and close the environment, and end the thread.
     Close {
-        /// Told when the marker is written.
+        /// Notified when the marker is written.
         done: Done,
     },
 }
@@ -51,16 +50,16 @@ pub(crate) enum Order {
 pub(crate) struct Apply {
     /// The entries, in log order.
     pub entries: Vec<Entry>,
-    /// Takes the answers of each, if anybody waits for them.
+    /// Receives the results of the entries, if a caller waits for them.
     pub hand_out: Option<HandOut>,
-    /// Whether these entries, and all before them, are to be visible. If not, the
-    /// transaction may stay open for the next ones.
+    /// Whether these entries, and all before them, must become visible. If not, the transaction may
+    /// stay open for later entries.
     pub commit: bool,
-    /// Told when they are applied, and visible if they are to be.
+    /// Notified when the entries are applied, and also visible if `commit` is set.
     pub done: Done,
 }
 
-/// Reports the result of an order, once.
+/// Reports the result of a message, once.
 pub(crate) struct Done(Option<oneshot::Sender<Result<(), Fault>>>);
 
 impl Done {
@@ -71,16 +70,16 @@ impl Done {
 
     fn tell(&mut self, result: Result<(), Fault>) {
         if let Some(sender) = self.0.take() {
-            // Nobody waits any more when the group is being stopped.
+            // The receiver may be gone if the group is stopping.
             let _heard = sender.send(result);
         }
     }
 }
 
-/// Where orders come from.
+/// The receiving side of the state thread's queue.
 pub(super) struct Inbox {
     orders: mpsc::Receiver<Order>,
-    /// An order that ended the open transaction, and runs next.
+    /// A message that ended the open transaction, and is executed next.
     put_back: Option<Order>,
 }
 
@@ -89,13 +88,13 @@ impl Inbox {
         Self { orders, put_back: None }
     }
 
-    /// Waits for the next order; `None` when every handle of the store is dropped.
+    /// Waits for the next message. Returns `None` once every handle of the store is dropped.
     fn take(&mut self) -> Option<Order> {
         self.put_back.take().or_else(|| self.orders.blocking_recv())
     }
 }
 
-/// All that is needed to change a group's state.
+/// Owns everything that is needed to change a group's state.
 pub(super) struct StateWorker {
     shared: Arc<Shared>,
     machine: Machine,
@@ -109,8 +108,7 @@ impl StateWorker {
         Self { shared, machine, rows, position }
     }
 
-    /// Starts a thread that takes orders until the close, or until every handle
-    /// is gone.
+    /// Starts a thread that executes messages until the store is closed or every handle is dropped.
     pub(super) fn spawn(mut self, mut inbox: Inbox) -> Result<(), Fault> {
         let path = self.shared.folder.path().to_owned();
         thread::Builder::new()
@@ -128,7 +126,7 @@ impl StateWorker {
         Ok(())
     }
 
-    /// Carries out one order, and those from the inbox that join its transaction.
+    /// Executes one message, and any later ones from `inbox` that join its transaction.
     pub(super) fn carry_out(&mut self, order: Order, inbox: Option<&mut Inbox>) {
         match order {
             Order::Apply(mut apply) => {
@@ -143,7 +141,7 @@ impl StateWorker {
         }
     }
 
-    /// G4: does nothing after a fault, and notes the first one.
+    /// Runs `work` unless the store has failed, and records a fault if `work` returns one (G4).
     fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.shared.health.has_failed() {
             return Err(self.shared.health.gone());
@@ -154,9 +152,9 @@ impl StateWorker {
         result.inspect_err(|fault| self.shared.health.fail(fault))
     }
 
-    /// G1: applies entries in one transaction. It stays open for the following orders until one
-    /// asks for a commit, so that pages are written once. Leaves the last of these in `order`.
-    /// `None` if the store was closed first.
+    /// Applies entries in one transaction (G1). The transaction stays open for later messages until
+    /// one requests a commit, so that pages are written only once. Leaves the last of these
+    /// messages in `order`. Returns `None` if the store was closed first.
     fn apply(
         &mut self,
         order: &mut Apply,
@@ -186,12 +184,13 @@ impl StateWorker {
                 answers.push(self.apply_entry(&mut txn, entry, &mut position)?);
             }
             self.shared.steps.reach(CrashPoint::StateApplied)?;
-            // Answered after the commit: the caller looks the result up in the meta state.
+            // The meta group responds after the commit, because the caller then looks up the result
+            // in the meta state.
             if self.shared.options.group == GroupId::META {
                 break answers;
             }
-            // A majority has these entries for good, so clients need not wait for this node's
-            // disk; whoever reads waits for the position.
+            // These entries are durable on a majority, so clients need not wait for this node's
+            // disk. Readers wait for the applied position.
             if let Some(hand_out) = order.hand_out.take() {
                 hand_out(answers);
             }
@@ -204,7 +203,7 @@ impl StateWorker {
             idle += waiting.elapsed();
             match came {
                 Some(Order::Apply(more)) => *order = more,
-                // The store is dropped. The log still has these entries.
+                // The store was dropped. The log still has these entries.
                 None => return Ok(None),
                 other => {
                     inbox.put_back = other;
@@ -220,8 +219,8 @@ impl StateWorker {
         Ok(committed)
     }
 
-    /// Ends a transaction and publishes it; `None` if the store was closed first. There may
-    /// have been a fault since it began (G4).
+    /// Commits a transaction and publishes its position. Returns `None` if the store was closed
+    /// first. Fails if a fault has occurred since the transaction began (G4).
     fn commit(&mut self, mut txn: RwTxn<'_>, position: Position) -> Result<Option<()>, Fault> {
         if self.shared.health.has_failed() {
             return Err(self.shared.health.gone());
@@ -244,7 +243,7 @@ impl StateWorker {
         Ok(Some(()))
     }
 
-    /// Commits a transaction. Views have its rows from then on.
+    /// Commits a transaction to LMDB. New views see its rows from then on.
     fn end(&self, txn: RwTxn<'_>) -> Result<(), Fault> {
         self.shared.gate.announce(txn.id(), self.rows.frozen());
         let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
@@ -258,7 +257,7 @@ impl StateWorker {
         position: &mut Position,
     ) -> Result<CommandResults, Fault> {
         let id = entry.log_id;
-        assert!(Some(id) > position.last, "{id} comes after {:?}", position.last);
+        assert!(Some(id) > position.last, "entry {id} is not after {:?}", position.last);
         position.last = Some(id);
         match &entry.payload {
             EntryPayload::Blank => Ok(CommandResults::default()),
@@ -272,21 +271,24 @@ impl StateWorker {
         }
     }
 
-    /// G2: nothing is committed that the log may lose. Waits for the log;
-    /// `false` if the store is closed first.
+    /// Waits until the log has flushed `index`, so that no entry is committed that the log could
+    /// lose (G2). Returns `false` if the store is closed first.
     fn log_is_flushed(&self, index: u64) -> bool {
         while !self.shared.options.log.wait_until(index, LOG_PATIENCE) {
             if self.shared.health.is_closing() {
                 return false;
             }
             let group = self.shared.options.group;
-            tracing::warn!(%group, index, "state waits for the log to be flushed");
+            tracing::warn!(%group, index, "state commit is waiting for the log to be flushed");
         }
         true
     }
 
     fn install(&mut self, prepared: &Prepared) -> Result<(), Fault> {
-        assert!(prepared.position.last > self.position.last, "a snapshot goes forward");
+        assert!(
+            prepared.position.last > self.position.last,
+            "a snapshot must be ahead of the state"
+        );
         let shared = self.shared.clone();
         let path = shared.folder.path();
         {
@@ -294,7 +296,7 @@ impl StateWorker {
             let Some(environment) = shared.gate.take() else { return Err(shared.health.gone()) };
             if !environment.close(shared.options.drain_patience) {
                 shared.gate.close();
-                let error = io::Error::other("views stayed open");
+                let error = io::Error::other("timed out waiting for open views");
                 return Err(Fault::io("drain views", path, error));
             }
         }
@@ -308,13 +310,14 @@ impl StateWorker {
         let Shared { folder, options, gate, steps, .. } = &*self.shared;
         steps.reach(CrashPoint::StateClosed)?;
         install::replace(&self.shared.site(), prepared)?;
-        // Views are waiting, and the file was checked when it was prepared: no second check.
+        // Readers are waiting, and the file was verified when it was prepared, so skip a second
+        // check.
         let opened = open::open_environment(folder, options, Environment::open_checked);
         let (environment, tables, position) = opened.map_err(|error| match error {
             OpenError::Fault(fault) => fault,
             other => Fault::corrupt("reopen state", folder.path(), other.to_string()),
         })?;
-        assert_eq!(position, prepared.position, "the prepared file is the one that opened");
+        assert_eq!(position, prepared.position, "the opened file must be the prepared one");
         let txn = begin_read(&environment)?;
         self.rows = RowTable::load(&tables, &txn)?;
         if !InjectedBug::InstallByHalves.is_active() {
@@ -325,9 +328,9 @@ impl StateWorker {
         Ok(position)
     }
 
-    /// G3: the machine's effects first, then the position.
+    /// Publishes the state machine's effects first, and then the position (G3).
     fn publish(&mut self, position: Position) {
-        assert!(position.last >= self.position.last, "applied never goes back");
+        assert!(position.last >= self.position.last, "the applied position went back");
         if let Some(meta) = &self.machine.meta {
             meta.publish();
         }
@@ -349,7 +352,7 @@ impl StateWorker {
         let synced = shared.options.flush.sync(&environment);
         synced.inspect_err(|fault| recovery::write_failed(&shared.folder, fault))?;
         shared.steps.reach(CrashPoint::StateSynced)?;
-        // Views may outlive the store: they only read, and no one writes any more.
+        // Views may outlive the store. That is safe, because nothing writes any more.
         let path = shared.folder.path().display();
         if !environment.close(shared.options.drain_patience) {
             tracing::warn!(%path, "state closed while views are open");
@@ -359,7 +362,7 @@ impl StateWorker {
     }
 }
 
-/// Tells the store's owner when the thread panics.
+/// A guard that reports a panic of the state thread to the store's owner.
 struct Alarm(Arc<Shared>);
 
 impl Drop for Alarm {
@@ -367,7 +370,7 @@ impl Drop for Alarm {
         if thread::panicking() {
             let path = self.0.folder.path();
             self.0.gate.close();
-            self.0.health.fail(&Fault::corrupt("run state thread", path, "it panicked"));
+            self.0.health.fail(&Fault::corrupt("run state thread", path, "the thread panicked"));
         }
     }
 }

@@ -1,16 +1,17 @@
-//! Write-behind: sends changed pages to the disk a few at a time.
+//! Writes dirty pages to the disk gradually.
 //!
-//! A commit leaves its pages in the page cache. Left alone, the kernel writes the changes of many
-//! seconds at once, and every sync of the log on that disk waits for them. So a thread walks over
-//! the file of a large state again and again, and starts the writeback of one part at a time.
+//! A commit leaves its pages in the page cache. By default, the kernel writes many seconds of
+//! changes at once, and every sync of the log on that disk has to wait for them. So a thread
+//! repeatedly walks the data file of a large state, and starts the writeback of one range at a
+//! time.
 //!
-//! Nobody waits for these writes, and they make nothing durable: the log is what survives a
-//! crash of the machine, and the state is synced when it is closed.
+//! Nothing waits for these writes, and they do not make the state durable. The log is what survives
+//! a machine crash, and the state is synced when it is closed.
 //!
 //! # Limits
 //!
-//! A file of [`BYTES_MIN`] at least: a smaller one changes the same pages again and again, so
-//! that walks would write much more, and it is written in a moment.
+//! Only files of at least [`BYTES_MIN`] are walked. A smaller state changes the same pages over and
+//! over, so walking it would write much more, and the kernel can write it all quickly.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ use crate::folder::Folder;
 /// How long one walk takes, and so how long a page stays dirty.
 const ROUND: Duration = Duration::from_secs(4);
 
-/// Steps of a walk. With 1,000 puts a second, a step finds a handful of pages.
+/// The number of steps in a walk. At 1,000 puts per second, a step finds a handful of dirty pages.
 const STEPS: u32 = 400;
 
 const BYTES_MIN: u64 = 256 << 20;
@@ -35,7 +36,7 @@ const BYTES_MIN: u64 = 256 << 20;
 /// The thread ends when this is dropped.
 pub(super) type Handle = SyncSender<()>;
 
-/// Starts to walk over the state's data file.
+/// Starts the thread that walks the state's data file.
 pub(super) fn begin(folder: &Folder, group: GroupId) -> Result<Handle, Fault> {
     let (walking, end) = mpsc::sync_channel(0);
     let walk = Walk { path: folder.data(), changed: None, end };
@@ -56,9 +57,9 @@ impl Walk {
         while self.round().is_some() {}
     }
 
-    /// `None` when it is to end.
+    /// Walks the file once. Returns `None` if the thread should end.
     fn round(&mut self) -> Option<()> {
-        // A snapshot may just take the file's place, so each round opens it anew.
+        // A snapshot install may replace the file, so each round reopens it.
         let Some((file, bytes)) = self.large_and_changed() else { return self.pause(ROUND) };
         for (from, bytes) in steps(bytes) {
             bulk::begin_to_write(&file, from, bytes);
@@ -81,11 +82,11 @@ impl Walk {
     }
 }
 
-/// The parts of a file, each with its start and length.
+/// Splits a file into ranges, each given by its offset and length.
 fn steps(bytes: u64) -> impl Iterator<Item = (u64, u64)> {
     let step = bytes.div_ceil(STEPS.into());
     (0..bytes)
-        .step_by(usize::try_from(step).expect("a part fits into memory"))
+        .step_by(usize::try_from(step).expect("a step's length fits a usize"))
         .map(move |from| (from, step))
 }
 

@@ -1,4 +1,5 @@
-//! Cluster: a meta machine and data machines, with the entries that their leaders would propose.
+//! A test cluster of one meta machine and several data machines, driven by the entries that their
+//! leaders would propose.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +34,9 @@ pub(super) enum Proposal {
 
 pub(super) struct Cluster {
     pub(super) meta: Meta,
-    /// Also those that have ended.
+    /// The data groups, including removed ones.
     pub(super) groups: BTreeMap<u32, Harness>,
-    /// Replicas that give parts in place of their leaders.
+    /// Lagging replicas that export parts instead of their leaders.
     pub(super) lagging: BTreeMap<u32, View>,
     /// Rows that one step deletes or indexes. A part has about as many.
     pub(super) step_rows: u32,
@@ -95,7 +96,7 @@ impl Cluster {
         self.view(gid).side(id).unwrap().map(|side| side.stage)
     }
 
-    /// Sets all clocks, to a later time.
+    /// Advances all clocks.
     pub(super) fn wait(&mut self, millis: u64) {
         self.now_ms += millis;
         self.groups.values_mut().for_each(|group| group.time_ms = self.now_ms);
@@ -121,7 +122,7 @@ impl Cluster {
         self.meta.run(MetaOperation::IndexValues { collection: CollectionId(collection) });
     }
 
-    /// A new request, of each class in turn.
+    /// Builds a new request, alternating between the request classes.
     pub(super) fn request(&mut self, shard: u16, collection: u32, operation: Operation) -> Command {
         self.requests += 1;
         let is_even = self.requests.is_multiple_of(2);
@@ -140,12 +141,12 @@ impl Cluster {
         self.group(gid).command(command.header, command.operation.clone())
     }
 
-    /// To the owner of its shard.
+    /// Sends a command to the owner of its shard.
     pub(super) fn send(&mut self, command: &Command) -> CommandResult {
         self.send_to(self.owner(command.header.shard.0), command)
     }
 
-    /// A new request, which must run.
+    /// Sends a new request, which must be executed.
     #[track_caller]
     pub(super) fn write(
         &mut self,
@@ -158,7 +159,7 @@ impl Cluster {
         (command, outcome)
     }
 
-    /// New requests to `books` in one entry.
+    /// Writes to `books` with one entry of new requests.
     pub(super) fn write_all(
         &mut self,
         shard: u16,
@@ -190,7 +191,7 @@ impl Cluster {
         self.groups.values().map(|group| group.verify().total.rows).collect()
     }
 
-    /// O1, and the checks of an opening and of a scrub.
+    /// Checks O1, and runs the consistency checks of an open and of a scrub.
     pub(super) fn check(&self) {
         for (gid, group) in &self.groups {
             let (view, mut report) = (group.view(), Report::default());
@@ -204,7 +205,7 @@ impl Cluster {
     }
 
     pub(super) fn propose(&mut self, proposal: Proposal) {
-        assert!(self.history.len() < 20_000, "it does not end: {proposal:?}");
+        assert!(self.history.len() < 20_000, "too many proposals: {proposal:?}");
         match &proposal {
             Proposal::Data(gid, entries) => {
                 entries.iter().for_each(|it| drop(self.group(*gid).apply(it)))
@@ -221,7 +222,7 @@ impl Cluster {
 
     pub(super) fn reach(&mut self, gid: u32, id: MoveId, stage: Stage) {
         while self.stage(gid, id) != Some(stage) {
-            assert!(self.step(), "group {gid} never is {stage:?}");
+            assert!(self.step(), "group {gid} never reached {stage:?}");
         }
     }
 
@@ -230,11 +231,11 @@ impl Cluster {
         let meta = self.meta.state();
         assert!(meta.sharding.moves.is_empty() && meta.drops.is_empty());
         for view in meta.groups.iter().map(|gid| self.view(gid.0)) {
-            assert!(view.tables.meta.is_empty(&view.txn).unwrap(), "a move has left something");
+            assert!(view.tables.meta.is_empty(&view.txn).unwrap(), "a move left records behind");
         }
     }
 
-    /// A whole move.
+    /// Runs a move to completion.
     pub(super) fn shift(&mut self, shards: &str, to: u32) {
         self.meta.begin(shards, to).unwrap();
         self.settle();
@@ -289,7 +290,7 @@ impl Cluster {
         }
     }
 
-    /// The next thing that a group does beside moves.
+    /// The next entry that a group would propose, apart from move steps.
     fn chore(&self, group: GroupId) -> Option<Proposal> {
         let (meta, view, rows_max) = (self.meta.state(), self.view(group.0), self.step_rows);
         let entry = |content| Some(Proposal::Data(group.0, vec![content]));
@@ -323,7 +324,7 @@ impl Cluster {
         entry(Content::Index { collection, rows_max })
     }
 
-    /// The entry, after what an added group must know first.
+    /// Proposes `content`, preceded by a `Prepare` entry if the group was added later.
     fn prepared(&self, gid: u32, content: Content) -> Proposal {
         let meta = self.meta.state();
         let live = |id| meta.collections.values().find(|it| it.id.0 == id && !it.dropping);
@@ -337,7 +338,7 @@ impl Cluster {
     }
 }
 
-/// Runs `then` on a filled cluster that has gone 0, 1, 2 ... steps after `begin`, up to all.
+/// Runs `then` on a filled cluster at every step after `begin`, from no steps to all of them.
 pub(super) fn in_every_stage<T>(begin: impl Fn(&mut Cluster) -> T, then: impl Fn(&mut Cluster, T)) {
     for steps in 0.. {
         let mut cluster = Cluster::filled();
@@ -355,7 +356,7 @@ fn reshard(change: Reshard) -> Proposal {
     Proposal::Meta(MetaOperation::Reshard(change))
 }
 
-/// Adds an `x`: the value says how often it ran.
+/// Appends an `x`, so that the value's length shows how often the operation ran.
 pub(super) fn append(key: impl Into<Bytes>) -> Operation {
     Operation::Append { key: key.into(), value: "x".into(), bytes_max: 1 << 10 }
 }

@@ -1,4 +1,4 @@
-//! Crash: what a lost transaction or a restart in between changes, which is nothing.
+//! Tests that lost transactions and restarts do not change the resulting state.
 
 use api::{CollectionId, Command, Condition, ConfigVersion, Content, Operation};
 use bytes::Bytes;

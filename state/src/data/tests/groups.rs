@@ -1,10 +1,10 @@
-//! Groups: what an added group knows, and what the last ones leave behind.
+//! Tests the initial state of an added group, and what remains after the last groups are removed.
 
 use api::{ApplyError, CollectionId, CommandResult, Verdict};
 
 use super::cluster::{Cluster, append, assert_stale, first, in_every_stage};
 
-/// Moves shards before anything else goes on, and restarts the meta group.
+/// Completes a move before any other pending work, and restarts the meta group.
 fn shift_first(cluster: &mut Cluster, shards: &str, to: u32) {
     cluster.step_rows = 100;
     let id = cluster.meta.begin(shards, to).unwrap();

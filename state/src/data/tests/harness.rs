@@ -1,4 +1,4 @@
-//! Harness: a data machine on an environment of its own, entry by entry.
+//! A test harness that applies entries one at a time to a data machine with its own environment.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ impl Harness {
         Self::bounded(Bounds::FORMAT)
     }
 
-    /// An empty group that remembers less.
+    /// An empty group with smaller dedup limits.
     pub(super) fn bounded(bounds: Bounds) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut harness = Self {
@@ -75,7 +75,7 @@ impl Harness {
         self.open = Some((environment, rows, machine));
     }
 
-    /// Goes on from a compacted copy, as a replica does that installs a snapshot.
+    /// Continues from a compacted copy, like a replica that installs a snapshot.
     pub(super) fn install_copy(&mut self) {
         let dir = tempfile::tempdir().unwrap();
         let mut file = std::fs::File::create(dir.path().join("data.mdb")).unwrap();
@@ -136,7 +136,7 @@ impl Harness {
         self.apply(&Content::Assign { epoch: Epoch(epoch), shards });
     }
 
-    /// Has all rows of a collection indexed by value, now and from now on.
+    /// Indexes all current and future rows of a collection by value.
     pub(super) fn index(&mut self, collection: u32) {
         self.apply(&Content::Index { collection: CollectionId(collection), rows_max: u32::MAX });
     }
@@ -246,12 +246,12 @@ impl Harness {
         assert!(report.is_sound(), "{:#?}", report.described);
     }
 
-    /// Every byte of every table, rows wherever they are.
+    /// Dumps all tables, including the rows in the memtable.
     pub(super) fn dump(&self) -> Dump {
         tests::dump(&self.view())
     }
 
-    /// Writes or removes bytes behind the machine's back. Rows are in their places by then.
+    /// Merges the memtable, and then writes or removes bytes without going through the machine.
     pub(super) fn damage(&mut self, name: &str, key: &[u8], value: Option<&[u8]>) {
         let (environment, rows, _) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();

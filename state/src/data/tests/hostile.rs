@@ -1,5 +1,5 @@
-//! Hostile: bytes that no router sends stop the process or are passed over;
-//! they never panic and never change anything half.
+//! Tests malformed entries that no router would send. They cause a fault or are ignored, but never
+//! panic or apply partially.
 
 use api::limits::{KEY_BYTES_MAX, SHARDS, VALUE_BYTES_HARD_MAX};
 use api::outcome::Value;

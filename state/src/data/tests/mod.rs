@@ -1,4 +1,4 @@
-//! Tests of the data machine: golden scripts, a model, and what must not happen.
+//! Tests of the data machine: golden scripts, model tests, and failure cases.
 
 mod cluster;
 mod crash;

@@ -1,4 +1,4 @@
-//! Model: the machine answers as a sorted map in memory does, entry after entry.
+//! Checks the data machine against an in-memory sorted map, after every entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::read::ReadError;
 const SHARDS_USED: u16 = 4;
 const BYTES_MAX: u32 = 700;
 
-/// What the tables should add up to.
+/// The expected contents of the tables.
 #[derive(Default)]
 struct Model {
     owned: BTreeMap<u16, u64>,
@@ -182,7 +182,7 @@ impl Model {
     }
 }
 
-/// What both are put through.
+/// The machine and the model, which run the same steps.
 struct Pair {
     harness: Harness,
     model: Model,
@@ -251,7 +251,7 @@ impl Pair {
         let Some(swept) = self.model.fences.get_mut(&collection) else { return };
         let left = before.saturating_sub(rows_max as usize);
         *swept = left == 0;
-        // Which rows go first is the machine's business, how many is not.
+        // The model does not specify which rows are swept first, only how many.
         let counts = self.harness.view().counts(CollectionId(collection)).unwrap();
         assert_eq!(counts.rows, left as u64);
         let places: Vec<_> =
@@ -276,7 +276,7 @@ impl Pair {
         if self.model.fences.contains_key(&collection) {
             return;
         }
-        // A step that has room for more rows than there are is the last.
+        // A step whose limit exceeds the number of rows completes the index.
         let indexed = self.harness.view().is_indexed(CollectionId(collection)).unwrap();
         let rows = self.model.rows_of(collection).count();
         assert!(indexed || rows >= rows_max as usize);

@@ -1,4 +1,4 @@
-//! Moves: one owner, and every request once, wherever a shard goes.
+//! Tests that a moving shard has at most one owner, and that every request runs at most once.
 
 use api::Verdict::{Already, Done, Mismatch, NotFound};
 use api::service::{Bounds, Range};
@@ -113,14 +113,14 @@ fn t12_versions_rise_and_requests_are_remembered_over_quick_moves() {
     let (mut cluster, mut written) = (Cluster::new(), Vec::new());
     cluster.step_rows = 100;
     for to in [2, 1, cluster.add()] {
-        // The last move is committed, and neither group has heard of that.
+        // The previous move is committed, but neither group has applied that decision.
         let (from, id) = (cluster.owner(0), cluster.meta.begin("0", to).unwrap());
         cluster.reach(from, id, Stage::Sending);
         for _ in 0..3 {
             written.push(cluster.write(0, 1, append("k")));
             cluster.step();
         }
-        // No row is left to tell how far the versions got.
+        // Delete the row, so that only the sequence records the last version.
         cluster.write(0, 1, delete("k"));
         cluster.reach(to, id, Stage::Complete);
         cluster.meta.commit(id);
@@ -254,7 +254,7 @@ fn t36_a_move_goes_on_from_a_snapshot_of_any_stage() {
     let id = cluster.meta.begin("0-1", 2).unwrap();
     cluster.reach(1, id, Stage::Sending);
     cluster.step();
-    assert_eq!(cluster.stored(), [6, 4], "only notes can bring what changes in shard 0");
+    assert_eq!(cluster.stored(), [6, 4], "shard 0 is copied, so changes need change records");
     let written = [delete("a"), append("b")].map(|it| cluster.write(0, 1, it));
     while cluster.step() {
         for group in cluster.groups.values_mut() {

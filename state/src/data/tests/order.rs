@@ -1,4 +1,4 @@
-//! Order: scans are exact, also where the index cannot tell rows apart.
+//! Tests that scans are exact, even where the index cannot distinguish rows.
 
 use api::limits::{RANGE_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 use api::service::{Bounds, Range, Row};
@@ -46,7 +46,7 @@ fn values_that_differ_only_behind_the_cut_are_in_order_on_every_page() {
     for limit in [1, 2, 7, 59, 60, 100] {
         assert_eq!(harness.scan_all(1, &all(), limit), expected, "limit {limit}");
     }
-    // Bounds that lie behind the cut.
+    // Bounds that differ only after the truncation point.
     let (from, to) = (expected[20].value.clone(), expected[40].value.clone());
     let bounds = Bounds { start: from.clone(), end: Some(to.clone()), prefix: Bytes::new() };
     let inside: Vec<Row> =

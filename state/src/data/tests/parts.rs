@@ -1,4 +1,5 @@
-//! Parts: the bytes of a move: how many travel, which are stored, and that they are freed.
+//! Tests the data of a move: the size of its parts, its stored records, and that its space is
+//! freed.
 
 use api::limits::PART_ITEMS_MAX;
 use api::moves::{Cursor, Part, Step};
@@ -101,7 +102,7 @@ fn the_source_frees_rows_index_entries_counts_and_pages() {
     cluster.step_rows = 500;
     cluster.begin_index(1);
     cluster.settle();
-    // Small entries, so that rows are buffered. Shard 64 stays, and is written on.
+    // Small entries, so that rows are buffered. Shard 64 stays, and keeps getting writes.
     for from in (0..3_000).step_by(10) {
         cluster.write_all(0, (from..from + 10).map(|number| put(number, 400)));
         cluster.write(64, 1, put(from % 1_000, 400));

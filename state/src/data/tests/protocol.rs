@@ -1,4 +1,4 @@
-//! Protocol: three groups that move shards at random, against a map that knows nothing of groups.
+//! Moves shards between three groups at random, and checks them against a single unsharded map.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ struct Run {
     sequences: BTreeMap<u16, u64>,
     /// Every request, and its outcome once it ran.
     requests: Vec<(Command, Option<Outcome>)>,
-    /// What leaders have made up their minds to propose. It may arrive at any time, and again.
+    /// Entries that leaders have decided to propose. Each may arrive at any time, and repeatedly.
     planned: Vec<Proposal>,
 }
 
@@ -103,7 +103,7 @@ impl Run {
         assert_eq!(outcome.number, version);
     }
 
-    /// Whoever answers a read has the model's row.
+    /// Checks that every successful read returns the model's row.
     fn check(&self) {
         self.cluster.check();
         let newest = self.cluster.meta.state().next_collection.0 - 1;

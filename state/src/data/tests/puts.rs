@@ -1,4 +1,4 @@
-//! Puts: many of them leave the same rows in one transaction as in many.
+//! Tests that many puts produce the same rows in one transaction as in many transactions.
 
 use api::limits::BATCH_COMMANDS_MAX;
 use api::{Command, Condition, Operation};

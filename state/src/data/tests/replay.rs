@@ -1,4 +1,4 @@
-//! Replay: how long a request is remembered, and that none runs twice.
+//! Tests how long dedup items are kept, and that no request runs twice.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ fn executed(answer: CommandResult) -> (Outcome, bool) {
     }
 }
 
-/// A request and the entry it ran in; returns its header.
+/// Runs a new append in its own entry, and returns its header.
 fn append_once(harness: &mut Harness) -> Header {
     let header = harness.header(0, 1, &append());
     assert!(!executed(harness.command(header, append())).1);
@@ -167,7 +167,7 @@ fn one_entry_expires_a_bounded_number_of_rows() {
     harness.assign(1, &[0]);
     let headers: Vec<Header> = (0..10).map(|_| append_once(&mut harness)).collect();
     harness.time_ms += KEPT_MS + 1;
-    // What is past its time but not yet expired is still answered from.
+    // An overdue item that has not been deleted yet still serves retries.
     assert!(executed(harness.command(headers[4], append())).1);
     for left in [2, 0] {
         harness.apply(&nothing());

@@ -1,6 +1,6 @@
-//! Scripts: golden scripts in `state/scripts/data`, one behaviour each.
+//! Runs the golden scripts in `state/scripts/data`, each of which tests one behaviour.
 //!
-//! The vocabulary:
+//! The commands are:
 //!
 //! * `time MS`: the stamp of the entries that follow
 //! * `put|putvalue|delete|deletevalue|append|increment shard= c= k= [v=] [if=] [max=] [by=]`

@@ -1,4 +1,4 @@
-//! Scrub: whatever is damaged is found, by the scrub and by the reader who meets it.
+//! Tests that corruption is detected, both by the scrub and by reads.
 
 use api::service::{Bounds, Range};
 use api::{CollectionId, ShardId};
@@ -42,7 +42,7 @@ fn every_lost_row_of_every_table_is_found_or_matters_to_nobody() {
     for (name, key, value) in &before {
         harness.damage(name, key, None);
         let report = harness.verify();
-        // A row of these that is not there means what it means after founding.
+        // In these tables, a missing row is indistinguishable from the initial state.
         let undetectable = matches!(*name, "dedup" | "fences" | "system");
         assert!(undetectable || !report.is_sound(), "lost {name} {}", hex::encode(key));
         harness.damage(name, key, Some(value));

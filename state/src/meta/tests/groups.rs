@@ -1,4 +1,4 @@
-//! Groups: what the meta group decides of groups, pins and moves, and what it refuses.
+//! Tests which changes of groups, pins and moves the meta group accepts and rejects.
 
 use api::Verdict::{Already, Conflict, Done, Mismatch, NotFound, TooLarge};
 use api::limits::GROUPS_MAX;

@@ -1,4 +1,4 @@
-//! Harness: a meta machine, entry by entry, without a store.
+//! A test harness that applies entries to a meta machine without a store.
 
 use api::auth::audit::Actor;
 use api::limits::SHARDS;
@@ -37,7 +37,7 @@ impl Harness {
         Self { environment, rows, machine, index: 0, _dir: dir }
     }
 
-    /// Three nodes and so many groups, at level 2 and config 1.
+    /// A cluster of three nodes and `groups` data groups, at cluster version 2 and config 1.
     pub(crate) fn founded(groups: u32) -> Self {
         let mut harness = Self::new();
         harness.run(MetaOperation::Change(Change::RaiseTo(api::version::RESHARDING)));
@@ -54,7 +54,7 @@ impl Harness {
         }
     }
 
-    /// What is not done must change nothing.
+    /// Runs a change, and checks that the state changes if and only if the verdict is `Done`.
     pub(crate) fn reshard(&mut self, change: Reshard) -> Verdict {
         let before = self.state().clone();
         let verdict = self.run(MetaOperation::Reshard(change)).verdict;
@@ -128,7 +128,7 @@ impl Harness {
         let before = self.state().clone();
         let txn = self.environment.heed().read_txn().unwrap();
         self.machine = Machine::load(GroupId::META, &self.rows.tables, &txn).unwrap();
-        assert_eq!(*self.state(), before, "what was written is what was meant");
+        assert_eq!(*self.state(), before, "the reloaded state must equal the previous one");
     }
 
     pub(crate) fn state(&self) -> &MetaState {
@@ -141,12 +141,12 @@ impl Harness {
     }
 }
 
-/// A payload of one command per operation, asked under ids from `number` on.
+/// Builds a payload with one command per operation, with request ids from `number` on.
 pub(super) fn payload(number: u64, time_ms: u64, operations: &[MetaOperation]) -> Payload {
     payload_by(None, number, time_ms, operations)
 }
 
-/// The same, for the audit log.
+/// Builds a payload like `payload`, with an actor for the audit log.
 pub(super) fn payload_by(
     actor: Option<&Actor>,
     number: u64,

@@ -1,4 +1,4 @@
-//! History: a numbered map is the same whenever it is asked for, until it is forgotten.
+//! Tests that a numbered map never changes until it is trimmed from the history.
 
 use api::cluster::Map;
 use api::reshard::{Reshard, Size, Watermark};
@@ -8,7 +8,7 @@ use api::{GroupId, MetaOperation, MoveId, NodeId, ShardSet, Verdict};
 
 use super::harness::{Harness, add, found, payload};
 
-/// From a founding at level 0, through every kind of change, to a cluster that starts anew.
+/// Bootstraps at cluster version 0, makes every kind of change, and finally replaces all groups.
 fn operations() -> Vec<MetaOperation> {
     let ([old, group], shards) = ([1, 2].map(GroupId), "17,40-63".parse().unwrap());
     let (voters, node) = ([NodeId(2)].into(), NodeId(3));
@@ -37,7 +37,7 @@ fn operations() -> Vec<MetaOperation> {
     ]
 }
 
-/// With each map as it was while it was the latest.
+/// Runs all operations. Also returns each map as it was when it was the latest.
 fn changed(changes_kept: u64) -> (Harness, Vec<Map>) {
     let (mut meta, mut maps) = (Harness::new(), Vec::new());
     for operation in operations() {

@@ -1,5 +1,5 @@
-//! Replicas: whatever the commands and however they are batched and restarted,
-//! two replicas hold the same bytes, and the state keeps its invariants.
+//! Tests that two replicas hold the same bytes and keep the invariants, for any commands, batching
+//! and restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,11 +91,11 @@ proptest! {
             prop_assert_eq!(state.defect(), None);
             prop_assert!(state.config >= before.config);
             if step.changes.is_empty() {
-                prop_assert_eq!(&state, &before, "no change is no change");
+                prop_assert_eq!(&state, &before, "the state changed without a reported change");
             }
             for (name, collection) in state.collections.iter() {
                 let meant = names.entry(collection.id).or_insert_with(|| name.clone());
-                prop_assert_eq!(&*meant, name, "M1: an id means one name for ever");
+                prop_assert_eq!(&*meant, name, "M1: an id always has the same name");
             }
         }
     }

@@ -1,14 +1,15 @@
-//! Scripts: golden scripts in `state/scripts/meta`, one behaviour each.
+//! Runs the golden scripts in `state/scripts/meta`, each of which tests one behaviour.
 //!
-//! The vocabulary:
+//! The commands are:
 //!
-//! * `found cluster groups [shards]`, `create name`, `drop name`,
-//!   `fence cid group`, `sweep cid group`, `index cid`, `change json`, `rights json`: a command
-//!   in its own entry. `HASH` is that of a token; `name*times` repeats a name;
-//!   `@number` behind a command asks under that id, to retry or to collide
+//! * `found cluster groups [shards]`, `create name`, `drop name`, `fence cid group`,
+//!   `sweep cid group`, `index cid`, `change json`, `rights json`: a command in its own entry.
+//!   `HASH` stands for a token's hash, and `name*times` repeats a name. `@number` after a command
+//!   sets its request id, to cause a retry or a collision
 //! * `time MS`: the time of the entries that follow
-//! * `state`: the whole state; `worker group`: what that group has to do
-//! * `as principal`: who asks from here on; `keep n`: the audit log's length; `audit`: shows it
+//! * `state`: prints the whole state; `worker group`: prints that group's pending work
+//! * `as principal`: the actor of the commands that follow; `keep n`: the audit log's length;
+//!   `audit`: prints the audit log
 //! * `reopen`
 
 use std::fmt::Write;
@@ -20,7 +21,7 @@ use api::{ClusterId, CollectionId, CommandResult, GroupId, MetaOperation, ShardI
 use super::harness::{Harness, member, payload_by};
 use crate::tests::run_scripts;
 
-/// Ids of requests that a script does not number itself.
+/// Request ids start here for commands without an explicit id.
 const FIRST_ID: u64 = 1000;
 
 struct Run {

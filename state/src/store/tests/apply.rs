@@ -1,4 +1,5 @@
-//! Applying: one transaction, behind the log, and when it is answered.
+//! Tests that entries are applied atomically and never ahead of the log, and when their results are
+//! returned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,9 +129,9 @@ fn after_a_fault_nothing_is_served_and_nothing_is_marked_clean() {
     assert!(store.view().is_err());
     assert!(store.build_snapshot().is_err());
     assert!(store.close().is_err());
-    assert_eq!(lab.faults.lock().len(), 1, "the owner is told once");
+    assert_eq!(lab.faults.lock().len(), 1, "the owner is notified once");
 
-    // The machine goes down before the node starts again: the state goes too.
+    // If the machine crashes before the node restarts, the state is discarded.
     let copy = Lab::on_copy_of(&lab.path());
     assert_eq!(applied(&copy.open_on("next boot").unwrap()), None);
     let copy = Lab::on_copy_of(&lab.path());

@@ -1,4 +1,4 @@
-//! Entries that nobody has to see yet: applied together, seen soon, and in order.
+//! Tests that entries no reader needs yet are batched, become visible soon, and stay in order.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::store::backlog::APPLY_EVERY;
 /// The last entry that was applied before a test begins.
 const BEFORE: u64 = 2;
 
-/// More entries than wait for each other.
+/// Enough entries to exceed the backlog's size limit.
 const MANY: u64 = 3000;
 
-/// Gives `test` a store that has applied [`BEFORE`], on a clock that stands still
-/// until everybody waits.
+/// Runs `test` with a store that has applied [`BEFORE`], on a paused clock that advances only when
+/// all tasks are idle.
 fn on_a_clock_of_its_own(test: impl AsyncFnOnce(Store)) {
     let lab = Lab::new();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -38,7 +38,7 @@ fn they_wait_for_each_other_but_not_for_long() {
         assert_eq!(applied(&store), Some(BEFORE));
         store.applied().wait_for(|applied| applied.covers(3)).await.unwrap();
         assert_eq!(applied(&store), Some(5));
-        // A store without a thread has no open transaction to leave them in.
+        // An inline store cannot keep a transaction open.
         assert_eq!(start.elapsed(), APPLY_EVERY);
     });
 }
@@ -50,12 +50,12 @@ fn whoever_wants_to_read_them_does_not_wait() {
         store.apply_soon(vec![entry(3)]).await.unwrap();
         store.want(5);
         store.applied().wait_for(|applied| applied.covers(3)).await.unwrap();
-        // Wanted before they come.
+        // These entries were requested before they arrived.
         store.apply_soon(vec![entry(4)]).await.unwrap();
         store.apply_soon(vec![entry(5)]).await.unwrap();
         assert_eq!(applied(&store), Some(5));
         assert_eq!(start.elapsed(), Duration::ZERO);
-        // Whoever read all there was reads on.
+        // A reader that has caught up is expected to want the next entry too.
         store.apply_soon(vec![entry(6)]).await.unwrap();
         assert_eq!(applied(&store), Some(6));
         store.apply_soon(vec![entry(7)]).await.unwrap();
@@ -101,7 +101,7 @@ fn g5_entries_with_an_answer_come_after_those_that_are_kept() {
     lab.apply(&store, &log_to(2));
     lab.wait(store.apply_soon(vec![entry(3), entry(4)])).unwrap();
     let answers = lab.apply(&store, &[entry(5)]);
-    assert_eq!(answers.len(), 1, "of its own");
+    assert_eq!(answers.len(), 1, "only the result of its own entry");
     assert_eq!(applied(&store), Some(5));
 }
 

@@ -1,5 +1,5 @@
-//! Crashes: whatever step the process dies at, opening what is left and
-//! applying the rest of the log ends in the same state.
+//! Tests that after a crash at any step, reopening and applying the rest of the log produces the
+//! same state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ impl Images {
     }
 }
 
-/// Opens a copy of the image, checks that it is a state of the log, applies the
-/// rest. Returns where it stood.
+/// Opens a copy of the image, checks that it matches a prefix of the log, and applies the rest.
+/// Returns the applied index that the image had.
 fn revive(image: &Path, boot: &str, log: &[Entry]) -> Option<u64> {
     let lab = Lab::on_copy_of(image);
     let store = lab.open_on(boot).unwrap();

@@ -1,4 +1,4 @@
-//! A data group: its rows go through snapshots, installs and restarts.
+//! Tests that the rows of a data group survive snapshots, installs and restarts.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) fn open(lab: &Lab, boot: &str) -> Store {
     Store::open(&lab.path(), options).unwrap()
 }
 
-/// A store without a thread: whoever gives an order carries it out.
+/// Opens a store without a thread, in which the sender executes each message.
 pub(super) fn open_inline(lab: &Lab) -> Store {
     let options = OpenOptions { group: GROUP, driver: Driver::Inline, ..lab.options(THIS_BOOT) };
     Store::open(&lab.path(), options).unwrap()
@@ -85,7 +85,7 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
     assert_eq!(applied(&follower), Some(100));
     expect_sound(&follower, 50);
 
-    // A retry of a request that ran before the snapshot is answered, not run.
+    // A retry of a request from before the snapshot returns its first outcome, and does not run.
     let retry = Content::Commands(vec![put(99).encode()]);
     let payload = EntryPayload::Normal(Payload::encode(1_000_101, &retry));
     let retried = vec![Entry { log_id: log_id(1, NodeId(1), 101), payload }];

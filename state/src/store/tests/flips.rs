@@ -1,4 +1,5 @@
-//! Flips: one bit, anywhere in a stopped group's folder, and one under a running group.
+//! Tests single bit flips, anywhere in a stopped group's directory and in the files of a running
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -22,7 +23,7 @@ use crate::scrub::Pass;
 use crate::store::{Entry, OpenOptions, Store};
 use crate::tests::Dump;
 
-/// Flips in a folder that was closed, and as many in one that was not.
+/// How many flips are tested in a cleanly closed directory, and again in one that was not closed.
 const FLIPS: usize = 250;
 
 const SHARDS_OWNED: u16 = 12;
@@ -38,7 +39,7 @@ fn entry(index: u64) -> Entry {
             let config = api::ConfigVersion(4);
             Some(Content::Fence { collection: CollectionId(3), config })
         }
-        // Of collection 1 some rows are indexed, of collection 2 all.
+        // Collection 1 is partly indexed, and collection 2 fully.
         60 => Some(Content::Index { collection: CollectionId(1), rows_max: 20 }),
         61 => Some(Content::Index { collection: CollectionId(2), rows_max: 1000 }),
         151 => Some(Content::Sweep { collection: CollectionId(3), rows_max: 100 }),
@@ -131,7 +132,7 @@ impl Before {
                 return "refused";
             }
         };
-        // A snapshot that changed is not used, and the state is there without it.
+        // A corrupt snapshot is ignored, and the state does not need it.
         if let Some(snapshot) = store.newest_snapshot().unwrap() {
             snapshot.verify_content().unwrap();
         }
@@ -183,7 +184,7 @@ fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_refused_or_harmless() {
         let files = files(&folder);
         let data = PathBuf::from("data.mdb");
         for run in 0..FLIPS {
-            // Most bits are in the data file; the others count, too.
+            // Most flips hit the data file, but the other files are covered too.
             let small = run % 4 == 0;
             let file = if small { &files[random.random_range(0..files.len())] } else { &data };
             let bytes = fs::metadata(folder.join(file)).unwrap().len();
@@ -254,7 +255,7 @@ fn s1_a_page_or_a_snapshot_that_changed_under_a_running_group_is_found() {
         lab.become_copy_of(&before.closed.path());
         let store = open(&lab).unwrap();
         match file {
-            // The number that a page says it has: nothing that a row's checksum covers.
+            // Flip the page's own number, which no row checksum covers.
             "page" => {
                 let data = lab.path().join("data.mdb");
                 let bytes = fs::read(&data).unwrap();

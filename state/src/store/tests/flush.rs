@@ -1,4 +1,4 @@
-//! Flush: a disk that fails at its k-th effect, for every k.
+//! Tests a disk that fails at its k-th operation, for every k.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
@@ -15,7 +15,7 @@ use super::lab::{Lab, THIS_BOOT, answers, applied, entry, expected, log_to, show
 use crate::flush::{FailingFlush, Flush, LmdbFlush};
 use crate::store::{OpenOptions, Store};
 
-/// A store that fails has what it did not make durable from its log again.
+/// A failed store recovers from its log whatever it did not make durable.
 #[test]
 fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
     let log = log_to(12);
@@ -37,7 +37,7 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
         let ended = run(&mut acknowledged);
         let store = lab.open();
         let kept = applied(&store).map_or(0, |index| usize::try_from(index).unwrap() + 1);
-        // What could not be written is not kept, and the snapshot is of the end.
+        // A failed commit discards the state, and the only snapshot is taken after the last entry.
         assert_eq!(kept, if k <= 6 { 0 } else { log.len() }, "effect {k}");
         assert!(acknowledged <= log.len());
         if kept < log.len() {
@@ -53,7 +53,7 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
     assert_eq!(failures, 8, "open, five commits, a copy and the sync of the close");
 }
 
-/// Fails to commit once it is told how.
+/// A flush whose next commit fails once a cause is set.
 #[derive(Default)]
 struct Broken(Mutex<Option<Cause>>);
 
@@ -72,8 +72,8 @@ impl Flush for Broken {
     }
 }
 
-/// Opens a store, has it fail at entry 6 because of `cause`, and returns where the next
-/// one stands, on the same boot.
+/// Opens a store, and fails its commit of entry 6 with `cause`. Returns the applied index after
+/// reopening it on the same boot.
 fn applied_after(
     cause: Cause,
     before: impl FnOnce(&Path),
@@ -101,7 +101,7 @@ fn v1_an_environment_is_not_kept_after_a_write_that_the_disk_did_not_take() {
     assert_eq!(applied_after(full, nothing, nothing), Some(5));
     assert_eq!(applied_after(Cause::Corrupt("a row".into()), nothing, nothing), Some(5));
 
-    // The disk does not take a new marker either.
+    // Writing the new marker fails too.
     let in_the_way = |folder: &Path| folder.join("marker.tmp");
     let block = |folder: &Path| fs::create_dir(in_the_way(folder)).unwrap();
     let clear = |folder: &Path| {
@@ -111,7 +111,7 @@ fn v1_an_environment_is_not_kept_after_a_write_that_the_disk_did_not_take() {
     assert_eq!(applied_after(broken(), block, clear), None);
 }
 
-/// Holds back the rest of a copy until it is met a second time.
+/// Pauses in the middle of a copy until the test has reached the barrier twice.
 struct HeldCopy(Barrier);
 
 impl Flush for HeldCopy {

@@ -1,4 +1,4 @@
-//! Installing: views are waited for, bad snapshots change nothing.
+//! Tests that an install waits for open views, and that a bad snapshot changes nothing.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -25,7 +25,7 @@ fn an_installed_snapshot_replaces_the_state_and_the_store_goes_on() {
     lab.wait(store.install(snapshot)).unwrap();
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log_to(20)));
-    assert!(meta.has_changed().unwrap(), "who watched before goes on watching");
+    assert!(meta.has_changed().unwrap(), "existing subscribers must see the new state");
     assert_eq!(store.newest_snapshot().unwrap().unwrap().name(), name);
     lab.apply(&store, &[entry(21), entry(22)]);
     assert_eq!(shown(&store), expected(&log_to(22)));
@@ -105,7 +105,7 @@ fn old_snapshots_are_removed() {
     assert!(!lab.path().join("scratch/build").exists());
 }
 
-/// How a snapshot on its way to `Victim` was damaged or forged.
+/// A corrupt or forged snapshot to send to a store.
 struct Forgery {
     header: Header,
     content: Vec<u8>,
@@ -113,7 +113,7 @@ struct Forgery {
 }
 
 impl Forgery {
-    /// Writes it under the name that fits.
+    /// Writes the snapshot under the name that matches its hash.
     fn write(&self, directory: &Path) -> String {
         let mut encoder = GzBuilder::new()
             .extra(self.header.to_extra().unwrap())
@@ -159,13 +159,13 @@ impl Scene {
         self.refused(&name)
     }
 
-    /// What is unpacked now.
+    /// Lists the directories that currently hold unpacked snapshots.
     fn workdirs(&self) -> Vec<std::ffi::OsString> {
         let scratch = fs::read_dir(self.lab.path().join("scratch"));
         scratch.map_or(vec![], |found| found.map(|entry| entry.unwrap().file_name()).collect())
     }
 
-    /// Offers the file to the store, which must refuse it and stay as it was.
+    /// Offers the file to the store, which must reject it and stay unchanged.
     fn refused(&self, name: &str) -> BadSnapshot {
         let bad = match self.store.accept(name) {
             Err(bad) => bad,
@@ -284,7 +284,7 @@ fn a_snapshot_says_what_is_in_it_while_the_state_goes_on() {
 #[test]
 fn content_that_is_no_state_is_refused() {
     let scene = Scene::new();
-    // Truncated behind an honest header: pages are missing.
+    // The header matches the truncated size, but pages are missing.
     let bad = scene.forge(|forgery| {
         forgery.content.truncate(4096 * 3);
         forgery.header.raw_bytes = 4096 * 3;

@@ -1,5 +1,5 @@
-//! Lab: stores on folders of their own, a log in memory, and copies of folders
-//! as a crash would leave them.
+//! A test fixture for stores: temporary directories, an in-memory log, and copies of a directory as
+//! a crash would leave it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -87,14 +87,14 @@ impl Lab {
         }
     }
 
-    /// A lab whose folder is in memory, if the machine has such: for many runs.
+    /// A lab in a memory-backed directory, if the machine has one. Use it for tests with many runs.
     pub(super) fn in_memory() -> Self {
         let memory = Path::new("/dev/shm");
         let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
         Self { dir: dir.unwrap(), ..Self::new() }
     }
 
-    /// Puts a copy of `folder` in the place of what is there.
+    /// Replaces the lab's directory with a copy of `folder`.
     pub(super) fn become_copy_of(&self, folder: &Path) {
         match fs::remove_dir_all(self.path()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => panic!("{error}"),
@@ -148,8 +148,8 @@ impl Lab {
         Store::open_watched(&self.path(), self.options(THIS_BOOT), steps)
     }
 
-    /// A store that is dropped without a close, as after a fault, has its environment open
-    /// until its thread has noticed.
+    /// Waits until the environment is released. A store that is dropped without a close, as after a
+    /// fault, keeps it open until its thread ends.
     fn until_let_go(&self) {
         let folder = fs::canonicalize(self.path()).unwrap_or_default();
         if let Some(open) = heed::env_closing_event(folder) {
@@ -190,7 +190,7 @@ impl Lab {
     }
 }
 
-/// Applies entries; what they came to, once they are visible.
+/// Applies entries, and returns their results once they are visible.
 pub(super) async fn answers(store: &Store, log: Vec<Entry>) -> Result<Vec<CommandResults>, Fault> {
     let (sender, mut answers) = tokio::sync::oneshot::channel();
     let hand_out = |answers| sender.send(answers).unwrap();
@@ -211,7 +211,7 @@ pub(super) fn applied(store: &Store) -> Option<u64> {
     published
 }
 
-/// Files and directories as they stand: what a crash of the process leaves.
+/// Copies a directory as it is now, which is what a process crash would leave.
 pub(super) fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -225,7 +225,7 @@ pub(super) fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// A log: membership, founding, a blank entry now and then, and collections.
+/// Builds a log of a membership, the bootstrap, occasional blank entries, and new collections.
 pub(super) fn log_to(last: u64) -> Vec<Entry> {
     (0..=last).map(entry).collect()
 }
@@ -262,7 +262,7 @@ pub(super) fn membership() -> Membership {
     .unwrap()
 }
 
-/// A payload with one command, which asks under the id `number`.
+/// Builds a payload with one command, whose request id is `number`.
 pub(super) fn payload(number: u64, operation: MetaOperation) -> Payload {
     let header = Header {
         id: RequestId::made_here(1, number),
@@ -276,7 +276,7 @@ pub(super) fn payload(number: u64, operation: MetaOperation) -> Payload {
     Payload::encode(1_000_000 + number, &Content::Commands(vec![command.encode()]))
 }
 
-/// The state that `log` adds up to.
+/// Returns the state that results from applying `log`.
 pub(super) fn expected(log: &[Entry]) -> MetaState {
     let lab = Lab::new();
     let store = lab.open();

@@ -1,4 +1,4 @@
-//! The calls that openraft makes.
+//! Tests the store through the traits that openraft calls.
 
 use futures::stream;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};

@@ -1,4 +1,4 @@
-//! Recovery: markers, damaged and foreign folders, lost state.
+//! Tests recovery: markers, corrupt and foreign directories, and lost state.
 
 use std::fs;
 use std::io;
@@ -196,7 +196,7 @@ fn a_stopped_nodes_folder_is_described() {
     let snapshot = &report.snapshots[0];
     assert_eq!(snapshot.file.as_ref().unwrap().header().last_index(), Some(9));
     assert!(matches!(snapshot.content, Some(Ok(()))));
-    // Looking changed nothing.
+    // The inspection changed nothing.
     assert_eq!(applied(&lab.open()), Some(9));
 }
 
