@@ -1,38 +1,38 @@
-//! Codec: how do entries, votes and log ids become bytes?
+//! The trait that serializes entries, votes and log ids.
 //!
-//! The crate that knows the entry implements this; `wal` stores the bytes and
-//! looks at nothing in an entry but its log id.
+//! The crate that defines the entry type implements it. `wal` only stores the bytes, and reads
+//! nothing from an entry but its log id.
 
 use api::codec::Malformed;
 use bytes::{Bytes, BytesMut};
 use openraft::RaftTypeConfig;
 use openraft::alias::{LogIdOf, VoteOf};
 
-/// Turns what openraft hands over into bytes and back.
+/// Encodes and decodes the values that openraft stores in the log.
 ///
-/// Decoding must give exactly what was encoded, or an error. `wal` keeps a
-/// version and a checksum around each body, so a codec needs neither against
-/// damage; it needs its own version byte only to change its own form.
+/// Decoding must return exactly what was encoded, or an error. `wal` adds a version and a checksum
+/// to each body, so a codec does not have to detect corruption. It only needs its own version byte
+/// to evolve its own encoding.
 pub trait Codec<C: RaftTypeConfig>: Clone + Send + Sync + 'static {
-    /// Bytes that [`encode_entry`](Self::encode_entry) will write, near enough:
-    /// it decides how large a buffer is made.
+    /// Estimates how many bytes [`encode_entry`](Self::encode_entry) will write. The estimate
+    /// only sets the buffer's initial capacity.
     fn size(&self, entry: &C::Entry) -> usize;
 
-    /// Appends the entry, its log id included.
+    /// Appends the entry, including its log id, to `body`.
     fn encode_entry(&self, entry: &C::Entry, body: &mut BytesMut);
 
-    /// Reads back [`encode_entry`](Self::encode_entry).
+    /// Decodes the output of [`encode_entry`](Self::encode_entry).
     fn decode_entry(&self, body: Bytes) -> Result<C::Entry, Malformed>;
 
-    /// Appends the vote.
+    /// Appends the vote to `body`.
     fn encode_vote(&self, vote: &VoteOf<C>, body: &mut BytesMut);
 
-    /// Reads back [`encode_vote`](Self::encode_vote).
+    /// Decodes the output of [`encode_vote`](Self::encode_vote).
     fn decode_vote(&self, body: Bytes) -> Result<VoteOf<C>, Malformed>;
 
-    /// Appends the log id.
+    /// Appends the log id to `body`.
     fn encode_log_id(&self, log_id: &LogIdOf<C>, body: &mut BytesMut);
 
-    /// Reads back [`encode_log_id`](Self::encode_log_id).
+    /// Decodes the output of [`encode_log_id`](Self::encode_log_id).
     fn decode_log_id(&self, body: Bytes) -> Result<LogIdOf<C>, Malformed>;
 }

@@ -1,8 +1,8 @@
-//! Fact: a group's vote, last purged log id or committed log id, as table `groups` stores it.
+//! Reads and writes a group's facts: its vote, its last purged log id and its committed log id.
 //!
-//! A vote's body is the codec's. A log id's body is `index:8 | codec's bytes`,
-//! so that an inspector without the codec can still say which entries a log
-//! holds.
+//! Facts are stored in table `groups`. A vote's body is the codec's encoding. A log id's body is
+//! `index:8 | codec's encoding`, so that an inspector without the codec can still determine which
+//! entries a log holds.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::RaftTypeConfig;
@@ -16,10 +16,10 @@ use crate::key::{Fact, Key};
 use crate::record::{self, BadRecord};
 use crate::store::{Change, Store, Table};
 
-/// Room for a log id or a vote. Longer ones only cost a second allocation.
+/// The initial capacity for a log id or a vote. A longer one only costs a second allocation.
 const BODY_BYTES: usize = 40;
 
-/// Saves a vote.
+/// Returns the change that saves a vote.
 pub(crate) fn save_vote<C: RaftTypeConfig>(
     gid: GroupId,
     codec: &impl Codec<C>,
@@ -28,7 +28,7 @@ pub(crate) fn save_vote<C: RaftTypeConfig>(
     save(gid, Fact::Vote, |body| codec.encode_vote(vote, body))
 }
 
-/// Saves the purged or committed log id.
+/// Returns the change that saves the purged or committed log id.
 pub(crate) fn save_log_id<C: RaftTypeConfig>(
     gid: GroupId,
     codec: &impl Codec<C>,
@@ -51,13 +51,13 @@ pub(crate) fn read(store: &dyn Store, gid: GroupId, fact: Fact) -> Result<Stored
     Ok(Some(record::unseal(key.as_slice(), &record).map(|body| record.slice_ref(body))))
 }
 
-/// The last purged index, if its record is there and intact.
+/// Returns the last purged index, if its record exists and is intact.
 pub(crate) fn purged_index(store: &dyn Store, gid: GroupId) -> Result<Option<u64>, Fault> {
     let body = read(store, gid, Fact::Purged)?.and_then(Result::ok);
     Ok(body.as_ref().and_then(split_index).map(|(index, _)| index))
 }
 
-/// Splits the body of a log id. `None` if it is too short to be one.
+/// Splits the body of a log id into its index and the codec's encoding. `None` if it is too short.
 pub(crate) fn split_index(body: &Bytes) -> Option<(u64, Bytes)> {
     let index = u64::from_be_bytes(*body.first_chunk::<8>()?);
     Some((index, body.slice(8..)))

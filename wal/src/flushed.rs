@@ -1,29 +1,29 @@
-//! Flushed: up to where is a group's log durable?
+//! Tracks a group's watermark: the index up to which its log is durable.
 //!
-//! That index is the group's watermark, or mark for short. The writer raises it after each
-//! commit. A truncation lowers it before any truncated entry can be replaced, and starts a new
-//! epoch. Reports from an older epoch are ignored, because their entries may be gone (W3).
+//! The writer raises the watermark after each commit. A truncation lowers it before any truncated
+//! entry can be replaced, and starts a new epoch. Updates from an older epoch are ignored, because
+//! their entries may have been truncated (W3).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-/// Watches how far one group's log is durable. Clones watch the same group.
+/// A handle to one group's watermark. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Flushed {
     level: Arc<Mutex<Level>>,
     changed: Arc<Condvar>,
 }
 
-/// How a wait ended.
+/// The result of [`Flushed::wait_until`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waited {
     /// The entry is durable.
     Flushed,
-    /// It was not durable in time.
+    /// The entry did not become durable in time.
     TimedOut,
-    /// The logs were closed or have failed: it will not become durable.
+    /// The log was closed or has failed, so the entry will not become durable.
     Stopped,
 }
 
@@ -34,7 +34,7 @@ struct Level {
     stopped: bool,
 }
 
-/// What an operation says about the mark once it is durable.
+/// The watermark that an operation establishes once it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reached {
     /// The epoch the operation was accepted in.
@@ -44,15 +44,15 @@ pub(crate) struct Reached {
 }
 
 impl Flushed {
-    /// The last durable entry, or the last purged one if that is later. `None`
-    /// while there is neither; the first index of a log is 0.
+    /// Returns the index of the last durable entry, or of the last purged one if that is later.
+    /// Returns `None` if there is neither, because 0 is a valid index.
     #[must_use]
     pub fn index(&self) -> Option<u64> {
         self.level.lock().flushed
     }
 
-    /// Blocks the calling thread until the entry at `index` is durable. Not for
-    /// a thread of the async runtime.
+    /// Blocks the calling thread until the entry at `index` is durable. Do not call this on an
+    /// async worker thread.
     #[must_use]
     pub fn wait_until(&self, index: u64, timeout: Duration) -> Waited {
         let deadline = Instant::now() + timeout;
@@ -67,21 +67,21 @@ impl Flushed {
         }
     }
 
-    /// Where the group stood when its log was opened.
+    /// Resets the watermark to `index` when the group's log is opened.
     pub(crate) fn restart(&self, index: Option<u64>) {
         self.change(|level| *level = Level { flushed: index, epoch: 0, stopped: level.stopped });
     }
 
-    /// A truncation was accepted: nothing after `index` counts from here on.
+    /// Lowers the watermark for an accepted truncation, and starts the truncation's epoch.
     pub(crate) fn lower(&self, to: Reached) {
         self.change(|level| {
-            assert!(to.epoch > level.epoch, "W3: epoch {} after {}", to.epoch, level.epoch);
+            assert!(to.epoch > level.epoch, "W3: epoch {} follows epoch {}", to.epoch, level.epoch);
             level.epoch = to.epoch;
             level.flushed = level.flushed.min(to.index);
         });
     }
 
-    /// An operation is durable.
+    /// Raises the watermark for a durable operation, unless that belongs to an older epoch.
     pub(crate) fn raise(&self, to: Reached) {
         self.change(|level| {
             if to.epoch == level.epoch {
@@ -90,7 +90,7 @@ impl Flushed {
         });
     }
 
-    /// No operation will become durable any more.
+    /// Wakes all waiters, because no further operation will become durable.
     pub(crate) fn stop(&self) {
         self.change(|level| level.stopped = true);
     }
@@ -124,7 +124,7 @@ mod tests {
     fn w3_a_late_report_of_truncated_entries_is_ignored() {
         let mark = Flushed::default();
         mark.restart(Some(79));
-        // Entries 80-105 wait for the disk; then the log is cut after 89.
+        // Entries 80-105 are queued for the disk when the log is truncated after 89.
         mark.lower(reached(1, Some(89)));
         assert_eq!(mark.index(), Some(79));
         mark.raise(reached(0, Some(105)));

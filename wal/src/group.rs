@@ -1,4 +1,4 @@
-//! Group: one group's open log, shared by its owner and its readers.
+//! The state of one group's open log, shared by its owner and its readers.
 
 use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::sync::Arc;
@@ -25,13 +25,13 @@ pub(crate) struct Group<C: RaftTypeConfig, K> {
     pub(crate) inner: Arc<Inner>,
     pub(crate) owner: Arc<Owner>,
     pub(crate) codec: K,
-    /// Never held while waiting. The owner changes it, readers look.
+    /// Written by the owner and read by readers. The lock is never held while waiting.
     pub(crate) span: RwLock<Span<C>>,
     /// Bytes of records appended since the log was opened.
     pub(crate) appended_bytes: AtomicU64,
 }
 
-/// How many bytes of entries a reader still wants. The first entry always fits.
+/// The remaining byte budget of a read. The first entry always fits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
     left: usize,
@@ -40,15 +40,15 @@ pub(crate) struct Budget {
 
 /// Where a reader finds the next entries.
 pub(crate) enum Lookup<E> {
-    /// These entries complete what was asked for.
+    /// These entries from memory complete the read.
     Memory(Vec<E>),
-    /// These are on the disk only.
+    /// The entries in this range are only on disk.
     Disk(Range<u64>),
     /// The log was truncated or purged during the read, which must start over.
     Changed,
 }
 
-/// The epoch in which a read began, and the index before which it ends.
+/// The epoch in which a read began, and its exclusive end index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen {
     pub(crate) epoch: u64,
@@ -60,7 +60,7 @@ impl Budget {
         Self { left: bytes_max, spent: false }
     }
 
-    /// Takes an entry of this size, if it fits.
+    /// Charges an entry of this size to the budget. Returns `false` if it does not fit.
     pub(crate) fn spend(&mut self, bytes: usize) -> bool {
         if self.spent && bytes > self.left {
             return false;
@@ -76,7 +76,7 @@ where
     C: RaftTypeConfig<Entry: Clone>,
     K: Codec<C>,
 {
-    /// Where a read of `asked` starts, and what it has seen of the log.
+    /// Clamps `asked` to the log. Returns the start index, and the read's epoch and end.
     pub(crate) fn clamp(&self, asked: &Range<u64>) -> (u64, Seen) {
         let span = self.span.read();
         // An empty log has nothing between first and next.
@@ -84,8 +84,8 @@ where
         (start, Seen { epoch: span.epoch, end: end.max(start) })
     }
 
-    /// Looks for the entries from `next` on. `begun` says that entries before
-    /// `next` were read already, so that none may be missing in between.
+    /// Locates the entries from `next` on. `begun` means that the read already has entries before
+    /// `next`, so it must not skip any that have been purged since.
     pub(crate) fn lookup(
         &self,
         next: u64,
@@ -109,7 +109,7 @@ where
         Lookup::Memory(fitting.map(|held| held.entry.clone()).collect())
     }
 
-    /// Reads entries from the disk, as many as fit. Blocks.
+    /// Reads as many entries from disk as fit the budget. Blocks.
     pub(crate) fn fetch(
         &self,
         range: &Range<u64>,
@@ -125,7 +125,7 @@ where
                 return Ok(ControlFlow::Break(()));
             }
             let entry = records.entry(key, record)?;
-            // A hole. The caller knows whether a purge made it, or damage.
+            // A gap. The caller determines whether a purge or corruption caused it.
             if entry.index() != range.start + entries.len() as u64 {
                 return Ok(ControlFlow::Break(()));
             }
@@ -135,14 +135,13 @@ where
         Ok(Fetched { entries, full, budget })
     }
 
-    /// Whether the log is still the one that was seen, and its entry `index`
-    /// not purged.
+    /// Whether the log has not been truncated since `seen`, and the entry at `index` is not purged.
     pub(crate) fn holds(&self, index: u64, seen: Seen) -> bool {
         let span = self.span.read();
         span.epoch == seen.epoch && span.first <= index
     }
 
-    /// Takes entries into memory, where readers see them at once.
+    /// Appends entries in memory, where readers see them immediately. Returns the current epoch.
     pub(crate) fn accept(&self, entries: Vec<SizedEntry<C::Entry>>) -> u64 {
         let flushed = self.owner.mark.index();
         let mut span = self.span.write();
@@ -151,20 +150,20 @@ where
         span.epoch
     }
 
-    /// Cuts the log after `after`. `None` if nothing is there; otherwise where
-    /// the cut begins and what is durable once it is.
+    /// Truncates the log in memory after `after`. Returns the first removed index and the new
+    /// watermark, or `None` if there is nothing to remove.
     pub(crate) fn cut(&self, after: Option<&LogIdOf<C>>) -> Option<(u64, Reached)> {
         let mut span = self.span.write();
         let from = span.cut(after)?;
         let index = span.last.as_ref().map(|last| last.index);
         let reached = Reached { epoch: span.epoch, index };
-        // Under the lock: nothing may be appended before the mark went back (W3).
+        // Lower the watermark under the lock, so that no append can come first (W3).
         self.owner.mark.lower(reached);
         Some((from, reached))
     }
 
-    /// Purges the log. `None` if that was done before; otherwise the entries to
-    /// delete and what counts as durable once the purged mark is.
+    /// Purges the log in memory. Returns the entries to delete, and the watermark that applies once
+    /// the purge is durable. Returns `None` if the entries were already purged.
     pub(crate) fn purge(&self, upto: LogIdOf<C>) -> Option<(Option<RangeInclusive<u64>>, Reached)> {
         let index = Some(upto.index);
         let mut span = self.span.write();
@@ -181,12 +180,12 @@ where
     }
 }
 
-/// What a read of the disk gave.
+/// The result of a read from disk.
 pub(crate) struct Fetched<E> {
     /// Consecutive entries from the start of the range.
     pub(crate) entries: Vec<E>,
-    /// The next one does not fit the budget.
+    /// Whether the read stopped because the next entry did not fit the budget.
     pub(crate) full: bool,
-    /// What is left of the budget.
+    /// The remaining budget.
     pub(crate) budget: Budget,
 }

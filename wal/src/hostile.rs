@@ -1,4 +1,4 @@
-//! Hostile: any bytes in place of what lies in the log environment.
+//! Fuzz tests for the decoding of records, keys, log ids and system rows.
 
 use api::{ClusterId, GroupId, Incarnation};
 use bytes::{BufMut, Bytes};
@@ -22,7 +22,7 @@ fn sealed(body: &[u8]) -> Bytes {
 fn fuzz_records() {
     let bodies: [&[u8]; 3] = [b"", b"hello", &[0xff; 300]];
     Target::new("records", bodies.map(sealed)).memory(|_| 0).run(|input| {
-        // Whatever the body is, its record gives back exactly that.
+        // Any body survives a round trip.
         let record = sealed(input.bytes);
         assert_eq!(unseal(key().as_slice(), &record), Ok(input.bytes));
         match input.decode(|record| unseal(key().as_slice(), record).map(<[u8]>::len)) {
@@ -83,8 +83,8 @@ fn fuzz_log_ids() {
     );
 }
 
-/// The rows of table `system`, each in turn replaced by the input; the identity
-/// also with a checksum that fits, for damage from before it was computed.
+/// Replaces each row of table `system` with the input in turn. The identity is also tried with a
+/// valid checksum, to cover corruption that happens before the checksum is computed.
 #[test]
 fn fuzz_system_rows() {
     let whose = [[0xc1_u8; 16], [0x1d; 16]].concat();
@@ -119,7 +119,7 @@ fn fuzz_system_rows() {
                 Ok(None) => panic!("the rows are there"),
                 Ok(Some(system)) => {
                     taken = Taken::Read;
-                    // Only a checksum that was made for them lets other bytes pass.
+                    // A different identity is only accepted with a recomputed checksum.
                     let forged = number == 2;
                     assert!(forged || system.identity.is_none_or(|found| found == expected));
                 }

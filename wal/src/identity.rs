@@ -1,8 +1,7 @@
-//! Identity: whose logs are these, and may this release open them?
+//! Checks who owns a log environment, and whether this release can open it.
 //!
-//! Table `system` answers before anything else is read. Its row `format` is
-//! the one record without a header: every release, older or newer, must be
-//! able to read it.
+//! Table `system` is read before anything else. Its row `format` is the only record without a
+//! header, because every release, older or newer, must be able to read it.
 
 use std::path::PathBuf;
 
@@ -21,24 +20,24 @@ const FORMAT_ROW: &str = "format";
 const IDENTITY_ROW: &str = "identity";
 const CLEAN_ROW: &str = "clean";
 
-/// What the operator does about a damaged log. Nothing here brings it back: what
-/// it held may have been promised to others.
-pub(crate) const ADVICE: &str = "a damaged log is not repaired: this node must be replaced";
+/// The advice to the operator for a damaged log. The log is never repaired, because the node may
+/// have acknowledged the lost entries and votes to others.
+pub(crate) const ADVICE: &str = "a damaged log cannot be repaired: this node must be replaced";
 
-/// Whose logs: the cluster, and this life of the node's data directory.
+/// The owner of a log environment: a cluster, and one incarnation of a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The life of the data directory.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
 }
 
-/// Why the logs were not opened.
+/// An error from opening the logs.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// They belong to another cluster or to another life of the directory. The
-    /// operator names the right directory.
+    /// The logs belong to another cluster or incarnation. The operator must configure the correct
+    /// directory.
     #[error(
         "the log in {} belongs to cluster {} incarnation {}, not to cluster {} incarnation {}",
         path.display(), found.cluster, found.incarnation, expected.cluster, expected.incarnation
@@ -46,13 +45,16 @@ pub enum OpenError {
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// Whose they are.
+        /// The identity stored in the logs.
         found: Identity,
-        /// Who asked.
+        /// The identity of the node that tried to open them.
         expected: Identity,
     },
-    /// Another release wrote them. The operator runs that one, or upgrades.
-    #[error("the log in {} has format {found}; this release opens format {FORMAT}", path.display())]
+    /// Another release wrote the logs. The operator must run that release, or upgrade.
+    #[error(
+        "the log in {} has format {found}, but this release only opens format {FORMAT}",
+        path.display()
+    )]
     Format {
         /// The directory.
         path: PathBuf,
@@ -60,7 +62,7 @@ pub enum OpenError {
         found: u32,
     },
     /// Raft has run in this data directory, but the log is missing, its identity included. The
-    /// operator starts over with an empty directory.
+    /// operator must start over with an empty directory.
     #[error(
         "the log in {} is lost: this node must not vote again under its id; move the data \
          directory away and start with an empty one", path.display()
@@ -69,13 +71,13 @@ pub enum OpenError {
         /// The directory.
         path: PathBuf,
     },
-    /// The storage is broken.
+    /// A storage fault.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
 
 impl OpenError {
-    /// Says what the operator does, if the log is damaged.
+    /// Appends the advice for the operator if the log is damaged.
     pub(crate) fn advised(self) -> Self {
         match self {
             Self::Fault(fault) => Self::Fault(fault.advise(ADVICE)),
@@ -84,7 +86,7 @@ impl OpenError {
     }
 }
 
-/// How the logs were left.
+/// Whether the logs were shut down cleanly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
     /// Closed, or never used.
@@ -93,18 +95,18 @@ pub enum Shutdown {
     Unclean,
 }
 
-/// What table `system` says.
+/// The contents of table `system`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct System {
     /// The format of the environment.
     pub format: u32,
-    /// Whose it is. `None` if the format is unknown, for then only the format can be read.
+    /// The owner. `None` if the format is unknown, because then only the format can be read.
     pub identity: Option<Identity>,
-    /// How it was left.
+    /// Whether the logs were shut down cleanly.
     pub shutdown: Shutdown,
 }
 
-/// Reads table `system`. `None` in an environment without it.
+/// Reads table `system`. Returns `None` if the environment is not initialized.
 pub(crate) fn read(store: &dyn Store) -> Result<Option<System>, Fault> {
     let Some(format) = store.get(Table::System, &Key::system(FORMAT_ROW))? else {
         return Ok(None);
@@ -153,7 +155,7 @@ pub(crate) fn admit(
     }
 }
 
-/// The row a clean close leaves behind.
+/// Returns the change that writes the marker of a clean shutdown.
 pub(crate) fn clean_mark() -> Change {
     let key = Key::system(CLEAN_ROW);
     Change::Put { table: Table::System, key, record: record::seal(&key, 0, |_empty| {}) }
@@ -162,9 +164,9 @@ pub(crate) fn clean_mark() -> Change {
 fn read_identity(store: &dyn Store) -> Result<Identity, Fault> {
     let key = Key::system(IDENTITY_ROW);
     let bad = |what: String| Fault::corrupt("read log identity", store.path(), what);
-    let record = store.get(Table::System, &key)?.ok_or_else(|| bad("it is missing".into()))?;
+    let record = store.get(Table::System, &key)?.ok_or_else(|| bad("row is missing".into()))?;
     let body = record::unseal(key.as_slice(), &record).map_err(|error| bad(error.to_string()))?;
-    let length = || bad(format!("it has {} bytes", body.len()));
+    let length = || bad(format!("invalid length {}", body.len()));
     let (cluster, incarnation) = body.split_at_checked(16).ok_or_else(length)?;
     Ok(Identity {
         cluster: ClusterId::try_from(cluster).map_err(|_| length())?,
@@ -174,7 +176,7 @@ fn read_identity(store: &dyn Store) -> Result<Identity, Fault> {
 
 fn initialize(store: &dyn Store, identity: Identity) -> Result<(), Fault> {
     store.scan(Table::Log, &Key::entry(GroupId(0), 0), &Key::MAX, &mut |_key, _record| {
-        Err(Fault::corrupt("read log format", store.path(), "there are entries but no format"))
+        Err(Fault::corrupt("read log format", store.path(), "found entries but no format row"))
     })?;
     let key = Key::system(IDENTITY_ROW);
     let record = record::seal(&key, 32, |body| {

@@ -1,8 +1,8 @@
-//! Inspect: what lies in a log environment, and is it whole?
+//! Lists and verifies the contents of a log environment.
 //!
-//! Reads without a codec and changes nothing, whether or not the node is running. A long walk
-//! uses many short read transactions, because a long one would keep a running node from reusing
-//! pages. The log may therefore change during a walk.
+//! The inspector needs no codec and never writes, so it works whether or not the node is running.
+//! A long walk uses many short read transactions, because a long one would keep a running node
+//! from reusing pages. The log may therefore change during a walk.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,17 +23,17 @@ use crate::store::{LmdbStore, Store, Table, Visit};
 /// Records read in one transaction.
 const SCAN_RECORDS: usize = 4_096;
 
-/// Looks into a log environment.
+/// A read-only view of a log environment.
 pub struct Inspector {
     store: Arc<dyn Store>,
 }
 
-/// What there is of one group.
+/// A summary of one group's stored log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The group.
     pub gid: GroupId,
-    /// The vote, in its codec's form.
+    /// The vote, in the codec's encoding.
     pub vote: Option<Result<Bytes, BadRecord>>,
     /// The last purged log id.
     pub purged: Option<Result<Position, BadRecord>>,
@@ -43,9 +43,9 @@ pub struct Summary {
     pub first: Option<u64>,
     /// The last entry.
     pub last: Option<u64>,
-    /// Entries, those that wait for deletion included.
+    /// The number of entries, including purged ones that are not deleted yet.
     pub entries: u64,
-    /// Bytes of their records.
+    /// The total size of the entries' records.
     pub bytes: u64,
 }
 
@@ -59,72 +59,72 @@ pub struct Position {
 /// One entry's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'r> {
-    /// The index in its key.
+    /// The entry's index, from the key.
     pub index: u64,
-    /// Its length.
+    /// The length of the record.
     pub bytes: usize,
-    /// Its body, in its codec's form, if it is what was written.
+    /// The body in the codec's encoding, if the record is intact.
     pub body: Result<&'r [u8], BadRecord>,
 }
 
-/// Something that is not what was written.
+/// A problem found by [`Inspector::verify`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The group.
     pub gid: GroupId,
-    /// The entry, if it is about one.
+    /// The index of the affected entry, if any.
     pub index: Option<u64>,
-    /// What is wrong.
+    /// The kind of problem.
     pub wrong: Wrong,
 }
 
-/// What is wrong.
+/// The kind of a [`Problem`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wrong {
-    /// The entry's record is bad.
+    /// The entry's record is corrupt.
     Entry(BadRecord),
-    /// A fact's record is bad.
+    /// A fact's record is corrupt.
     Fact(Fact, BadRecord),
-    /// The entries before this one, from the given index on, are missing.
+    /// Entries are missing before this one.
     Hole {
-        /// The first that is missing.
+        /// The first missing index.
         from: u64,
     },
-    /// A key that nothing writes.
+    /// The key is not a valid entry key.
     Key(Vec<u8>),
 }
 
-/// What a verification went through.
+/// The totals of a verification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Groups.
+    /// The number of groups checked.
     pub groups: u64,
-    /// Entries.
+    /// The number of entries checked.
     pub entries: u64,
-    /// Bytes of entries' records.
+    /// The total size of the entries' records.
     pub bytes: u64,
-    /// Problems reported.
+    /// The number of problems reported.
     pub problems: u64,
 }
 
 impl Inspector {
-    /// Opens the environment in a directory, for reading only.
+    /// Opens the environment in `dir` read-only.
     pub fn open(dir: &Path) -> Result<Self, Fault> {
         Ok(Self::on_store(Arc::new(LmdbStore::open_read_only(dir)?)))
     }
 
-    /// Looks into a store that is open already.
+    /// Inspects a store that is already open.
     pub fn on_store(store: Arc<dyn Store>) -> Self {
         Self { store }
     }
 
-    /// Whose logs these are, and how they were left. `None` if nobody's yet.
-    /// A running node's are always unclean.
+    /// Returns the format, owner and shutdown state, or `None` if the environment is not
+    /// initialized. The logs of a running node are always unclean.
     pub fn system(&self) -> Result<Option<System>, Fault> {
         identity::read(&*self.store)
     }
 
-    /// Every group there is something of.
+    /// Returns the ids of all groups that have entries or facts.
     pub fn gids(&self) -> Result<Vec<GroupId>, Fault> {
         let mut gids = BTreeSet::new();
         let from = Key::fact(GroupId(0), Fact::Vote);
@@ -145,7 +145,7 @@ impl Inspector {
         Ok(gids.into_iter().collect())
     }
 
-    /// What there is of one group.
+    /// Summarizes one group's log.
     pub fn summary(&self, gid: GroupId) -> Result<Summary, Fault> {
         let purged = self.position(gid, Fact::Purged)?;
         let begin = purged.as_ref().and_then(|purged| purged.as_ref().ok());
@@ -173,7 +173,7 @@ impl Inspector {
         Ok(summary)
     }
 
-    /// Visits the entries of a group in order, good and bad.
+    /// Visits a group's entries in order, including corrupt ones.
     pub fn records(
         &self,
         gid: GroupId,
@@ -189,7 +189,7 @@ impl Inspector {
         })
     }
 
-    /// Checks every record and reports each bad one, without stopping.
+    /// Checks every record, and reports each problem without stopping.
     pub fn verify(&self, report: &mut dyn FnMut(Problem)) -> Result<Verified, Fault> {
         let mut verified = Verified::default();
         for gid in self.gids()? {
@@ -224,7 +224,7 @@ impl Inspector {
         Ok(verified)
     }
 
-    /// What is wrong with the record of a fact, if anything.
+    /// Returns the error in the record of a fact, if any.
     fn damage(&self, gid: GroupId, fact: Fact) -> Result<Option<BadRecord>, Fault> {
         Ok(match fact {
             Fact::Vote => fact::read(&*self.store, gid, fact)?.and_then(Result::err),
@@ -232,8 +232,8 @@ impl Inspector {
         })
     }
 
-    /// Whether entries that are not purged are missing before `index`. Holes
-    /// among purged entries are normal: an installed snapshot leaves one.
+    /// Returns the start of a gap of unpurged entries before `index`, if there is one. Gaps among
+    /// purged entries are normal: installing a snapshot leaves one.
     fn hole(&self, gid: GroupId, next: Option<u64>, index: u64) -> Result<Option<u64>, Fault> {
         if next == Some(index) {
             return Ok(None);
@@ -287,7 +287,7 @@ impl fmt::Display for Problem {
         match &self.wrong {
             Wrong::Entry(bad) => bad.fmt(f),
             Wrong::Fact(fact, bad) => write!(f, "{fact}: {bad}"),
-            Wrong::Hole { from } => write!(f, "entries from {from} on are missing before it"),
+            Wrong::Hole { from } => write!(f, "the preceding entries from {from} on are missing"),
             Wrong::Key(key) => write!(f, "unknown key {}", key.escape_ascii()),
         }
     }

@@ -1,7 +1,7 @@
-//! Key: under which bytes does a record lie?
+//! Encodes and parses record keys.
 //!
-//! Keys are big-endian, so that LMDB's byte order is the order of groups and
-//! of indices inside a group. The byte layout stands in the crate's header.
+//! Keys are big-endian, so that LMDB sorts them by group and then by index. The crate
+//! documentation describes the byte layout.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub struct Key {
     length: usize,
 }
 
-/// What the `groups` table keeps of a group. The number is the last byte of the key.
+/// A per-group value in table `groups`. The discriminant is the last byte of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// The last vote saved.
@@ -54,7 +54,7 @@ impl Key {
         Self::join(name.as_bytes(), &[])
     }
 
-    /// The key as LMDB sees it.
+    /// Returns the key's bytes.
     #[must_use]
     pub fn as_slice(&self) -> &[u8] {
         self.bytes.get(..self.length).expect("a key is never longer than its array")
@@ -62,7 +62,7 @@ impl Key {
 
     fn join(head: &[u8], tail: &[u8]) -> Self {
         let length = head.len() + tail.len();
-        assert!(length <= KEY_BYTES_MAX, "a key of {length} bytes");
+        assert!(length <= KEY_BYTES_MAX, "a key of {length} bytes is too long");
         let mut bytes = [0; KEY_BYTES_MAX];
         bytes.iter_mut().zip(head.iter().chain(tail)).for_each(|(to, from)| *to = *from);
         Self { bytes, length }
@@ -90,7 +90,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Reads back [`Key::entry`]. `None` if it is not such a key.
+/// Parses a key built by [`Key::entry`]. Returns `None` for any other bytes.
 #[must_use]
 pub fn parse_entry(key: &[u8]) -> Option<(GroupId, u64)> {
     let (gid, index) = key.split_first_chunk::<4>()?;
@@ -98,7 +98,7 @@ pub fn parse_entry(key: &[u8]) -> Option<(GroupId, u64)> {
     Some((GroupId(u32::from_be_bytes(*gid)), index))
 }
 
-/// Reads back [`Key::fact`]. `None` if it is not such a key.
+/// Parses a key built by [`Key::fact`]. Returns `None` for any other bytes.
 #[must_use]
 pub fn parse_fact(key: &[u8]) -> Option<(GroupId, Fact)> {
     let (gid, code) = key.split_first_chunk::<4>()?;

@@ -1,9 +1,9 @@
-//! Wal: the durable Raft logs and votes of all groups of a node.
+//! Durable storage for the Raft logs and votes of all groups of a node.
 //!
 //! A node's groups share one LMDB environment and one writer, which does group commit. If group
 //! 1 appends entries while group 2 saves a vote, both changes take effect in memory at once and
-//! are queued. The writer makes them durable with one sync, raises each group's mark (its
-//! watermark: the last durable index), and then runs both callbacks.
+//! are queued. The writer makes them durable with one sync, raises each group's watermark (its
+//! last durable index), and then runs both callbacks.
 //!
 //! ```text
 //! Log (one per group) --- changes ---> queue (one) ---> writer (one) ---> Store
@@ -14,43 +14,46 @@
 //!                              Flushed (one per group), then callbacks in order
 //! ```
 //!
-//! * [`Wal`] opens the environment, runs the writer, opens groups, closes.
-//! * [`Log`] is openraft's log storage of one group, [`LogReader`] its reader.
-//! * [`Flushed`] tells other threads how far a group's log is durable.
-//! * [`Codec`] is what the owner of the entry type provides.
+//! * [`Wal`] opens and closes the environment, runs the writer, and opens each group's log.
+//! * [`Log`] implements openraft's log storage for one group, and [`LogReader`] reads it.
+//! * [`Flushed`] lets other threads read or wait for a group's watermark.
+//! * [`Codec`] is implemented by the crate that defines the entry type.
 //! * A simulation replaces the [`Store`], and runs the writer itself with [`Driver::Inline`].
-//! * [`inspect`] looks into an environment, beside a running node or after one.
-//! * [`scrub`] reads a running node's log again, step by step.
+//! * [`inspect`] reads an environment, whether or not its node is running.
+//! * [`scrub`] incrementally verifies the log of a running node.
+//!
+//! This crate reads nothing from an entry but its log id. `raft` decides when to purge, and checks
+//! that a snapshot covers the purged entries. A failed sync is never retried.
 //!
 //! # Invariants
 //!
-//! * W1: what is reported durable is durable: a callback gets `Ok`, a vote or
-//!   a truncation returns, and a mark rises only after the batch is synced.
-//! * W2: operations of a group become durable and are reported in the order
-//!   they were accepted, all groups' in one order; marks before callbacks.
-//! * W3: a group's mark never covers an entry that is not durable, not even
-//!   between a truncation and the entries that replace what it cut.
-//! * W4: a log is consecutive from the entry after the last purged one to the
-//!   last one, and its log ids grow; in memory, on disk and when opened.
-//! * W5: an entry can be read from when `append` returned until it is
-//!   truncated or purged: it stays in memory until it is durable.
-//! * W6: nothing is written after a failed batch. The failed batch and all
-//!   later operations get errors; the fault is reported once.
-//! * W7: a vote never goes back.
-//! * W8: every record is checked before it is used. A bad one is a fault; it
-//!   is never skipped.
-//! * W9: a committed log id on disk names an entry on disk or a purged one.
+//! * W1: nothing is reported as durable before its batch is synced. Only then does a callback get
+//!   `Ok`, a vote or truncation return, or a watermark rise.
+//! * W2: the operations of all groups become durable and are reported in the order in which they
+//!   were accepted. Watermarks are raised before callbacks run.
+//! * W3: a group's watermark never covers an entry that is not durable, not even between a
+//!   truncation and the entries that replace the truncated ones.
+//! * W4: a log has no gaps from the entry after the last purged one to its end, and its log ids
+//!   increase. This holds in memory and on disk, and is checked when the log is opened.
+//! * W5: an entry is readable from when `append` returns until it is truncated or purged. It
+//!   stays in memory until it is durable.
+//! * W6: nothing is written after a failed batch. The failed batch and all later operations get
+//!   errors, and the fault is reported once.
+//! * W7: a vote never decreases.
+//! * W8: every record is verified before it is used. A corrupt record is a fault, and is never
+//!   skipped.
+//! * W9: a committed log id on disk refers to an entry that is on disk or purged.
 //!
-//! # Bytes on disk
+//! # Disk format
 //!
 //! Batches go to a journal first and are checkpointed into LMDB later: see `store/lmdb`. All
 //! numbers are big-endian. The environment has three tables:
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `system` | `"format"` | `format:4`, plain, now 2 |
+//! | `system` | `"format"` | `format:4`, without a record header; currently 2 |
 //! | `system` | `"identity"` | record, body `cluster:16 \| incarnation:16` |
-//! | `system` | `"clean"` | record, empty body; there after a clean close, gone while open |
+//! | `system` | `"clean"` | record, empty body; written by a clean close, removed on open |
 //! | `system` | `"journal"` | record, body `salt:8 \| last:8 \| in use:1`, of the journal |
 //! | `groups` | `gid:4 \| kind:1` = 1, vote | record, body: the codec's vote |
 //! | `groups` | `gid:4 \| kind:1` = 2, purged | record, body `index:8 \| the codec's log id` |
@@ -62,15 +65,9 @@
 //!
 //! # Limits
 //!
-//! The queue is bounded in operations and bytes, a batch too, the memory of
-//! each group's tail, reads of the disk at once, and what one commit purges:
-//! see [`Options`].
-//!
-//! # Not here
-//!
-//! What an entry means: nothing of it is looked at but its log id. When to
-//! purge, and whether a snapshot covers it: `raft`'s. Retrying: a failed sync
-//! is final.
+//! [`Options`] bounds the queue and each batch in operations and bytes. It also bounds the memory
+//! of each group's tail, the number of concurrent disk reads, and the purged entries that one
+//! commit deletes.
 
 pub mod codec;
 mod fact;

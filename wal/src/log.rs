@@ -1,4 +1,4 @@
-//! Log: what openraft writes of one group.
+//! Implements openraft's log storage for one group.
 //!
 //! Every call takes effect in memory, where readers see it, and is then queued for the writer,
 //! with no await in between. Calls that must be durable on return then wait for the writer.
@@ -30,7 +30,7 @@ use crate::tail::SizedEntry;
 /// The bytes that an operation without entries counts against the queue's limit.
 const OP_BYTES: usize = 64;
 
-/// The durable log and vote of one group. One owner; readers are made from it.
+/// The durable log and vote of one group. It has a single owner, and any number of readers.
 pub struct Log<C: RaftTypeConfig, K> {
     pub(crate) group: Arc<Group<C, K>>,
 }
@@ -40,19 +40,19 @@ where
     C: RaftTypeConfig<Entry: Clone>,
     K: Codec<C>,
 {
-    /// Which group's log this is.
+    /// Returns the id of the log's group.
     #[must_use]
     pub fn gid(&self) -> GroupId {
         self.group.owner.gid
     }
 
-    /// A reader of this log.
+    /// Returns a new reader of this log.
     #[must_use]
     pub fn reader(&self) -> LogReader<C, K> {
         LogReader { group: Arc::clone(&self.group) }
     }
 
-    /// Watches how far this log is durable.
+    /// Returns a handle to this log's watermark.
     #[must_use]
     pub fn flushed(&self) -> Flushed {
         self.group.owner.mark.clone()
@@ -75,16 +75,16 @@ where
     async fn push_and_wait(&self, op: Op) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
         let tell: Done = Box::new(move |result| {
-            // Whoever asked may be gone; the operation is durable all the same.
+            // The caller may have been cancelled, which does not affect the operation.
             let _gone = done.send(result);
         });
         self.push(Op { done: Some(tell), ..op });
-        // Dropped unanswered: the writer panicked.
+        // The callback is only dropped without a result if the writer panicked.
         let stopped = |_dropped| self.group.inner.shared.queue.stopped().unwrap_or(Stop::Closed);
         durable.await.map_err(stopped)?
     }
 
-    /// The entry as memory keeps it, and the write that stores it.
+    /// Encodes an entry. Returns the entry with its size for the tail, and the write to store it.
     fn seal(&self, entry: C::Entry) -> (SizedEntry<C::Entry>, Change) {
         let codec = &self.group.codec;
         let key = self.group.entry_key(entry.index());
@@ -110,7 +110,7 @@ where
         self.reader()
     }
 
-    /// Durable when it returns, and everything accepted before it is, too.
+    /// Returns once the vote, and every operation accepted before it, is durable.
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
         let permit = self.reserve(OP_BYTES).await?;
         let change = fact::save_vote(self.gid(), &self.group.codec, vote);
@@ -143,8 +143,8 @@ where
         Ok(self.group.span.read().committed.clone())
     }
 
-    /// Returns when the entries can be read; the callback comes when they are
-    /// durable. Waits only while the queue is full.
+    /// Returns once the entries are readable, and runs the callback once they are durable. Only
+    /// waits if the queue is full.
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> io::Result<()>
     where
         I: IntoIterator<Item = C::Entry> + OptionalSend,
@@ -164,8 +164,8 @@ where
         Ok(())
     }
 
-    /// Durable when it returns: otherwise a crash could bring entries back
-    /// beside a state that has applied their successors.
+    /// Returns once the truncation is durable. Otherwise a crash could bring the entries back after
+    /// the state machine has applied their replacements.
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<C>>) -> io::Result<()> {
         let permit = self.reserve(OP_BYTES).await?;
         let cut = self.group.cut(last_log_id.as_ref());
@@ -179,9 +179,9 @@ where
         Ok(())
     }
 
-    /// Returns at once. The purged mark is durable before the first entry is
-    /// deleted, so a crash leaves at most entries nobody reads; opening the
-    /// group deletes those.
+    /// Returns without waiting for the disk. The purged log id is durable before the first entry is
+    /// deleted, so a crash can only leave entries that are never read. They are deleted when the
+    /// group is opened again.
     async fn purge(&mut self, log_id: LogIdOf<C>) -> io::Result<()> {
         let permit = self.reserve(OP_BYTES).await?;
         let change = fact::save_log_id(self.gid(), &self.group.codec, Fact::Purged, &log_id);

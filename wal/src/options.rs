@@ -1,33 +1,33 @@
-//! Options: how much may the logs of a node take?
+//! Options and resource limits for the logs of a node.
 
-/// How a [`Wal`](crate::Wal) is opened. Start from the default.
+/// Options for opening a [`Wal`](crate::Wal). Start from the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Raft has run on these logs: where there are none, they were lost, and no new
-    /// ones are made. Default false.
+    /// Whether to treat missing logs as lost instead of creating them. Set this once Raft has run
+    /// in the data directory. Default false.
     pub must_exist: bool,
-    /// The most all logs together may ever take. Address space, not disk: the
-    /// file is sparse and grows as it fills. Default 64 GiB.
+    /// The maximum size of all logs together. This reserves address space only: the file is sparse
+    /// and grows as it fills. Default 64 GiB.
     pub map_bytes: usize,
-    /// Encoded bytes of recent entries each group keeps in memory, so that
-    /// replication and apply seldom read the disk. What is not durable yet
-    /// stays in memory beyond it. Default 32 MiB.
+    /// The encoded size of the recent entries that each group keeps in memory, so that replication
+    /// and apply rarely read the disk. Entries that are not durable yet stay in memory even beyond
+    /// this limit. Default 32 MiB.
     pub tail_bytes: usize,
-    /// Encoded bytes waiting for the disk, over all groups. Beyond it an
-    /// append waits. Default 64 MiB.
+    /// The maximum encoded size of the queued operations of all groups. An append waits while the
+    /// queue is full. Default 64 MiB.
     pub queue_bytes: usize,
-    /// Operations waiting for the disk, over all groups. Default 16,384.
+    /// The maximum number of queued operations of all groups. Default 16,384.
     pub queue_ops: usize,
-    /// Bytes in one commit, unless one operation alone is larger. Bounds how
-    /// long a group waits for the others. Default 8 MiB.
+    /// The maximum size of one commit, unless a single operation is larger. This bounds how long
+    /// one group waits for the others. Default 8 MiB.
     pub batch_bytes: usize,
-    /// Operations in one commit. Default 4,096.
+    /// The maximum number of operations in one commit. Default 4,096.
     pub batch_ops: usize,
-    /// Purged entries deleted with one commit, so that one group's purge does
+    /// The maximum number of purged entries that one commit deletes, so that one group's purge does
     /// not stall the others. Default 2,048.
     pub purge_slice: u64,
-    /// Reads of the disk at once, over all groups. Each holds a thread of
-    /// tokio's blocking pool. Default 8.
+    /// The maximum number of concurrent disk reads of all groups. Each occupies a thread of tokio's
+    /// blocking pool. Default 8.
     pub disk_reads: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Queue: in which order do operations reach the disk, and how many may wait?
+//! The queue of operations that wait for the writer.
 //!
 //! All groups share one FIFO queue, bounded in operations and in bytes. A caller first awaits a
 //! [`Permit`]. It then changes memory and pushes without another await, so an operation that
@@ -31,34 +31,35 @@ pub(crate) struct Queue {
     batch_bytes: usize,
 }
 
-/// One group's open log. Whoever holds it may still change that log's records.
+/// Ownership of one group's log. The group cannot be reopened while a log, a reader or a queued
+/// operation holds it.
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) gid: GroupId,
     pub(crate) mark: Flushed,
 }
 
-/// What to write for one group, and whom to tell.
+/// A queued write for one group, with its completion callback.
 pub(crate) struct Op {
     pub(crate) owner: Arc<Owner>,
     pub(crate) changes: Vec<Change>,
-    /// Encoded bytes it writes.
+    /// The encoded size of the changes.
     pub(crate) bytes: usize,
-    /// What is durable in the log once this is.
+    /// The group's watermark once this operation is durable.
     pub(crate) reached: Option<Reached>,
     /// Purged entries to delete later, in slices.
     pub(crate) sweep: Option<RangeInclusive<u64>>,
     /// Ends the deletion of purged entries, because their indices will be used again.
     pub(crate) ends_sweep: bool,
     pub(crate) done: Option<Done>,
-    /// Held until it is done, so that what waits in memory stays bounded.
+    /// Held until the operation finishes, which bounds the memory of queued operations.
     pub(crate) permit: Option<Permit>,
 }
 
-/// Called once, from the writer, with what became of an operation.
+/// A callback that the writer calls once with the result of an operation.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// The right to push one operation.
+/// Reserved queue capacity for one operation.
 pub(crate) struct Permit {
     _op: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
@@ -67,8 +68,7 @@ pub(crate) struct Permit {
 /// A write that joins the next batch but never causes one.
 struct Piggyback {
     change: Change,
-    /// How many operations were pushed before it. It must not be durable
-    /// before they are.
+    /// The number of operations pushed before this write. It must not be durable before they are.
     after: u64,
 }
 
@@ -85,20 +85,20 @@ struct State {
 enum Phase {
     #[default]
     Open,
-    /// What waits is still written; nothing new is taken.
+    /// Queued operations are still written, but new ones are rejected.
     Closing,
     Stopped(Stop),
 }
 
-/// What the writer finds.
+/// The result of [`Queue::take`].
 pub(crate) enum Taken {
     /// Operations in order, and the writes piggybacked on them.
     Batch(Vec<Op>, Vec<Change>),
-    /// Nothing waits.
+    /// The queue is empty.
     Nothing,
     /// The queue is closed and empty. These piggybacked writes go with the shutdown marker.
     Closing(Vec<Change>),
-    /// Stopped: these operations are not written.
+    /// The queue has stopped. These operations must fail without being written.
     Stopped(Stop, Vec<Op>),
 }
 
@@ -127,8 +127,7 @@ impl Queue {
         Ok(Permit { _op: op, _bytes: bytes })
     }
 
-    /// Puts the operation last. If the queue takes none any more, it is done at
-    /// once, with an error.
+    /// Enqueues the operation. If the queue is closing or stopped, the operation fails immediately.
     pub(crate) fn push(&self, op: Op) {
         let mut state = self.state.lock();
         if let Phase::Open = state.phase {
@@ -161,12 +160,12 @@ impl Queue {
         let _late = self.arrived.wait_while_for(&mut state, fewer(many), patience);
     }
 
-    /// How many operations wait.
+    /// Returns the number of queued operations.
     pub(crate) fn waiting(&self) -> usize {
         self.state.lock().ops.len()
     }
 
-    /// Takes the next batch, in order. Blocks for it if `wait`.
+    /// Takes the next batch, in order. If `wait` is set, blocks while the queue is open and empty.
     pub(crate) fn take(&self, wait: bool) -> Taken {
         let mut state = self.state.lock();
         loop {
@@ -196,12 +195,12 @@ impl Queue {
             }
             fits += 1;
         }
-        assert!(fits > 0, "a batch of an unempty queue is not empty");
+        assert!(fits > 0, "a non-empty queue yields a non-empty batch");
         state.taken += fits as u64;
         state.ops.drain(..fits).collect()
     }
 
-    /// Takes nothing new from here on; what waits is still written.
+    /// Rejects new operations from now on. Queued operations are still written.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         if let Phase::Open = state.phase {
@@ -211,8 +210,8 @@ impl Queue {
         self.wake();
     }
 
-    /// Takes nothing and writes nothing from here on. Returns whether this was
-    /// the first to say so.
+    /// Rejects new operations and stops writing queued ones. Returns whether this call was the
+    /// first to stop the queue.
     pub(crate) fn stop(&self, stop: Stop) -> bool {
         let mut state = self.state.lock();
         let first = !matches!(state.phase, Phase::Stopped(_));
@@ -224,7 +223,7 @@ impl Queue {
         first
     }
 
-    /// Why nothing is taken any more, if so.
+    /// Returns why the queue rejects operations, or `None` if it is open.
     pub(crate) fn stopped(&self) -> Option<Stop> {
         self.state.lock().phase.stop()
     }
@@ -256,7 +255,7 @@ impl Phase {
 }
 
 impl Op {
-    /// An operation that writes nothing and tells nobody.
+    /// Creates an operation without changes or a callback.
     pub(crate) fn empty(owner: Arc<Owner>) -> Self {
         let changes = Vec::new();
         Self {
@@ -271,9 +270,9 @@ impl Op {
         }
     }
 
-    /// Tells whoever waits, and frees the permit.
+    /// Releases the permit and runs the callback.
     pub(crate) fn finish(self, result: io::Result<()>) {
-        // First, so that whoever is told can open the group again at once.
+        // Release these first, so that the notified caller can reopen the group immediately.
         drop((self.permit, self.owner));
         if let Some(done) = self.done {
             done(result);

@@ -1,8 +1,8 @@
-//! Reader: what does a group's log say?
+//! Implements openraft's log reader for one group.
 //!
-//! Recent entries come from memory. Older ones are read from the disk on
-//! tokio's blocking pool, a bounded number of reads at once. A read gives the
-//! log of one moment: a truncation that comes between makes it begin again.
+//! Recent entries come from memory. Older ones are read from disk on tokio's blocking pool, with
+//! bounded concurrency. A read returns a consistent view of the log: it restarts if a truncation
+//! happens in the middle of it.
 
 use std::fmt::Debug;
 use std::io;
@@ -38,20 +38,20 @@ where
     C: RaftTypeConfig<Entry: Clone>,
     K: Codec<C>,
 {
-    /// The last entry that was purged, if any was.
+    /// Returns the index of the last purged entry, if any.
     #[must_use]
     pub fn purged_index(&self) -> Option<u64> {
         self.group.span.read().purged.as_ref().map(|purged| purged.index)
     }
 
-    /// The last entry that is known to be committed. Raft saves it before it applies
-    /// the entry, so this is never behind the state.
+    /// Returns the last log id known to be committed. Raft saves it before it applies the entry,
+    /// so it is never behind the state machine.
     #[must_use]
     pub fn committed(&self) -> Option<LogIdOf<C>> {
         self.group.span.read().committed.clone()
     }
 
-    /// The last vote that was given, durable or not yet.
+    /// Returns the latest vote, which may not be durable yet.
     #[must_use]
     pub fn vote(&self) -> Option<VoteOf<C>> {
         self.group.span.read().vote.clone()
@@ -63,14 +63,15 @@ where
         self.group.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of the records from the entry at `first` on, and perhaps of some before it.
+    /// Returns the size of the records from index `first` on. The size index is sparse, so this may
+    /// include some earlier records.
     #[must_use]
     pub fn bytes_from(&self, first: u64) -> u64 {
         self.group.span.read().sizes.bytes_from(first)
     }
 
-    /// The last entry that has to be purged so that the others have `bytes_max` at most, if
-    /// any has to. It may be past the end.
+    /// Returns the index up to which the log must be purged to fit into `bytes_max`, or `None` if
+    /// it already fits. The index may be past the end of the log.
     #[must_use]
     pub fn beyond(&self, bytes_max: u64) -> Option<u64> {
         self.group.span.read().sizes.beyond(bytes_max)
@@ -78,18 +79,18 @@ where
 
     /// Replaces [`Options::tail_bytes`](crate::Options::tail_bytes) for this log.
     pub fn keep_in_memory(&self, bytes_max: usize) {
-        // Entries go with the next append: only the writer knows that no truncation is under way.
+        // The next append evicts entries: only the log's owner knows that no truncation is running.
         self.group.span.write().tail.bytes_max = bytes_max;
     }
 
-    /// The last entry that is durable.
+    /// Returns the index of the last durable entry.
     #[must_use]
     pub fn flushed_index(&self) -> Option<u64> {
         self.group.owner.mark.index()
     }
 
-    /// The entries of the range that the log holds: all of them, or as many as
-    /// fit into `bytes_max`, but at least one.
+    /// Reads the entries of the range that the log holds. Returns as many as fit into `bytes_max`,
+    /// but at least one.
     async fn read(&self, asked: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {
         loop {
             if let Some(entries) = self.try_read(&asked, bytes_max).await? {
@@ -98,7 +99,7 @@ where
         }
     }
 
-    /// `None` if the log was truncated or purged under the read.
+    /// Makes one attempt to read. Returns `None` if a truncation or purge interfered.
     async fn try_read(
         &self,
         asked: &Range<u64>,
@@ -134,7 +135,7 @@ where
         }
     }
 
-    /// Reads the disk where that may block.
+    /// Reads from disk on the blocking pool, or inline in a simulation.
     async fn fetch(&self, range: Range<u64>, budget: Budget) -> io::Result<Fetched<C::Entry>> {
         let inner = &self.group.inner;
         if inner.is_inline() {
@@ -143,7 +144,7 @@ where
         let permit = Arc::clone(&inner.reads).acquire_owned().await.map_err(io::Error::other)?;
         let group = Arc::clone(&self.group);
         let read = tokio::task::spawn_blocking(move || {
-            // Inside, so that an abandoned read keeps its permit until it ends.
+            // Moved into the closure, so that a cancelled read keeps its permit until it ends.
             let _permit = permit;
             group.fetch(&range, budget)
         });
@@ -154,7 +155,7 @@ where
         self.fail(self.group.records().corrupt(format!("entry {index} is missing")))
     }
 
-    /// A record that is bad once is bad for ever: the node must not go on.
+    /// Stops the whole log. Corruption is permanent, so the node must not continue.
     fn fail(&self, fault: Fault) -> io::Error {
         self.group.inner.shared.fail(fault).into()
     }
@@ -180,8 +181,8 @@ where
         Ok(self.vote())
     }
 
-    /// Reads chunk by chunk: a replica that catches up applies a log that need
-    /// not fit into memory.
+    /// Reads in chunks, because a replica that catches up may apply a log that does not fit into
+    /// memory.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,

@@ -1,8 +1,7 @@
-//! Record: are these the bytes that were written here?
+//! The checksummed record format.
 //!
-//! Form: `version:1 | checksum:8 | body`. The checksum is the XXH3-64 of key,
-//! version and body: a record that lies under another key than the one it was
-//! written for is as bad as one with a flipped bit.
+//! A record is `version:1 | checksum:8 | body`. The checksum is the XXH3-64 of key, version and
+//! body, so a record stored under the wrong key is detected just like a flipped bit.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -12,36 +11,36 @@ use crate::key::Key;
 /// The version this release writes, and the only one it reads.
 pub const VERSION: u8 = 1;
 
-/// Bytes of a record in front of its body.
+/// The size of the header that precedes a record's body.
 pub const HEADER_BYTES: usize = 9;
 
-/// Why a record is not what was written.
+/// Why a record failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRecord {
-    /// Shorter than its header.
+    /// The record is shorter than its header.
     #[error("record of {bytes} bytes is shorter than its header")]
     Short {
-        /// Its length.
+        /// The length of the record.
         bytes: usize,
     },
-    /// Written by a release this one does not know, or overwritten.
+    /// The record was written by an unknown release, or overwritten.
     #[error("unknown record version {version}")]
     Version {
         /// The version byte found.
         version: u8,
     },
-    /// Key, version or body changed since it was written.
-    #[error("checksum is {found:016x}, its bytes give {computed:016x}")]
+    /// The key, version or body has changed since the record was written.
+    #[error("checksum mismatch: stored {found:016x}, computed {computed:016x}")]
     Checksum {
-        /// What the record says.
+        /// The checksum stored in the record.
         found: u64,
-        /// What its bytes give.
+        /// The checksum computed from the record's bytes.
         computed: u64,
     },
 }
 
-/// Makes the record that lies under `key`, with the body that `write` puts.
-/// `body_bytes` is how long the body will be, if known.
+/// Builds the record for `key`, with the body that `write` appends. `body_bytes` is a capacity
+/// hint for the body.
 pub fn seal(key: &Key, body_bytes: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut record = BytesMut::with_capacity(HEADER_BYTES + body_bytes);
     record.put_u8(VERSION);

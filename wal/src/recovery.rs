@@ -1,4 +1,4 @@
-//! Recovery: reads and checks a group's log when the group is opened.
+//! Reads and checks a group's log when the group is opened.
 //!
 //! Every record is read, even after a clean shutdown, so that a gap or a flipped bit is found
 //! before the group votes. Purging after snapshots bounds how much there is to read.
@@ -44,7 +44,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         if let Some(purged) = &purged
             && first != begin
         {
-            let what = format!("log begins at {first}, but {purged} is the last purged");
+            let what = format!("the log starts at {first}, but the last purged entry is {purged}");
             return Err(self.corrupt(what));
         }
         let last = last.or_else(|| purged.clone());
@@ -61,13 +61,13 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         Ok(span)
     }
 
-    /// A fault that says which group is broken.
+    /// Returns a corruption fault that names this group.
     pub(crate) fn corrupt(&self, what: String) -> Fault {
         let what = format!("group {}: {what}", self.gid);
         Fault::corrupt("read log", self.store.path(), what)
     }
 
-    /// The entry in a record found in table `log`.
+    /// Verifies and decodes a record of table `log`.
     pub(crate) fn entry(&self, key: &[u8], record: &[u8]) -> Result<C::Entry, Fault> {
         let index = self.index(key)?;
         let body = record::unseal(key, record)
@@ -77,7 +77,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             .decode_entry(Bytes::copy_from_slice(body))
             .map_err(|malformed| self.corrupt(format!("entry {index}: {malformed}")))?;
         if entry.index() != index {
-            return Err(self.corrupt(format!("entry {index} says it is {}", entry.index())));
+            return Err(self.corrupt(format!("entry {index} contains index {}", entry.index())));
         }
         Ok(entry)
     }
@@ -85,7 +85,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
     fn index(&self, key: &[u8]) -> Result<u64, Fault> {
         let parsed = key::parse_entry(key).filter(|(gid, _)| *gid == self.gid);
         let (_, index) =
-            parsed.ok_or_else(|| self.corrupt(format!("key {}", key.escape_ascii())))?;
+            parsed.ok_or_else(|| self.corrupt(format!("invalid key {}", key.escape_ascii())))?;
         Ok(index)
     }
 
@@ -100,14 +100,14 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             if last.is_none() {
                 first = index;
             } else if index != next {
-                let what = format!("entries {next}..{index} of a log from {first} are missing");
+                let what = format!("entries {next}..{index} are missing (log starts at {first})");
                 return Err(self.corrupt(what));
             }
             // A damaged key may hold any index.
             next = index.saturating_add(1);
             let log_id = self.entry(key, record)?.log_id();
             if last.as_ref().is_some_and(|last| log_id <= *last) {
-                return Err(self.corrupt(format!("{log_id} follows {last:?}")));
+                return Err(self.corrupt(format!("log id {log_id} is not greater than {last:?}")));
             }
             last = Some(log_id);
             sizes.push(index, record.len());
@@ -116,7 +116,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         Ok((first, last, sizes))
     }
 
-    /// Purged entries that are still stored, because their deletion was interrupted.
+    /// Returns the purged entries that are still stored, because their deletion was interrupted.
     pub(crate) fn leftover(&self, span: &Span<C>) -> Result<Option<RangeInclusive<u64>>, Fault> {
         let Some(purged) = &span.purged else { return Ok(None) };
         let (mut first, mut last) = (None, None);
@@ -141,7 +141,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             fact::split_index(&body).ok_or_else(|| self.corrupt(format!("{fact} is too short")))?;
         let log_id = self.codec.decode_log_id(rest).map_err(|bad| self.malformed(fact, bad))?;
         if log_id.index != index {
-            return Err(self.corrupt(format!("{fact} {log_id} says its index is {index}")));
+            return Err(self.corrupt(format!("{fact} log id {log_id} is stored as index {index}")));
         }
         Ok(Some(log_id))
     }
@@ -154,7 +154,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         self.corrupt(format!("{fact}: {malformed}"))
     }
 
-    /// The committed log id was durable after the entry it names.
+    /// Checks that the log holds the committed entry, which became durable first (W9).
     fn check_committed(
         &self,
         committed: Option<&LogIdOf<C>>,
@@ -165,7 +165,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             return Ok(());
         };
         if last.is_none_or(|last| committed.index > last.index) {
-            return Err(self.corrupt(format!("{committed} is committed, but {last:?} is last")));
+            return Err(self.corrupt(format!("committed {committed} is past the end, {last:?}")));
         }
         let key = Key::entry(self.gid, committed.index);
         let record = self.store.get(Table::Log, &key)?;

@@ -1,4 +1,4 @@
-//! Scrub: does a running node's log still hold what was written?
+//! Incrementally verifies the log of a running node.
 //!
 //! A pass reads everything once, in steps: the pages of the environment, the rows of the small
 //! tables, the entries of all groups. Each step has its own read transaction, so the writer can
@@ -6,7 +6,7 @@
 //!
 //! # Limits
 //!
-//! A step reads [`STEP_RECORDS`] entries, or all pages, whose number purging keeps small.
+//! A step reads either [`STEP_RECORDS`] entries or all pages. Purging keeps the page count small.
 
 use std::ops::ControlFlow;
 
@@ -24,7 +24,7 @@ use crate::wal::Wal;
 /// Entries read in one step.
 pub const STEP_RECORDS: u64 = 4_096;
 
-/// Where a pass stands.
+/// The progress of a scrub pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pass {
     /// The pages of the environment come next.
@@ -47,9 +47,9 @@ impl Pass {
 }
 
 impl Wal {
-    /// Steps that a pass takes, about.
+    /// Estimates the number of steps in a pass.
     pub fn scrub_steps(&self) -> u64 {
-        // A record has more than a few bytes, so there are at most so many.
+        // Assumes at least 64 bytes per record, so this is usually an overestimate.
         let bytes = self.shared().store.used_bytes().unwrap_or_default();
         2 + bytes / (STEP_RECORDS * 64)
     }
@@ -63,7 +63,7 @@ impl Wal {
             return Err(stop);
         }
         step(&*shared.store, pass).map_err(|fault| {
-            // A log that was closed under the step is no fault.
+            // An error caused by closing the log during the step is not a fault.
             let closed = shared.queue.stopped();
             closed.unwrap_or_else(|| shared.fail(fault.advise(identity::ADVICE)))
         })
@@ -87,7 +87,7 @@ fn step(store: &dyn Store, pass: &mut Pass) -> Result<u64, Fault> {
     Ok(read)
 }
 
-/// The rows about the environment and about each group.
+/// Checks the tables `system` and `groups`. Returns the number of facts read.
 fn check_facts(store: &dyn Store) -> Result<u64, Fault> {
     identity::read(store)?;
     let mut read = 0;
@@ -102,7 +102,7 @@ fn check_facts(store: &dyn Store) -> Result<u64, Fault> {
     Ok(read)
 }
 
-/// Checks the entries after `last`. Returns the last one read, if there may be more.
+/// Checks the entries after `last`. Returns their number, and the last one if there may be more.
 fn check_entries(
     store: &dyn Store,
     last: Option<(GroupId, u64)>,
@@ -131,8 +131,8 @@ fn check_entries(
     Ok((read, previous.filter(|_| read == STEP_RECORDS)))
 }
 
-/// W4: entries may be missing before `index` only if they are purged. A purge is
-/// noted before its first entry is deleted.
+/// Checks that the entries missing before `index` were purged (W4). A purge is recorded before its
+/// first entry is deleted.
 fn expect_purged(store: &dyn Store, gid: GroupId, index: u64) -> Result<(), Fault> {
     let purged = fact::purged_index(store, gid)?;
     // The whole log may have been deleted since.
@@ -140,7 +140,7 @@ fn expect_purged(store: &dyn Store, gid: GroupId, index: u64) -> Result<(), Faul
     if is_gone || purged.is_some_and(|purged| purged.saturating_add(1) >= index) {
         return Ok(());
     }
-    let what = format!("group {gid}: entries before {index} are missing, {purged:?} is purged");
+    let what = format!("group {gid}: entries before {index} are missing (last purged: {purged:?})");
     Err(corrupt(store, what))
 }
 

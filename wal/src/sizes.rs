@@ -1,23 +1,23 @@
-//! Sizes: how many bytes does a group's log hold, and how far must it be purged to fit a bound?
+//! Tracks the size of a group's log, and how far it must be purged to fit a limit.
 //!
-//! The running total is sampled every [`SAMPLE_BYTES`] of records. Answers are exact to that
+//! The running total is sampled every [`SAMPLE_BYTES`] of records. Results are accurate to that
 //! many bytes plus one entry, and the index of a terabyte of log takes megabytes.
 
 use std::collections::VecDeque;
 
-/// Between two samples, at least.
+/// The minimum distance between two samples.
 const SAMPLE_BYTES: u64 = 256 << 10;
 
 /// A sparse index from the entries of one log to their byte offsets.
 #[derive(Debug, Default)]
 pub(crate) struct SizeIndex {
-    /// The first one is the first entry that is held.
+    /// In log order. The first sample is at or before the log's first entry.
     samples: VecDeque<Sample>,
-    /// Bytes of everything that was ever added, and not cut off again.
+    /// The total size of all entries ever added, less those truncated.
     end: u64,
 }
 
-/// An entry, and the bytes added before it.
+/// An entry's index, and the total size of the entries added before it.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     index: u64,
@@ -25,13 +25,13 @@ struct Sample {
 }
 
 impl SizeIndex {
-    /// Bytes of the entries from the sample at or before `first` on.
+    /// Returns the size of the entries from the last sample at or before `first` on.
     pub(crate) fn bytes_from(&self, first: u64) -> u64 {
         let later = self.samples.partition_point(|sample| sample.index <= first);
         self.samples.get(later.saturating_sub(1)).map_or(0, |sample| self.end - sample.before)
     }
 
-    /// Adds the entry at `index`, which is the next one.
+    /// Adds the entry at `index`, which must be the next one.
     pub(crate) fn push(&mut self, index: u64, bytes: usize) {
         if self.samples.back().is_none_or(|last| self.end - last.before >= SAMPLE_BYTES) {
             self.samples.push_back(Sample { index, before: self.end });
@@ -39,27 +39,27 @@ impl SizeIndex {
         self.end += bytes as u64;
     }
 
-    /// Forgets the entries from `next` on.
+    /// Removes the entries from `next` on.
     pub(crate) fn cut(&mut self, next: u64) {
         while let Some(last) = self.samples.pop_back_if(|last| last.index >= next) {
             self.end = last.before;
         }
     }
 
-    /// Forgets the entries before `first`.
+    /// Removes the entries before `first`.
     pub(crate) fn drop_before(&mut self, first: u64) {
         while self.samples.get(1).is_some_and(|second| second.index <= first) {
             let _dropped = self.samples.pop_front();
         }
     }
 
-    /// Forgets all entries.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.samples.clear();
     }
 
-    /// The last entry that has to go so that the others weigh `bytes_max` at most, if any
-    /// has to. It may be past the end.
+    /// Returns the index up to which entries must be purged for the rest to fit into `bytes_max`,
+    /// or `None` if they already fit. The index may be past the end of the log.
     pub(crate) fn beyond(&self, bytes_max: u64) -> Option<u64> {
         let heavy = self.samples.partition_point(|sample| self.end - sample.before > bytes_max);
         let last_heavy = || self.samples.get(heavy).map_or(u64::MAX, |sample| sample.index - 1);
@@ -71,7 +71,7 @@ impl SizeIndex {
 mod tests {
     use super::*;
 
-    /// As many bytes as are between two samples.
+    /// An entry size equal to the distance between two samples.
     const HEAVY: usize = 256 << 10;
 
     fn sizes(entries: impl IntoIterator<Item = (u64, usize)>) -> SizeIndex {

@@ -1,8 +1,7 @@
-//! Span: which entries does a group's log hold, as far as its owner knows?
+//! The in-memory state of one open log: its bounds, vote and recent entries.
 //!
-//! The state of one open log in memory. Each change of the log first happens
-//! here, at once and visibly to readers, and then stands in the queue. Pure:
-//! no disk, no waiting.
+//! Each change is first applied here, where readers see it immediately, and is then queued for the
+//! writer. This module does no I/O and never waits.
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
@@ -15,7 +14,7 @@ use openraft::vote::RaftVote;
 use crate::sizes::SizeIndex;
 use crate::tail::{SizedEntry, Tail};
 
-/// One open log.
+/// The in-memory state of one open log.
 pub(crate) struct Span<C: RaftTypeConfig> {
     /// The first entry that may be read. Meaningless while the log is empty.
     pub(crate) first: u64,
@@ -26,18 +25,18 @@ pub(crate) struct Span<C: RaftTypeConfig> {
     pub(crate) vote: Option<VoteOf<C>>,
     pub(crate) tail: Tail<C::Entry>,
     pub(crate) sizes: SizeIndex,
-    /// Counts truncations: a reader that saw another epoch starts again.
+    /// The number of truncations so far. A read restarts if the epoch changes under it.
     pub(crate) epoch: u64,
 }
 
 impl<C: RaftTypeConfig> Span<C> {
-    /// The index after the last entry. Of a log that never held one: 0.
+    /// Returns the index after the last entry, or 0 if the log never held one.
     pub(crate) fn next(&self) -> u64 {
         self.last.as_ref().map_or(0, |last| last.index + 1)
     }
 
-    /// Takes entries at the end. A log that holds and purged nothing begins
-    /// wherever its first entry says; openraft's begin at 0.
+    /// Appends entries. A log that is empty and was never purged starts at the index of its first
+    /// entry, which is 0 with openraft.
     pub(crate) fn accept(&mut self, entries: Vec<SizedEntry<C::Entry>>) {
         for held in entries {
             let log_id = held.entry.log_id();
@@ -51,7 +50,7 @@ impl<C: RaftTypeConfig> Span<C> {
                         log_id.index == last.index + 1,
                         "W4: entry {log_id} appended after {last}"
                     );
-                    assert!(log_id > *last, "W4: entry {log_id} is of an older leader than {last}");
+                    assert!(log_id > *last, "W4: entry {log_id} has an older leader than {last}");
                 }
             }
             self.sizes.push(log_id.index, held.bytes);
@@ -61,8 +60,8 @@ impl<C: RaftTypeConfig> Span<C> {
         self.validate();
     }
 
-    /// Forgets the entries after `after`. `None` if there are none; otherwise
-    /// the first index that goes.
+    /// Truncates the entries after `after`. Returns the first removed index, or `None` if there
+    /// are no such entries.
     pub(crate) fn cut(&mut self, after: Option<&LogIdOf<C>>) -> Option<u64> {
         let next = after.map_or(0, |after| after.index + 1);
         let purged = self.purged.as_ref().map_or(0, |purged| purged.index + 1);
@@ -83,8 +82,8 @@ impl<C: RaftTypeConfig> Span<C> {
         Some(next)
     }
 
-    /// Forgets the entries up to `upto`, which may be past the end. `None` if
-    /// that was done before; otherwise the entries to delete, if any.
+    /// Purges the entries up to `upto`, which may be past the end. Returns the entries to delete
+    /// from disk, if any. The outer `None` means that they were already purged.
     pub(crate) fn purge(&mut self, upto: LogIdOf<C>) -> Option<Option<RangeInclusive<u64>>> {
         if self.purged.as_ref().is_some_and(|purged| purged.index >= upto.index) {
             return None;
@@ -112,7 +111,7 @@ impl<C: RaftTypeConfig> Span<C> {
         Some(doomed)
     }
 
-    /// Takes a vote. It never goes back.
+    /// Records a vote. Panics if it is lower than the previous one (W7).
     pub(crate) fn promise(&mut self, vote: VoteOf<C>) {
         let back = self
             .vote
@@ -122,8 +121,8 @@ impl<C: RaftTypeConfig> Span<C> {
         self.vote = Some(vote);
     }
 
-    /// Takes a committed log id. `false` if it says nothing new, or speaks of an
-    /// entry the log does not hold: on a restart openraft reads up to it.
+    /// Records a committed log id. Returns `false` and ignores it if it is not newer, or if the log
+    /// does not hold its entry: after a restart, openraft reads the log up to this id.
     pub(crate) fn commit(&mut self, committed: &LogIdOf<C>) -> bool {
         let news = self.committed.as_ref().is_none_or(|old| committed > old);
         if !news || committed.index >= self.next() {
@@ -133,7 +132,7 @@ impl<C: RaftTypeConfig> Span<C> {
         true
     }
 
-    /// What must hold between operations.
+    /// Asserts the invariants that must hold between operations.
     pub(crate) fn validate(&self) {
         let next = self.next();
         assert!(self.last >= self.purged, "W4: {:?} purged, last {:?}", self.purged, self.last);

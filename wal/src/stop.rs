@@ -1,17 +1,17 @@
-//! Stop: why is no operation accepted any more?
+//! The error that operations get once the logs have stopped.
 
 use std::io;
 use std::sync::Arc;
 
 use disk::Fault;
 
-/// Why the logs of this node take no more operations.
+/// Why the logs of this node no longer accept operations.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Stop {
-    /// They were closed; the process is on its way out.
+    /// The logs were closed, because the process is shutting down.
     #[error("the log is closed")]
     Closed,
-    /// A batch failed or a record is bad; the process must stop.
+    /// A batch failed or a record is corrupt. The process must stop.
     #[error("the log has stopped: {0}")]
     Faulted(#[source] Arc<Fault>),
 }

@@ -1,12 +1,11 @@
-//! Store: where do the bytes lie, and who makes them durable?
+//! The storage interface beneath the logs.
 //!
-//! A [`Store`] is three small ordered tables and one promise: a list of
-//! changes is applied whole and durably, or not at all. The writer and the
-//! readers see nothing else, so a simulation swaps the disk here.
+//! A [`Store`] has three ordered tables, and applies a list of changes atomically and durably. The
+//! writer and the readers use nothing else, so a simulation can replace the disk here.
 //!
-//! * [`LmdbStore`] is the one a node runs on.
-//! * [`MemoryStore`] is a disk in memory that outlives the `Wal` on it.
-//! * [`FailingStore`] breaks another store at a chosen call.
+//! * [`LmdbStore`] is the production store.
+//! * [`MemoryStore`] is an in-memory store that outlives the `Wal` that uses it.
+//! * [`FailingStore`] wraps another store, and fails a chosen batch.
 
 mod failing;
 mod lmdb;
@@ -40,7 +39,7 @@ impl Table {
     /// Every table.
     pub const ALL: [Self; 3] = [Self::System, Self::Groups, Self::Log];
 
-    /// Its name in the environment.
+    /// Returns the table's name in the LMDB environment.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -54,18 +53,18 @@ impl Table {
 /// One change of a batch.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Writes the record, over one that may be there.
+    /// Writes a record, replacing any existing one.
     Put {
-        /// Where.
+        /// The table to write to.
         table: Table,
-        /// Under which key.
+        /// The key of the record.
         key: Key,
-        /// The record, sealed.
+        /// The record, including its header.
         record: Bytes,
     },
-    /// Deletes what lies between two keys, both included.
+    /// Deletes the records in an inclusive range of keys.
     Delete {
-        /// Where.
+        /// The table to delete from.
         table: Table,
         /// The first key.
         from: Key,
@@ -74,36 +73,36 @@ pub enum Change {
     },
 }
 
-/// What a scan calls for each key and record; a break or a fault ends the scan.
+/// The callback that a scan calls for each key and record. A break or a fault ends the scan.
 pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Fault> + 'v;
 
 /// Three ordered tables with atomic, durable batches.
 ///
-/// Reads see every batch whose [`apply`](Self::apply) returned, and each read
-/// sees one moment. Writes come from one thread at a time.
+/// A read sees a consistent snapshot that includes every batch whose [`apply`](Self::apply) has
+/// returned. Only one thread writes at a time.
 pub trait Store: Send + Sync + 'static {
-    /// Where it lies, for faults and messages.
+    /// Returns the store's location, for faults and messages.
     fn path(&self) -> &Path;
 
-    /// Applies the changes in order. When it returns `Ok` they survive a power
-    /// loss; when it returns a fault nobody knows, and it is not called again.
+    /// Applies the changes in order. On `Ok`, they survive a power loss. After a fault, their fate
+    /// is unknown, and this method is not called again.
     fn apply(&self, changes: &[Change]) -> Result<(), Fault>;
 
-    /// The record under `key`.
+    /// Returns the record stored under `key`.
     fn get(&self, table: Table, key: &Key) -> Result<Option<Bytes>, Fault>;
 
-    /// Visits the records between two keys, both included, in key order.
+    /// Visits the records in an inclusive range of keys, in key order.
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault>;
 
-    /// Checks the structure of the whole file, if there is one, while writes go on.
+    /// Checks the structure of the data file, if there is one, without blocking writes.
     fn check_pages(&self) -> Result<(), Fault> {
         Ok(())
     }
 
-    /// Bytes it holds, for figures.
+    /// Returns the size of the stored data, for metrics.
     fn used_bytes(&self) -> Result<u64, Fault>;
 
-    /// Ends every use, waiting for reads under way. Returns whether they ended
-    /// within `patience`. Later calls are faults.
+    /// Closes the store, waiting for reads in progress. Returns whether they finished within
+    /// `patience`. Later calls return faults.
     fn close(&self, patience: Duration) -> bool;
 }

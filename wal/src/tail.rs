@@ -1,7 +1,7 @@
-//! Tail: which recent entries can be read without the disk?
+//! An in-memory cache of the newest entries of a log.
 //!
-//! Holds consecutive entries up to the end of the log: all that are not
-//! durable yet, and behind them as many durable ones as the budget allows.
+//! The tail holds consecutive entries up to the end of the log: all that are not durable yet,
+//! preceded by as many durable ones as the budget allows.
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,7 @@ pub(crate) struct SizedEntry<E> {
 }
 
 impl<E> Tail<E> {
-    /// Empty, before the entry at `next`.
+    /// Creates an empty tail whose next entry has index `next`.
     pub(crate) fn new(next: u64, bytes_max: usize) -> Self {
         Self { first: next, held: VecDeque::new(), bytes: 0, bytes_max }
     }
@@ -58,14 +58,14 @@ impl<E> Tail<E> {
         self.held.push_back(held);
     }
 
-    /// Forgets what was held; the next entry is `next`.
+    /// Removes all entries, and sets the next index to `next`.
     pub(crate) fn reset(&mut self, next: u64) {
         self.held.clear();
         self.bytes = 0;
         self.first = next;
     }
 
-    /// Forgets the entries from `next` on.
+    /// Removes the entries from `next` on.
     pub(crate) fn cut(&mut self, next: u64) {
         if next <= self.first {
             self.reset(next);
@@ -77,13 +77,13 @@ impl<E> Tail<E> {
         }
     }
 
-    /// Forgets the entries before `first`.
+    /// Removes the entries before `first`.
     pub(crate) fn drop_before(&mut self, first: u64) {
         while self.first < first && self.drop_first() {}
     }
 
-    /// Forgets the oldest entries beyond the budget, but none after `flushed`:
-    /// the disk does not have those (W5).
+    /// Evicts the oldest entries until the tail fits its budget. Entries after `flushed` stay,
+    /// because they are not on disk yet (W5).
     pub(crate) fn evict(&mut self, flushed: Option<u64>) {
         while self.bytes > self.bytes_max && Some(self.first) <= flushed && self.drop_first() {}
     }

@@ -1,4 +1,4 @@
-//! Wal: the logs of a node, opened, shared and closed.
+//! Opens and closes the logs of a node, and starts their writer.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -30,7 +30,7 @@ use crate::stop::Stop;
 use crate::store::{Change, LmdbStore, Store, Table};
 use crate::writer::{Shared, Turn, Writer};
 
-/// How long a close waits for reads under way.
+/// How long [`Wal::close`] waits for reads in progress.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The logs and votes of all groups of a node. Clones share them.
@@ -39,13 +39,13 @@ pub struct Wal {
     inner: Arc<Inner>,
 }
 
-/// Who runs the writer.
+/// How the writer is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Driver {
-    /// A thread named `wal`.
+    /// On a dedicated thread named `wal`.
     Thread,
-    /// Whoever calls [`Wal::drive`]: deterministic, for simulation. Reads of
-    /// the disk then run where they are asked for.
+    /// By calls to [`Wal::drive`], which is deterministic, for simulation. Disk reads then also run
+    /// on the calling thread.
     Inline,
 }
 
@@ -63,9 +63,9 @@ enum Running {
 }
 
 impl Wal {
-    /// Opens the logs in the directory `dir`, which is made if missing, and
-    /// starts their writer. `on_fault` is called at most once, from whichever
-    /// thread meets the fault; the process must stop then.
+    /// Opens the logs in the directory `dir`, which is created if missing, and starts their writer.
+    /// `on_fault` is called at most once, on the thread that hits the fault. The process must then
+    /// stop.
     ///
     /// Blocks on the disk.
     pub fn open(
@@ -78,7 +78,7 @@ impl Wal {
         Self::on_store(store, identity, options, Driver::Thread, on_fault)
     }
 
-    /// Opens the logs in a store of the caller's making.
+    /// Opens the logs in a store that the caller provides.
     pub fn on_store(
         store: Arc<dyn Store>,
         identity: Identity,
@@ -89,7 +89,7 @@ impl Wal {
         let shutdown =
             identity::admit(&*store, identity, options.must_exist).map_err(OpenError::advised)?;
         if shutdown == Shutdown::Unclean {
-            tracing::info!(path = %store.path().display(), "the log was not closed");
+            tracing::info!(path = %store.path().display(), "the log was not shut down cleanly");
         }
         let shared = Arc::new(Shared {
             store,
@@ -130,13 +130,13 @@ impl Wal {
         Ok(Log { group: Arc::new(Group { inner, owner, codec, span, appended_bytes: 0.into() }) })
     }
 
-    /// Whether anything of the group's log is in use, so that it cannot be opened.
+    /// Whether the group's log is still in use, in which case it cannot be opened.
     #[must_use]
     pub fn is_open(&self, gid: GroupId) -> bool {
         self.inner.owners.lock().get(&gid).is_some_and(|owner| owner.strong_count() > 0)
     }
 
-    /// Watches how far a group's log is durable, also before it is opened.
+    /// Returns a handle to a group's watermark. The group does not have to be open yet.
     #[must_use]
     pub fn flushed(&self, gid: GroupId) -> Flushed {
         let mark = self.inner.shared.marks.lock().entry(gid).or_default().clone();
@@ -146,37 +146,37 @@ impl Wal {
         mark
     }
 
-    /// What the logs measure of themselves. Blocks on the disk, briefly.
+    /// Returns the logs' metrics. Blocks on the disk briefly.
     #[must_use]
     pub fn metrics(&self) -> LogMetrics {
         let Shared { store, sync, entries, .. } = &*self.inner.shared;
         LogMetrics {
             sync: sync.read(),
             entries: entries.read(),
-            // A fault that is met here will be met by the writer, who reports it.
+            // Ignore a fault here: the writer will hit it too, and report it.
             used_bytes: store.used_bytes().ok(),
         }
     }
 
-    /// Takes one turn of the writer: writes one batch if anything waits, and
-    /// completes it. Returns whether there was something to do.
+    /// Runs one turn of the writer, which writes and completes at most one batch. Returns whether
+    /// there was any work.
     ///
     /// # Panics
     ///
-    /// If a thread drives these logs.
+    /// If the logs were opened with [`Driver::Thread`].
     #[must_use]
     pub fn drive(&self) -> bool {
         let Running::Inline(writer) = &self.inner.running else {
-            panic!("a thread drives these logs");
+            panic!("`drive` requires `Driver::Inline`");
         };
         writer.lock().turn(false) == Turn::Worked
     }
 
-    /// Writes what waits, marks the logs as cleanly closed and closes the
-    /// store. Logs and readers that are still around give errors from then on.
+    /// Writes the queued operations, marks the logs as cleanly closed and closes the store. Any
+    /// remaining logs and readers return errors from then on.
     ///
-    /// Blocks. An error says that the logs had failed before, or that reads did
-    /// not end; there is nothing to do about it but end the process.
+    /// Blocks. Fails if the logs had already failed, or if reads did not finish in time. The caller
+    /// can then only exit the process.
     pub fn close(self) -> Result<(), Stop> {
         self.inner.shared.queue.close();
         self.inner.finish();
@@ -189,7 +189,7 @@ impl Wal {
             return Ok(());
         }
         let path = self.inner.shared.store.path();
-        let fault = Fault::corrupt("close log", path, "a read did not end");
+        let fault = Fault::corrupt("close log", path, "timed out waiting for a read to finish");
         Err(Stop::Faulted(Arc::new(fault)))
     }
 
@@ -206,8 +206,8 @@ impl Wal {
         let _stopped = self.write(Op::empty(owner));
     }
 
-    /// Deletes the log of a group that is not open, and keeps its vote. After a crash in
-    /// between, it must be called again before the group opens.
+    /// Deletes the log of a group that is not open, but keeps its vote. If a crash interrupts the
+    /// deletion, this must be called again before the group is opened.
     ///
     /// Blocks on the disk.
     pub fn forget(&self, gid: GroupId) -> Result<(), Fault> {
@@ -227,9 +227,9 @@ impl Wal {
             entries += 1;
             Ok(ControlFlow::Continue(()))
         })?;
-        // In slices, because other groups share the batches; from the end, which leaves no gap.
+        // Delete in slices, because other groups share the batches, and backwards, to leave no gap.
         slices.into_iter().rev().try_for_each(|from| delete(Table::Log, from, end))?;
-        // The first batch may have carried one more committed log id.
+        // A piggybacked write in the first batch may have stored the committed log id again.
         delete(Table::Groups, purged, committed)
     }
 
@@ -246,7 +246,7 @@ impl Wal {
         let mark = self.flushed(gid);
         let mut owners = self.inner.owners.lock();
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
-            let what = format!("group {gid} is open already");
+            let what = format!("group {gid} is already open");
             return Err(Fault::corrupt("open log", self.inner.shared.store.path(), what));
         }
         let owner = Arc::new(Owner { gid, mark });
@@ -266,7 +266,7 @@ impl Inner {
         matches!(self.running, Running::Inline(_))
     }
 
-    /// Waits until the writer has seen the end of the queue.
+    /// Waits for the writer to exit. The queue must be closed or stopped.
     fn finish(&self) {
         match &self.running {
             Running::Thread(handle) => {
@@ -283,8 +283,8 @@ impl Inner {
 }
 
 impl Drop for Inner {
-    /// Without [`Wal::close`] this is a crash: the batch under way is
-    /// finished, what waits is refused, and no clean mark is left.
+    /// Dropping without [`Wal::close`] behaves like a crash: the batch in progress completes,
+    /// queued operations fail, and no clean shutdown marker is written.
     fn drop(&mut self) {
         self.shared.queue.stop(Stop::Closed);
         self.shared.stop_marks();

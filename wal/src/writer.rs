@@ -1,21 +1,20 @@
-//! Writer: how do many groups share one sync?
+//! The log writer, which commits the operations of many groups with one sync.
 //!
-//! One writer serves all groups of a node. A turn takes everything that waits,
-//! up to the batch limits, applies it as one durable batch, publishes how far
-//! each group is durable, and then reports to each caller in the order the
-//! operations were accepted. While one batch syncs, the next one gathers.
+//! One writer serves all groups of a node. In each turn it takes all queued operations up to the
+//! batch limits, applies them as one durable batch, raises the groups' watermarks, and then runs
+//! the callbacks in the order the operations were accepted. While one batch syncs, the next one
+//! accumulates.
 //!
 //! Entries of several groups often arrive a moment apart. If the first were synced alone, the
 //! others would wait for two syncs. So after being idle, the writer waits for as many
 //! operations as arrived together the last time. It waits half a sync at most: any longer would
 //! cost the first operation more than the others gain.
 //!
-//! On a node the writer is the thread `wal`; in simulation the simulator takes
-//! the turns.
+//! On a node, the writer runs on the thread `wal`. In a simulation, the simulator runs its turns.
 //!
 //! # Invariants
 //!
-//! W1, W2, W5, W6 of the crate are kept here.
+//! This module upholds the crate's invariants W1, W2, W5 and W6.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -37,13 +36,13 @@ use crate::queue::{Op, Queue, Taken};
 use crate::stop::Stop;
 use crate::store::{Change, Store, Table};
 
-/// How long a batch waits for others at most, however slow the disk is.
+/// The longest that a batch waits for more operations, however slow the disk is.
 const GATHER_MAX: Duration = Duration::from_millis(1);
 
 /// How many changes the injected bug `AckBeforeSync` keeps in memory.
 const UNSYNCED_MAX: usize = 64;
 
-/// What the writer, the logs and their readers share.
+/// The state shared by the writer, the logs and their readers.
 pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) queue: Queue,
@@ -58,13 +57,13 @@ pub(crate) struct Shared {
 /// Takes batches off the queue and makes them durable.
 pub(crate) struct Writer {
     shared: Arc<Shared>,
-    /// At most one per group; each batch takes one slice of the first.
+    /// Pending deletions, at most one per group. Each batch deletes one slice of the first.
     sweeps: VecDeque<Sweep>,
     purge_slice: u64,
-    /// How many operations came together after the last pause: those of the first batch, and
-    /// those that came while it was synced.
+    /// How many operations arrived together after the last idle period: those in the first batch,
+    /// plus those that arrived during its sync.
     together: usize,
-    /// How many waited when the last batch was written.
+    /// How many operations were still queued after the last batch was written.
     left_waiting: usize,
     /// How long the last sync took.
     synced_in: Duration,
@@ -79,26 +78,26 @@ struct Sweep {
     left: RangeInclusive<u64>,
 }
 
-/// What a turn did.
+/// The result of one turn of the writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Wrote something.
+    /// The writer processed a batch.
     Worked,
-    /// Found nothing to write.
+    /// There was nothing to write.
     Idle,
-    /// Closed or failed; there will be no further turn.
+    /// The log is closed or has failed, so there will be no further turn.
     Over,
 }
 
 impl Shared {
-    /// Stops everything because of a fault. Only the first one is reported.
+    /// Stops all logs because of a fault. Only the first fault is reported.
     pub(crate) fn fail(&self, fault: Fault) -> Stop {
         let fault = Arc::new(fault);
         let stop = Stop::Faulted(Arc::clone(&fault));
         if !self.queue.stop(stop.clone()) {
             return self.queue.stopped().unwrap_or(stop);
         }
-        tracing::error!(%fault, "the log stops");
+        tracing::error!(%fault, "stopping the log after a storage fault");
         (self.on_fault)(&fault);
         self.stop_marks();
         stop
@@ -123,14 +122,13 @@ impl Writer {
         }
     }
 
-    /// Works until the queue is closed or fails.
+    /// Runs turns until the queue is closed or a fault stops it.
     pub(crate) fn run(mut self) {
         let _guard = PanicGuard { shared: Arc::clone(&self.shared) };
         while self.turn(true) != Turn::Over {}
     }
 
-    /// Takes and writes one batch. Waits for one if `wait` and nothing is left
-    /// to sweep.
+    /// Takes and writes one batch. Blocks for one if `wait` is set and nothing is left to sweep.
     pub(crate) fn turn(&mut self, wait: bool) -> Turn {
         let wait = wait && self.sweeps.is_empty();
         if wait && self.left_waiting == 0 {
@@ -192,7 +190,7 @@ impl Writer {
 
     fn apply(&mut self, changes: &[Change]) -> Result<(), Fault> {
         if changes.is_empty() {
-            // Nothing to write: all it waits for is durable since the last batch.
+            // Nothing to sync: earlier batches already made all preceding operations durable.
             return Ok(());
         }
         let started = Instant::now();
@@ -238,7 +236,7 @@ impl Writer {
         sweep.left = start..=end;
     }
 
-    /// Deletes the next few purged entries of the group whose turn it is.
+    /// Returns the deletion of the next slice of purged entries. Groups take turns.
     fn next_slice(&mut self) -> Option<Change> {
         let mut sweep = self.sweeps.pop_front()?;
         let gid = sweep.gid;
@@ -252,7 +250,7 @@ impl Writer {
         Some(Change::Delete { table: Table::Log, from, to })
     }
 
-    /// Everything is written: leaves the mark that says so.
+    /// Writes the last piggybacked changes and the clean shutdown marker, once the queue is empty.
     fn close(&mut self, piggybacked: Vec<Change>) -> Turn {
         let mut changes = mem::take(&mut self.unsynced);
         changes.extend(piggybacked);
@@ -277,8 +275,7 @@ fn refuse(ops: Vec<Op>, stop: &Stop) {
     }
 }
 
-/// A broken invariant stops the thread; without this, every caller would wait
-/// for ever.
+/// Turns a panic of the writer thread into a fault. Without it, every caller would wait forever.
 struct PanicGuard {
     shared: Arc<Shared>,
 }
@@ -289,7 +286,7 @@ impl Drop for PanicGuard {
             return;
         }
         let path = self.shared.store.path();
-        let fault = Fault::corrupt("write log", path, "the writer panicked on an invariant");
+        let fault = Fault::corrupt("write log", path, "the writer panicked");
         let stop = self.shared.fail(fault);
         if let Taken::Stopped(_, ops) = self.shared.queue.take(false) {
             refuse(ops, &stop);

@@ -1,4 +1,4 @@
-//! Tests: the queue's bounds, its order, and piggybacked writes.
+//! Tests the queue's bounds, its ordering, and piggybacked writes.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -34,7 +34,7 @@ fn a_full_queue_makes_callers_wait_until_an_operation_is_done() {
     for (queue, bytes) in [(queue(2, 1000), 1), (queue(10, 100), 50), (queue(10, 100), 1000)] {
         let first = now(queue.reserve(bytes)).unwrap().unwrap();
         let second = now(queue.reserve(bytes)).map(Result::unwrap);
-        // One larger than the queue waits until it is alone.
+        // An operation larger than the queue waits until the queue is empty.
         assert_eq!(second.is_none(), bytes == 1000);
         assert!(now(queue.reserve(bytes)).is_none());
         op(Some(first)).finish(Ok(()));

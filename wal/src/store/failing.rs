@@ -1,4 +1,4 @@
-//! Failing: breaks another store at a chosen call, for tests and simulation.
+//! A store wrapper that fails a chosen batch, for tests and simulation.
 
 use std::io;
 use std::path::Path;
@@ -12,8 +12,8 @@ use disk::Fault;
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
 
-/// A store whose k-th batch fails. What a real disk leaves behind then is
-/// unknown, so both answers can be had.
+/// A store whose k-th batch fails. A real disk may or may not keep a failed write, so both
+/// outcomes can be simulated.
 pub struct FailingStore {
     inner: Arc<dyn Store>,
     applied: AtomicU64,
@@ -24,15 +24,15 @@ pub struct FailingStore {
 /// What the failed batch left on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Nothing of it.
+    /// The batch was not written.
     Lost,
-    /// All of it: only the answer was an error.
+    /// The whole batch was written, despite the error.
     Kept,
 }
 
 impl FailingStore {
-    /// Fails the `fail_at`-th batch, counted from 1. A later one is a panic:
-    /// nobody may write after a failure.
+    /// Fails the `fail_at`-th batch, counted from 1. Any later batch panics, because nothing may be
+    /// written after a failure (W6).
     pub fn new(inner: Arc<dyn Store>, fail_at: u64, failure: Failure) -> Self {
         assert!(fail_at > 0, "batches are counted from 1");
         Self { inner, applied: AtomicU64::new(0), fail_at, failure }
@@ -46,7 +46,7 @@ impl Store for FailingStore {
 
     fn apply(&self, changes: &[Change]) -> Result<(), Fault> {
         let call = self.applied.fetch_add(1, Ordering::SeqCst) + 1;
-        assert!(call <= self.fail_at, "W6: a store that failed is asked again");
+        assert!(call <= self.fail_at, "W6: write to a store that has failed");
         if call < self.fail_at {
             return self.inner.apply(changes);
         }

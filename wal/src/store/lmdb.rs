@@ -1,4 +1,4 @@
-//! LMDB: the store a node runs on, an environment with a write-ahead journal.
+//! The production store: an LMDB environment with a write-ahead journal.
 //!
 //! A batch is durable once it is in the [`journal`], which takes one sync. A checkpoint later
 //! copies thousands of batches into the environment in the background. Reads merge the
@@ -14,9 +14,9 @@
 //! # Invariants
 //!
 //! * J3: a checkpoint records its last batch in the transaction that writes the rows. A read
-//!   sees the environment and the rows of later batches as of one moment.
+//!   sees a consistent snapshot of the environment and of the rows of later batches.
 //!
-//! J1 and J2 stand in [`journal`].
+//! J1 and J2 are documented in [`journal`].
 
 mod base;
 mod batch;
@@ -63,12 +63,12 @@ struct Writing {
     journal: Journal,
     checkpointer: Checkpointer,
     salt: u64,
-    /// The last batch.
+    /// The number of the last batch.
     last: u64,
 }
 
 impl LmdbStore {
-    /// Opens the environment, which is made if missing, and replays its journal.
+    /// Opens the environment, which is created if missing, and replays its journal.
     pub fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         Self::open_writable(path, map_bytes).map_err(|fault| fault.advise(ADVICE))
     }
@@ -104,15 +104,14 @@ impl LmdbStore {
         let data = path.join(DATA_FILE);
         match pages::check(&data) {
             Err(fault) if fault.is_corruption() => {
-                tracing::warn!(%fault, "a log that was never used is made again");
+                tracing::warn!(%fault, "recreating a damaged log that was never used");
                 disk::file::remove_if_present(&data)
             }
             checked => checked.map(drop),
         }
     }
 
-    /// Opens an environment that is there, perhaps in use by another process,
-    /// for reading only.
+    /// Opens an existing environment read-only. Another process may be using it.
     pub fn open_read_only(path: &Path) -> Result<Self, Fault> {
         let base = Arc::new(Base::open_read_only(path)?);
         let mut attempts = 1;
@@ -169,11 +168,11 @@ impl Store for LmdbStore {
     fn apply(&self, changes: &[Change]) -> Result<(), Fault> {
         let mut writing = self.writing.lock();
         let Some(open) = &mut *writing else {
-            return Err(Fault::corrupt("write log", self.path(), "it is closed"));
+            return Err(Fault::corrupt("write log", self.path(), "the store is closed"));
         };
         let applied = self.write(open, changes);
         if applied.is_err() {
-            // W6: nothing is written after it, not even by the close.
+            // Nothing may be written after a failed batch, not even by `close` (W6).
             *writing = None;
         }
         applied
@@ -207,7 +206,7 @@ impl Store for LmdbStore {
             if let Err(fault) =
                 self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, &[], to))
             {
-                tracing::error!(%fault, "the log is closed with a journal");
+                tracing::error!(%fault, "cannot checkpoint the journal while closing the log");
             }
         }
         self.base.close(patience)

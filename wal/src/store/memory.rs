@@ -1,4 +1,4 @@
-//! Memory: a disk in memory, for simulation and model tests.
+//! An in-memory store, for simulation and model tests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
 
-/// Records that survive the `Wal` that wrote them: clones share the disk, so
-/// opening another `Wal` on a clone is a restart. A batch that was never
-/// applied (the unsynced tail of a crash) is not in it.
+/// A simulated disk that outlives the `Wal` that writes to it.
+///
+/// Clones share the disk, so opening another `Wal` on a clone simulates a restart. Operations that
+/// were queued but never applied are lost, like the unsynced tail in a crash.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     disk: Arc<Mutex<Disk>>,
@@ -23,13 +24,13 @@ pub struct MemoryStore {
 type Disk = BTreeMap<(Table, Key), Bytes>;
 
 impl MemoryStore {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A copy of the disk as it is now, which later writes leave alone.
+    /// Returns an independent copy of the disk's current contents.
     #[must_use]
     pub fn copy(&self) -> Self {
         Self { disk: Arc::new(Mutex::new(self.disk.lock().clone())) }

@@ -1,4 +1,4 @@
-//! Tests: what is one batch, in which order is it completed, and what after a fault?
+//! Tests the writer's batching, its completion order, and its behavior after a fault.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::queue::Owner;
 use crate::store::{FailingStore, Failure, MemoryStore, Visit};
 
-/// A writer without a thread, and what its callbacks said, in order.
+/// A writer without a thread, with the results of its callbacks in order.
 struct Bench {
     writer: Writer,
     shared: Arc<Shared>,
@@ -45,7 +45,7 @@ impl Bench {
         Arc::new(Owner { gid, mark })
     }
 
-    /// Pushes an entry whose callback says where all marks are.
+    /// Pushes an entry whose callback records its result and all watermarks.
     fn push(&self, owner: &Arc<Owner>, index: u64) {
         let heard = Arc::clone(&self.heard);
         let shared = Arc::clone(&self.shared);
@@ -94,7 +94,7 @@ fn w2_callbacks_come_in_order_after_all_marks_of_their_batch() {
 
 #[test]
 fn who_comes_while_the_first_batch_after_a_pause_is_synced_is_waited_for_the_next_time() {
-    // The second one is not taken yet when the first is synced.
+    // The second operation is still queued when the first is synced.
     let mut bench = Bench::new(MemoryStore::new(), Options { batch_ops: 1, ..Options::default() });
     let owner = bench.owner(1);
     (0..2).for_each(|index| bench.push(&owner, index));

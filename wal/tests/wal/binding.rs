@@ -1,4 +1,4 @@
-//! Binding: the smallest type config and codec the tests need.
+//! A minimal openraft type config and codec for the tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(crate) fn text(entry: &Entry) -> &str {
     }
 }
 
-/// A codec without surprises.
+/// A straightforward codec for the test types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plain;
 

@@ -1,5 +1,5 @@
-//! Concurrency: many groups write, read, truncate and purge at once on one
-//! thread's syncs, and none sees or waits for another more than it must.
+//! Tests that many groups can append, read, truncate and purge concurrently through one writer,
+//! without seeing or needlessly blocking each other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -103,7 +103,7 @@ async fn write(mut log: Log, gid: u32) {
     assert!(reading.await.unwrap() > 0);
 }
 
-/// Reads all there is, again and again: always consecutive, never mixed.
+/// Reads the whole log repeatedly, and checks that it is consecutive and belongs to this group.
 async fn read(
     mut reader: wal::LogReader<crate::binding::Types, Plain>,
     gid: u32,

@@ -1,4 +1,4 @@
-//! Crash: what was reported durable is there after a power loss.
+//! Tests that everything reported as durable survives a power loss.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::harness::{Disk, Node, callback, identity, no_fault, now, options};
 
 const GID: GroupId = GroupId(1);
 
-/// The files as a power loss at this moment leaves them.
+/// Copies the files as a power loss at this moment would leave them.
 fn copy_of(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     for file in [DATA_FILE, "journal"] {
@@ -78,7 +78,7 @@ fn a_crash_after_any_slice_of_a_purge_is_harmless() {
     while node.wal().drive() {
         leftovers.push(check_purged(disk.copy(), small));
     }
-    assert_eq!(leftovers, [13, 10, 7, 4, 1, 0], "3 entries go with each batch after the mark");
+    assert_eq!(leftovers, [13, 10, 7, 4, 1, 0], "each batch after the purge deletes 3 entries");
 }
 
 /// Opens a crashed copy. Returns how many purged entries it still had.

@@ -1,4 +1,4 @@
-//! Damage: bytes that changed on the disk are found, whoever looks.
+//! Tests that opening, reading, scrubbing and inspecting a log all detect corruption.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -56,7 +56,7 @@ fn flip_in_file(dir: &Path, text: &str) {
     let hits: Vec<_> =
         (0..file.len()).filter(|at| file[*at..].starts_with(text.as_bytes())).collect();
     assert!(!hits.is_empty(), "{text} is not in the file");
-    // Old pages may hold copies; the live one is among them. In place: the file
+    // Old pages may hold copies of the text, so flip them all. Write in place, because the file
     // may be mapped.
     let open = fs::File::options().write(true).open(path).unwrap();
     hits.iter().for_each(|at| open.write_all_at(&[file[*at] ^ 0x01], *at as u64).unwrap());
@@ -105,7 +105,7 @@ async fn w6_w8_a_bit_flipped_in_the_file_is_found_when_the_entry_is_read() {
     assert!(faults.lock()[0].contains("entry 5"), "{:?}", faults.lock());
     assert_eq!(faults.lock().len(), 1, "W6: a fault is reported once");
 
-    // W6: whoever met damage writes nothing more.
+    // Nothing is written after corruption was found (W6).
     assert!(log.save_vote(&vote(9)).await.is_err());
     assert!(wal.close().is_err());
 }
@@ -144,7 +144,7 @@ async fn damaged_votes_and_marks_are_found_at_opening() {
     }
 }
 
-/// Where Raft has run, a log that is not there was lost, and with it a vote.
+/// Once Raft has run, a missing log means that it was lost, and the node's vote with it.
 #[tokio::test]
 async fn a_log_that_must_exist_is_not_made_again() {
     let used = Options { must_exist: true, ..options() };
@@ -172,7 +172,7 @@ async fn a_log_that_must_exist_is_not_made_again() {
     }
 }
 
-/// A power loss may leave anything of a file that was never synced.
+/// A power loss may leave any part of a file that was never synced.
 #[tokio::test]
 async fn a_log_whose_making_was_cut_short_is_made_again() {
     let pages: [&[u8]; 4] = [b"", b"?", &[0; 4096], &[0; 8192]];

@@ -1,4 +1,4 @@
-//! Flips: one bit, anywhere in a stopped node's log.
+//! Tests that a bit flipped anywhere in a stopped node's log is either detected or harmless.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,14 +16,14 @@ use wal::Wal;
 use crate::binding::{Entry, Log, LogId, Plain, Vote, entry, log_id, vote};
 use crate::harness::{identity, options};
 
-/// Flips in a log that was closed, and as many in one that was not.
+/// The number of flips in each of a cleanly closed log and a crashed one.
 const FLIPS: usize = 250;
 
 const GROUPS: [GroupId; 3] = [GroupId(0), GroupId(1), GroupId(2)];
 
 type Shown = Vec<(Option<Vote>, Option<LogId>, Option<LogId>, Vec<Entry>)>;
 
-/// In memory, if the machine has such: for many runs.
+/// Creates a temporary directory, on a tmpfs if possible because there are many runs.
 fn directory() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
@@ -51,7 +51,7 @@ async fn shown(logs: &mut [Log]) -> Result<Shown, String> {
     Ok(shown)
 }
 
-/// Entries up to `last` in each group, of sizes that differ.
+/// Appends entries of varying sizes up to `last` to each group.
 async fn append(logs: &mut [Log], from: u64, last: u64) {
     for log in logs {
         for start in (from..=last).step_by(16) {
@@ -65,7 +65,7 @@ async fn append(logs: &mut [Log], from: u64, last: u64) {
     }
 }
 
-/// A log with a past: votes, purges, a truncation.
+/// Fills the logs with entries, votes, purges and a truncation.
 async fn fill(logs: &mut [Log]) {
     append(logs, 0, 150).await;
     for log in &mut *logs {
@@ -84,7 +84,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Flips one bit in a copy of `from`. Returns how it ended.
+/// Flips one bit in a copy of `from`. Returns whether the log was rejected or unharmed.
 async fn flip(
     from: &Path,
     to: &Path,
@@ -98,13 +98,13 @@ async fn flip(
     byte[0] ^= 1 << (bit % 8);
     open_file.write_all_at(&byte, bit / 8).unwrap();
     let what = format!("{file} bit {bit}");
-    let Ok((wal, mut logs)) = open(to) else { return "refused" };
-    assert!(shown(&mut logs).await.unwrap() == *before, "{what}: the log says something else");
+    let Ok((wal, mut logs)) = open(to) else { return "rejected" };
+    assert!(shown(&mut logs).await.unwrap() == *before, "{what}: the log has changed");
     append(&mut logs, 181, 240).await;
     drop(logs);
     wal.close().unwrap();
     let (wal, mut logs) = open(to).unwrap_or_else(|error| panic!("{what}, later: {error}"));
-    assert!(shown(&mut logs).await.unwrap() == *later, "{what}: the log says something else later");
+    assert!(shown(&mut logs).await.unwrap() == *later, "{what}: the log differs after appending");
     drop(logs);
     wal.close().unwrap();
     "harmless"
@@ -143,5 +143,5 @@ async fn s1_w8_a_bit_flipped_anywhere_in_a_stopped_log_is_refused_or_harmless() 
     }
     println!("{ends:?}");
     assert_eq!(ends.values().sum::<usize>(), 2 * FLIPS);
-    assert!(ends["refused"] > FLIPS / 2 && ends["harmless"] > 10, "{ends:?}");
+    assert!(ends["rejected"] > FLIPS / 2 && ends["harmless"] > 10, "{ends:?}");
 }

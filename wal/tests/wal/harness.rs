@@ -1,4 +1,4 @@
-//! Harness: logs on a disk that a test can crash, look at and break.
+//! A test harness that runs logs on a disk which tests can crash, inspect and corrupt.
 
 use std::io;
 use std::pin::pin;
@@ -28,12 +28,12 @@ pub(crate) fn options() -> Options {
     Options { map_bytes: MAP_BYTES, ..Options::default() }
 }
 
-/// For tests in which nothing breaks.
+/// A fault handler for tests that expect no fault.
 pub(crate) fn no_fault(fault: &Fault) {
     panic!("{fault}");
 }
 
-/// Where the bytes outlive a crash.
+/// Storage that survives a simulated crash.
 pub(crate) enum Disk {
     Memory(MemoryStore),
     Lmdb(TempDir),
@@ -56,7 +56,7 @@ impl Disk {
     }
 }
 
-/// Logs without a thread, on a disk that outlives them.
+/// Logs with an inline writer, on a disk that outlives them.
 pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) options: Options,
@@ -126,7 +126,7 @@ impl Node {
         self.running = None;
     }
 
-    /// Closes the logs. An error says that the store has failed.
+    /// Closes the logs. An error means that the store has failed.
     pub(crate) fn close(&mut self) -> Result<(), Stop> {
         let Running { wal, store, logs } = self.running.take().unwrap();
         drop(logs);
@@ -135,13 +135,13 @@ impl Node {
         closed
     }
 
-    /// Takes turns until nothing is left to do.
+    /// Runs the writer until it is idle.
     pub(crate) fn drain(&self) {
         while self.wal().drive() {}
     }
 }
 
-/// Runs a call to its end, taking the writer's turns as it waits for them.
+/// Polls a call to completion, running the writer while the call waits.
 pub(crate) fn run<F: Future>(wal: &Wal, call: F) -> F::Output {
     let mut call = pin!(call);
     let mut context = Context::from_waker(Waker::noop());
@@ -162,16 +162,16 @@ pub(crate) fn now<F: Future>(call: F) -> F::Output {
     }
 }
 
-/// What a callback was told, once it was.
+/// Receives the result that is passed to a callback.
 pub(crate) type Told = OneshotReceiverOf<Types, io::Result<()>>;
 
-/// A callback, and where its result arrives.
+/// Returns a callback and the receiver of its result.
 pub(crate) fn callback() -> (IOFlushed<Types>, Told) {
     let (done, told) = Types::oneshot();
     (IOFlushed::signal(done), told)
 }
 
-/// What broke, without the path, which differs from run to run.
+/// Returns a fault's cause without the path, which differs from run to run.
 pub(crate) fn cause(fault: &Fault) -> String {
     match &fault.cause {
         Cause::Io(error) => error.to_string(),

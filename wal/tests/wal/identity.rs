@@ -1,4 +1,4 @@
-//! Identity: foreign and unknown logs are refused, and say so.
+//! Tests that logs with another owner or an unknown format are rejected with a clear error.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Inspection: an inspector sees a running node's logs, and only reads.
+//! Tests the read-only inspector on the logs of stopped and running nodes.
 
 use std::ops::ControlFlow;
 
@@ -36,7 +36,7 @@ async fn a_closed_directory_can_be_read_without_its_owner() {
     assert_eq!((two.gid, two.first, two.last), (GroupId(u32::MAX), Some(10), Some(4999)));
     assert_eq!(two.purged.as_ref().unwrap().as_ref().unwrap().index, 9);
 
-    // More than one look's worth, and a part.
+    // More records than one read transaction covers.
     let mut seen = Vec::new();
     let mut visit = |record: wal::inspect::Record<'_>| {
         assert!(record.body.is_ok());
@@ -88,13 +88,13 @@ async fn a_running_nodes_logs_can_be_read_by_another_process() {
     assert!(child.status.success(), "{}", String::from_utf8_lossy(&child.stderr));
     assert!(String::from_utf8_lossy(&child.stdout).contains("saw 100 entries"));
 
-    // The other process is gone, and the node goes on.
+    // The node can still write after the inspecting process has exited.
     log.blocking_append([entry(1, 100, "text")]).await.unwrap();
     drop(log);
     wal.close().unwrap();
 }
 
-/// The other half of the test above; alone it does nothing.
+/// The child process of the test above. It does nothing when run on its own.
 #[test]
 fn the_other_process() {
     let Some(dir) = std::env::var_os(CHILD_DIR) else { return };

@@ -1,4 +1,4 @@
-//! Journal: what LMDB has not taken over yet is there after any crash, once.
+//! Tests that batches which are not checkpointed yet survive any crash, and appear exactly once.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -89,7 +89,7 @@ fn j2_a_batch_whose_sync_a_power_loss_cut_short_is_there_whole_or_not_at_all() {
             if written == all { &[b"durable", &[b'a'; 1_900]] } else { &[b"durable"] };
         assert_eq!(texts(&store), expected, "{written:b}");
 
-        // The same again, over what is left of the first one.
+        // Tear another batch, written over the remains of the first.
         let before = fs::read(torn_once.path().join(FILE)).unwrap();
         store.apply(&[entry(1, &[b'b'; 1_900])]).unwrap();
         let after = fs::read(torn_once.path().join(FILE)).unwrap();
@@ -128,7 +128,7 @@ fn a_journal_that_is_needed_and_gone_is_damage() {
     drop(store);
     fs::rename(dir.path().join(FILE), dir.path().join("elsewhere")).unwrap();
     let fault = LmdbStore::open(dir.path(), MAP_BYTES).unwrap_err();
-    assert!(fault.to_string().contains("it is missing"), "{fault}");
+    assert!(fault.to_string().contains("the file is missing"), "{fault}");
     fs::rename(dir.path().join("elsewhere"), dir.path().join(FILE)).unwrap();
     assert_eq!(texts(&open(dir.path())), ["one"]);
 }
@@ -145,7 +145,7 @@ fn a_journal_that_is_gone_and_not_needed_is_made_again() {
         assert!(store.close(Duration::from_secs(9)));
         drop(store);
         damage(&dir.path().join(FILE));
-        // What is written next is in the new one only.
+        // The next write exists only in the new journal.
         open(dir.path()).apply(&[entry(index + 10, b"crashed")]).unwrap();
         assert_eq!(texts(&open(dir.path())).len(), 2 * (usize::try_from(index).unwrap() + 1));
     }
@@ -170,7 +170,7 @@ fn w6_j1_batches_that_lmdb_cannot_take_over_stop_the_store_and_are_not_lost() {
     assert!(texts(&open(dir.path())).len() as u64 >= durable);
 }
 
-/// Some changes, of which the fewest are large or delete.
+/// Returns a few random changes, which are rarely large or deletions.
 fn batch(random: &mut StdRng) -> Vec<Change> {
     let groups = |random: &mut StdRng| GroupId(random.random_range(0..3));
     let change = |random: &mut StdRng| {

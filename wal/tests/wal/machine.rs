@@ -1,4 +1,4 @@
-//! Machine: a state machine in memory, because openraft's suite wants one.
+//! A minimal in-memory state machine, which openraft's test suite requires.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::binding::{LogId, Types};
 
-/// Remembers how far it applied and who the members were; nothing else.
+/// A state machine that tracks only the applied log id and the membership.
 #[derive(Clone, Default)]
 pub(crate) struct Machine {
     state: Arc<Mutex<State>>,

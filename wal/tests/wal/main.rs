@@ -1,5 +1,5 @@
-//! What the logs of a node promise, seen from outside: scripts, a model,
-//! crashes, damage, openraft's own conformance suite.
+//! Integration tests for `wal`: golden scripts, a model, crashes, corruption, and openraft's
+//! conformance suite.
 
 #[cfg(test)]
 mod binding;

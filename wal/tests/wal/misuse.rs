@@ -1,5 +1,4 @@
-//! Misuse: a caller that breaks the log's invariants is stopped before the
-//! disk sees it.
+//! Tests that a call which would break the log's invariants panics before anything is written.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -25,7 +24,7 @@ fn panics(misuse: impl AsyncFnOnce(&mut Log)) -> String {
     let caught = catch_unwind(AssertUnwindSafe(|| now(misuse(node.log(1)))));
     let panic = caught.expect_err("the misuse was accepted");
     let message = panic.downcast::<String>().unwrap();
-    // Nothing of it reached the queue.
+    // Nothing was queued.
     assert!(!node.wal().drive());
     *message
 }
@@ -43,7 +42,7 @@ fn w4_entries_of_an_older_leader_are_refused() {
     let message = panics(async |log| {
         let _never = log.append([entry(2, 6, "b")], callback().0).await;
     });
-    assert!(message.contains("is of an older leader than"), "{message}");
+    assert!(message.contains("has an older leader than"), "{message}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Model: whatever happens, a log is one of the states it went through, and
-//! not one from before what it reported durable.
+//! Model tests: a recovered log equals one of its past states, and never one older than what it
+//! reported as durable.
 //!
-//! Random operations run against a log and against a map. A crash may lose
-//! what was not reported durable, a failing store may keep or lose the batch
-//! it failed; everything else must agree at every step.
+//! Random operations run against a log and against a map. A crash may lose what was not reported
+//! as durable, and a failing store may keep or lose the failed batch. Otherwise the two must agree
+//! at every step.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -52,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// `PROPTEST_CASES` asks for more.
+/// Runs `cases` cases, unless `PROPTEST_CASES` overrides the number.
 fn config(cases: u32) -> ProptestConfig {
     let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     let cases = asked.unwrap_or(cases);
@@ -77,7 +77,7 @@ proptest! {
     }
 }
 
-/// All that must survive.
+/// The model of a log's durable state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Map {
     entries: BTreeMap<u64, (u64, String)>,
@@ -90,7 +90,7 @@ struct Play {
     node: Node,
     /// Every state since the last opening; the last is what readers see.
     past: Vec<Map>,
-    /// The state that was reported durable.
+    /// The index in `past` of the last state that was reported as durable.
     durable: usize,
     told: Vec<(usize, Told)>,
     committed: Option<LogId>,
@@ -243,9 +243,9 @@ impl Play {
         assert!(all.starts_with(&some));
     }
 
-    /// Hears callbacks and faults. Callbacks come in order.
+    /// Collects callback results and faults, and checks that callbacks complete in order.
     fn listen(&mut self) {
-        // A slice of a purge may fail without anybody's callback.
+        // A slice of a purge has no callback, so its failure only shows as a fault.
         self.dead |= !self.node.faults.lock().is_empty();
         let mut context = Context::from_waker(Waker::noop());
         let mut silent = false;
@@ -312,7 +312,7 @@ impl Play {
     }
 
     fn start(&mut self, fail: Option<(u64, Failure)>, flushed: Option<u64>) {
-        // What the last life refused says so; that must not end this one.
+        // Discard the errors of the previous run, so that they do not fail this one.
         self.told.clear();
         self.node.faults.lock().clear();
         self.dead = false;
@@ -320,7 +320,7 @@ impl Play {
         self.recovered(flushed);
     }
 
-    /// The log is one of its past states, not older than what was durable.
+    /// Checks that the log equals one of its past states, no older than the last durable one.
     fn recovered(&mut self, flushed: Option<u64>) {
         let seen = self.look();
         let possible = &self.past[self.durable..];

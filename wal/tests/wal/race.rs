@@ -1,5 +1,5 @@
-//! Race: the log changes between a reader's look at memory and its read of
-//! the disk. What it returns is one log, never parts of two.
+//! Tests that a read returns a consistent log when a truncation or purge happens between its
+//! accesses to disk and to memory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ fn a_purge_of_what_was_read_already_takes_nothing_back() {
 
 type Hook = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
-/// A store on which something happens once, right after a read of the log.
+/// A store that runs a hook once, right after a scan.
 struct Interrupted {
     inner: MemoryStore,
     hook: Hook,

@@ -1,7 +1,7 @@
-//! Script: golden scripts, one behaviour each, run on both stores.
+//! Runs the golden scripts in `wal/scripts` on both stores. Each script tests one behavior.
 //!
-//! A script is blocks of commands and what they print, a blank line between two. `UPDATE_SCRIPTS=1`
-//! writes what they print now; read the difference before you keep it.
+//! A script consists of blocks of commands and their expected output, separated by blank lines.
+//! `UPDATE_SCRIPTS=1` rewrites the expected output. Review the diff before you commit it.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -41,7 +41,7 @@ fn every_script_holds_in_memory_and_on_lmdb() {
     assert!(wrong.is_empty(), "these scripts now print:\n{wrong}");
 }
 
-/// Returns the script with what its commands print now.
+/// Runs a script, and returns it with the actual output in place of the expected output.
 fn run_script(script: &str, disk: Disk) -> String {
     let options = Options { purge_slice: 2, map_bytes: 16 << 20, ..Options::default() };
     let mut stage =
@@ -64,9 +64,9 @@ fn run_script(script: &str, disk: Disk) -> String {
     ran.join("\n\n") + "\n"
 }
 
-/// All a script can ask for.
+/// A script command.
 enum Command {
-    /// Later commands are about this group.
+    /// Selects the group for later commands.
     Group(u32),
     /// Appends entries, without waiting for the disk.
     Append { term: u64, texts: Vec<String> },
@@ -78,9 +78,9 @@ enum Command {
     Purge { upto: LogId },
     /// Saves a committed log id.
     Commit { upto: LogId },
-    /// Lets the writer take one batch.
+    /// Runs one turn of the writer.
     Turn,
-    /// Lets the writer take all there is.
+    /// Runs the writer until it is idle.
     Sync,
     /// Reads a range.
     Read { start: u64, end: u64 },
@@ -149,7 +149,7 @@ impl FromStr for Command {
     }
 }
 
-/// Where a script plays.
+/// The state of a running script.
 struct Stage {
     node: Node,
     gid: u32,
@@ -215,7 +215,7 @@ impl Stage {
         let name = format!("append {next}@{term} {}", texts.join(" "));
         match now(self.log().append(entries, callback)) {
             Ok(()) => self.told.push((name, told)),
-            Err(_) => self.print(&format!("refused {name}")),
+            Err(_) => self.print(&format!("rejected {name}")),
         }
     }
 
@@ -230,7 +230,7 @@ impl Stage {
         self.print(&format!("{name} {}", if ended.is_ok() { "is durable" } else { "failed" }));
     }
 
-    /// In order; a callback that overtakes another would be missed here.
+    /// Prints completed callbacks in order. It does not detect one that overtakes another.
     fn print_told(&mut self) {
         while let Some((name, told)) = self.told.first_mut() {
             let mut context = std::task::Context::from_waker(std::task::Waker::noop());

@@ -1,4 +1,4 @@
-//! Suite: openraft's own conformance tests.
+//! Runs openraft's storage conformance suite.
 
 use api::GroupId;
 use openraft::StorageError;
@@ -10,8 +10,7 @@ use crate::binding::{Log, Plain, Types};
 use crate::harness::{identity, no_fault};
 use crate::machine::Machine;
 
-/// Makes a log in a directory of its own, with so small a tail that most
-/// reads go to the disk.
+/// Builds a log in its own directory. With a small tail, most reads go to the disk.
 struct OnDisk {
     tail_bytes: usize,
 }

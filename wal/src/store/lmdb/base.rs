@@ -1,5 +1,4 @@
-//! Base: the LMDB environment behind the journal, with its three tables. Every commit is
-//! synced.
+//! The LMDB environment behind the journal, with its three tables. Every commit is synced.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,7 @@ use crate::key::Key;
 use crate::record;
 use crate::store::{Change, Table, Visit};
 
-/// Read transactions open at once: those of this process and of inspectors.
+/// The maximum number of concurrent read transactions, of this process and of inspectors.
 const READERS_MAX: u32 = 512;
 
 /// The row of table `system` that holds the last checkpoint.
@@ -27,22 +26,22 @@ const JOURNAL_ROW: &str = "journal";
 /// How much of the journal the environment contains: `salt:8 | last:8 | in use:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
-    /// What the journal's sectors are sealed with.
+    /// The seed of the checksums of the journal's sectors.
     pub salt: u64,
     /// The last batch that is in the environment.
     pub last: u64,
-    /// Whether the journal may have more.
+    /// Whether the journal may hold later batches.
     pub in_use: bool,
 }
 
-/// Bytes of that row's body.
+/// The size of an encoded [`Checkpoint`].
 const CHECKPOINT_BYTES: usize = 8 + 8 + 1;
 
-/// The environment.
+/// The LMDB environment that holds all checkpointed data.
 #[derive(Debug)]
 pub(super) struct Base {
     path: PathBuf,
-    /// Gone once closed.
+    /// `None` once closed.
     open: RwLock<Option<Open>>,
 }
 
@@ -69,7 +68,7 @@ pub(super) struct View {
 }
 
 impl Base {
-    /// Opens the environment, which is made if missing.
+    /// Opens the environment, which is created if missing.
     pub(super) fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         let environment = environment(path, map_bytes, disk::Sync::EveryCommit)?;
         forget_dead_readers(&environment, path)?;
@@ -77,21 +76,20 @@ impl Base {
         expect_tables(&environment, &txn, path)?;
         let tables = Tables::open(|table| {
             let made = environment.heed().create_database::<Raw, Raw>(&mut txn, Some(table.name()));
-            made.or_fault("make log table", path)
+            made.or_fault("create log table", path)
         })?;
-        txn.commit().or_fault("make log tables", path)?;
-        // LMDB syncs the file but not its name. A log that a power loss takes
-        // away whole would be an empty one to this node.
+        txn.commit().or_fault("create log tables", path)?;
+        // LMDB syncs the file but not its directory entry. If a power loss removed the whole
+        // file, this node would mistake its log for an empty one.
         disk::file::sync_directory(path)?;
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         disk::file::sync_directory(parent.unwrap_or(Path::new(".")))?;
         Ok(Self { path: path.to_owned(), open: RwLock::new(Some(Open { environment, tables })) })
     }
 
-    /// Opens an environment that is there, perhaps in use by another process,
-    /// for reading only.
+    /// Opens an existing environment read-only. Another process may be using it.
     pub(super) fn open_read_only(path: &Path) -> Result<Self, Fault> {
-        // A map of 0 bytes takes the size the writer recorded.
+        // With a map size of 0, LMDB uses the size that the writer recorded.
         let environment = environment(path, 0, disk::Sync::ReadOnly)?;
         let txn = environment.heed().read_txn().or_fault("begin reading log", path)?;
         let tables = Tables::open(|table| {
@@ -109,10 +107,10 @@ impl Base {
 
     fn opened(&self) -> Result<Open, Fault> {
         let open = self.open.read().clone();
-        open.ok_or_else(|| Fault::corrupt("use log", &self.path, "it is closed"))
+        open.ok_or_else(|| Fault::corrupt("use log", &self.path, "the store is closed"))
     }
 
-    /// The directory it lies in.
+    /// Returns the environment's directory.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -163,7 +161,7 @@ impl Base {
         Ok(())
     }
 
-    /// Looks at what is committed now.
+    /// Opens a read transaction on the latest commit.
     pub(super) fn view(&self) -> Result<View, Fault> {
         let Open { environment, tables } = self.opened()?;
         let txn = environment.heed().clone().static_read_txn();
@@ -186,7 +184,7 @@ impl Base {
 }
 
 impl View {
-    /// The last checkpoint; `None` if the environment was never written to.
+    /// Returns the last checkpoint, or `None` if the environment was never written to.
     pub(super) fn checkpointed(&self) -> Result<Option<Checkpoint>, Fault> {
         let key = Key::system(JOURNAL_ROW);
         let Some(record) = self.get(Table::System, &key)? else { return Ok(None) };
@@ -196,7 +194,7 @@ impl View {
         let mut body =
             record::unseal(key.as_slice(), record).map_err(|error| bad(error.to_string()))?;
         if body.len() != CHECKPOINT_BYTES {
-            return Err(bad(format!("it has {} bytes", body.len())));
+            return Err(bad(format!("invalid length {}", body.len())));
         }
         let (salt, last, in_use) = (body.get_u64(), body.get_u64(), body.get_u8() != 0);
         Ok(Some(Checkpoint { salt, last, in_use }))
@@ -207,7 +205,7 @@ impl View {
         found.or_fault("read log record", &self.path)
     }
 
-    /// Visits the records between two keys and those of `rows`, which win, in key order.
+    /// Visits the records in an inclusive range of keys in order, merged with the newer `rows`.
     pub(super) fn scan(
         &self,
         table: Table,
@@ -260,13 +258,13 @@ impl Tables {
 }
 
 fn environment(path: &Path, map_bytes: usize, sync: disk::Sync) -> Result<Environment, Fault> {
-    // Room for tables of later releases.
+    // Leave capacity for tables that later releases add.
     let databases = 8;
     Environment::open(path, &disk::Options { map_bytes, databases, readers: READERS_MAX, sync })
 }
 
-/// A new environment has no tables, a used one has all of them and no others: a
-/// table whose name changed must not come back empty.
+/// Checks that the environment has either no tables (it is new) or exactly the expected ones.
+/// Otherwise a table with a corrupt name would be silently recreated empty.
 fn expect_tables(environment: &Environment, txn: &RoTxn<'_>, path: &Path) -> Result<(), Fault> {
     let heed = environment.heed();
     let names = heed.open_database::<Raw, DecodeIgnore>(txn, None).or_fault("find tables", path)?;
@@ -275,21 +273,21 @@ fn expect_tables(environment: &Environment, txn: &RoTxn<'_>, path: &Path) -> Res
     for table in Table::ALL {
         let known = names.get(txn, table.name().as_bytes()).or_fault("find tables", path)?;
         if found > 0 && known.is_none() {
-            return Err(Fault::corrupt("find tables", path, format!("no table {table:?}")));
+            return Err(Fault::corrupt("find tables", path, format!("table {table:?} is missing")));
         }
     }
     if found != 0 && found != Table::ALL.len() as u64 {
-        return Err(Fault::corrupt("find tables", path, format!("{found} tables")));
+        return Err(Fault::corrupt("find tables", path, format!("unexpected table count {found}")));
     }
     Ok(())
 }
 
-/// An inspector that was killed leaves its place in the reader table, and no
-/// page freed since could be used again. Checked whenever pages are freed.
+/// Clears the reader slots of dead processes. A killed inspector leaves its slot behind, which
+/// would keep all pages freed since from being reused. Called whenever pages are freed.
 fn forget_dead_readers(environment: &Environment, path: &Path) -> Result<(), Fault> {
     let forgotten = environment.heed().clear_stale_readers().or_fault("check readers", path)?;
     if forgotten > 0 {
-        tracing::info!(forgotten, path = %path.display(), "forgot readers that are gone");
+        tracing::info!(forgotten, path = %path.display(), "cleared stale LMDB readers");
     }
     Ok(())
 }

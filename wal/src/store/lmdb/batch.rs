@@ -1,22 +1,22 @@
-//! Batch: changes as the journal has them.
+//! Encodes a batch of changes for the journal.
 //!
-//! Form, for each record: `table:1 | key length:1 | key | record length:4 | record`, with
-//! table 1 for `groups` and 2 for `log`.
+//! Each record is encoded as `table:1 | key length:1 | key | record length:4 | record`, where
+//! table 1 is `groups` and table 2 is `log`.
 
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::key::{self, Key};
 use crate::store::{Change, Table};
 
-/// Batches with more go straight to the environment: written twice, they would take longer
+/// Larger batches go straight to the environment, because writing them twice would take longer
 /// than the sync that the journal saves.
 const BYTES_MAX: usize = 256 << 10;
 
-/// What a record has besides its key and itself: a table and two lengths.
+/// The overhead per record: the table and two lengths.
 const HEAD_BYTES: usize = 1 + 1 + 4;
 
-/// The batch's bytes; `None` if it has to go to the environment: because it deletes, is
-/// large, or is about the environment itself.
+/// Encodes a batch. Returns `None` if the batch must bypass the journal, because it deletes, is
+/// too large, or writes to table `system`.
 pub(super) fn encode(changes: &[Change]) -> Option<Vec<u8>> {
     let bytes = |change: &Change| match change {
         Change::Put { key, record, .. } => HEAD_BYTES + key.as_slice().len() + record.len(),
@@ -43,7 +43,7 @@ pub(super) fn encode(changes: &[Change]) -> Option<Vec<u8>> {
     Some(batch)
 }
 
-/// Reads [`encode`]'s form back; `None` if it is not such a form.
+/// Decodes the output of [`encode`]. Returns `None` if it is malformed.
 pub(super) fn decode(mut batch: Bytes) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     while batch.has_remaining() {

@@ -1,5 +1,4 @@
-//! Checkpointer: copies one half of the journal into the environment while the other half
-//! fills.
+//! Copies one half of the journal into the environment while the other half fills.
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
@@ -12,10 +11,10 @@ use disk::fault::OrFault;
 use super::base::{Base, Checkpoint};
 use super::recent::{Generation, Recent};
 
-/// A thread, which ends with its owner.
+/// The checkpoint thread. Dropping this value stops and joins it.
 #[derive(Debug)]
 pub(super) struct Checkpointer {
-    /// Gone when the thread is to end.
+    /// Set to `None` to stop the thread.
     jobs: Option<SyncSender<Arc<Generation>>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -33,7 +32,7 @@ impl Checkpointer {
 
     /// Starts the checkpoint of the older generation.
     pub(super) fn checkpoint(&self, generation: Arc<Generation>) {
-        let jobs = self.jobs.as_ref().expect("it is there until the end");
+        let jobs = self.jobs.as_ref().expect("the sender is only removed on drop");
         jobs.send(generation).expect("the thread lives as long as its owner");
     }
 }
@@ -44,7 +43,7 @@ fn run(base: &Base, recent: &Recent, salt: u64, jobs: &Receiver<Arc<Generation>>
         let result =
             panic::catch_unwind(AssertUnwindSafe(|| base.checkpoint(&generation.rows, &[], to)));
         let result = result.unwrap_or_else(|_panic| {
-            Err(Fault::corrupt("land journal", base.path(), "it panicked on an invariant"))
+            Err(Fault::corrupt("checkpoint journal", base.path(), "the checkpoint panicked"))
         });
         recent.end_checkpoint(result);
     }
@@ -53,7 +52,7 @@ fn run(base: &Base, recent: &Recent, salt: u64, jobs: &Receiver<Arc<Generation>>
 impl Drop for Checkpointer {
     fn drop(&mut self) {
         self.jobs = None;
-        // It catches its panics.
+        // The thread catches its own panics, so the result carries no information.
         let _ended = self.thread.take().map(JoinHandle::join);
     }
 }

@@ -1,4 +1,4 @@
-//! Journal: where are batches durable before the environment has them?
+//! The write-ahead journal, which makes batches durable before they are checkpointed into LMDB.
 //!
 //! An LMDB commit writes pages all over its file and syncs twice. The journal is preallocated,
 //! so a batch costs one sequential write and one sync that has no metadata to flush.
@@ -7,13 +7,13 @@
 //!
 //! # Invariants
 //!
-//! * J1: a batch is written over only when the environment has it, durably.
+//! * J1: a batch is only overwritten once it is durable in the environment.
 //! * J2: batches have consecutive numbers, and each is written after the one before is synced.
 //!   So only the last batch can be torn by a crash; any other incomplete batch is damage.
 //!
 //! # Limits
 //!
-//! Two halves of [`HALF_BYTES`].
+//! The file has a fixed size: two halves of [`HALF_BYTES`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -31,15 +31,15 @@ use super::batch;
 use super::recent::Generation;
 use super::sector::{self, SECTOR_BYTES, Sector};
 
-/// The journal's name, beside the environment.
+/// The journal's file name in the environment's directory.
 const FILE: &str = "journal";
 
-/// Some thousand small batches: a second of a busy node.
+/// The size of each half. It holds a few thousand small batches, about a second on a busy node.
 const HALF_BYTES: usize = 2 << 20;
 
 const HALF_SECTORS: usize = HALF_BYTES / SECTOR_BYTES;
 
-/// The file, to write to.
+/// The journal, open for writing.
 #[derive(Debug)]
 pub(super) struct Journal {
     file: File,
@@ -47,23 +47,24 @@ pub(super) struct Journal {
     salt: u64,
     /// The half that is being filled, 0 or 1.
     half: usize,
-    /// Its first free sector.
+    /// The first free sector of that half.
     free: usize,
 }
 
 impl Journal {
-    /// Makes an empty journal in `directory`, durably.
+    /// Durably creates an empty journal in `directory`.
     pub(super) fn make(directory: &Path) -> Result<(), Fault> {
         let path = directory.join(FILE);
-        let fault = "make journal";
+        let fault = "create journal";
         let mut file = File::create(&path).or_fault(fault, &path)?;
-        // Written, not only reserved: the first write to a reserved place costs another sync.
+        // Write zeros instead of only allocating: the first write to a block that is only
+        // allocated costs another sync.
         (0..2).try_for_each(|_| file.write_all(&[0; HALF_BYTES])).or_fault(fault, &path)?;
         file.sync_all().or_fault(fault, &path)?;
         disk::file::sync_directory(directory)
     }
 
-    /// Makes a new journal if the file is missing or has the wrong length. Only for a journal
+    /// Recreates the journal if the file is missing or has the wrong length. Only for a journal
     /// that is not in use, whose batches are all checkpointed.
     pub(super) fn make_if_cut(directory: &Path) -> Result<(), Fault> {
         let found = fs::metadata(directory.join(FILE));
@@ -71,21 +72,21 @@ impl Journal {
         if is_whole { Ok(()) } else { Self::make(directory) }
     }
 
-    /// Opens the journal in `directory`, all of which is checkpointed.
+    /// Opens the journal in `directory`, which must be fully checkpointed.
     pub(super) fn open(directory: &Path, salt: u64) -> Result<Self, Fault> {
         let path = directory.join(FILE);
         let file = File::options().write(true).open(&path).or_fault("open journal", &path)?;
         Ok(Self { file, path, salt, half: 0, free: 0 })
     }
 
-    /// Whether a batch of so many bytes fits into this half.
+    /// Whether a batch of `bytes` fits into the current half.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.free + sector::sectors(bytes) <= HALF_SECTORS
     }
 
     /// Writes a batch and syncs it.
     pub(super) fn append(&mut self, number: u64, batch: &[u8]) -> Result<(), Fault> {
-        assert!(self.has_room(batch.len()), "J1: a batch beyond its half");
+        assert!(self.has_room(batch.len()), "J1: the batch does not fit into the current half");
         let first = self.half * HALF_SECTORS + self.free;
         let sealed = sector::seal(self.salt, first, number, batch);
         let place = (first * SECTOR_BYTES) as u64;
@@ -113,16 +114,16 @@ pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generat
     let damaged = |what: String| Fault::corrupt("read journal", &path, what);
     let file = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(damaged("it is missing, and had batches that nothing else has".into()));
+            return Err(damaged("the file is missing, but may have held the latest writes".into()));
         }
         read => read.or_fault("read journal", &path)?,
     };
     if file.len() != 2 * HALF_BYTES {
-        return Err(damaged(format!("{} bytes, not {}", file.len(), 2 * HALF_BYTES)));
+        return Err(damaged(format!("found {} bytes, expected {}", file.len(), 2 * HALF_BYTES)));
     }
     let sectors = file.chunks_exact(SECTOR_BYTES).enumerate().map(|(number, sector)| {
         let opened = sector::open(checkpointed.salt, number, sector);
-        opened.map_err(|_| damaged(format!("sector {number} is not what was written")))
+        opened.map_err(|_| damaged(format!("sector {number} is damaged")))
     });
     let sectors = sectors.collect::<Result<Vec<_>, _>>()?;
 
@@ -131,18 +132,18 @@ pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generat
     while let Some(batch) = batches.remove(&(left.last + 1)) {
         let number = left.last + 1;
         let changes = batch::decode(Bytes::from(batch));
-        left.add(number, &changes.ok_or_else(|| damaged(format!("batch {number} is none")))?);
+        left.add(number, &changes.ok_or_else(|| damaged(format!("batch {number} is malformed")))?);
     }
-    // J2: what is left over may be of the next batch, which was not synced.
+    // Only the next batch, whose sync was interrupted, may have left sectors behind (J2).
     let beyond = sectors.iter().flatten().map(|sector| sector.batch).max();
     if beyond > Some(left.last + 1) {
         let (lost, seen) = (left.last + 1, beyond.unwrap_or_default());
-        return Err(damaged(format!("batch {lost} is not whole, but there is a batch {seen}")));
+        return Err(damaged(format!("batch {lost} is incomplete, but batch {seen} exists")));
     }
     Ok(left)
 }
 
-/// The complete batches at the start of a half. Sectors after them are from its previous use.
+/// Returns the complete batches at the start of a half. Later sectors are from its previous use.
 fn whole(half: &[Option<Sector<'_>>]) -> Vec<(u64, Vec<u8>)> {
     let mut batches: Vec<(u64, Vec<u8>)> = Vec::new();
     let mut rest = half;

@@ -1,4 +1,4 @@
-//! Recent: what is in the journal and not yet in the environment.
+//! An in-memory index of the rows that are in the journal but not yet in the environment.
 //!
 //! Rows are kept in two generations, one for each half of the journal: the half being filled
 //! and the half being checkpointed. There are no tombstones: a deletion checkpoints both first.
@@ -21,16 +21,16 @@ pub(super) type Rows = BTreeMap<(Table, Key), Bytes>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Generation {
     pub rows: Rows,
-    /// The last of these batches.
+    /// The number of the last of these batches.
     pub last: u64,
 }
 
 impl Generation {
-    /// Adds a batch, which deletes nothing.
+    /// Adds a batch, which must not contain deletions.
     pub(super) fn add(&mut self, number: u64, changes: &[Change]) {
         for change in changes {
             let Change::Put { table, key, record } = change else {
-                unreachable!("what deletes is not in the journal")
+                unreachable!("deletions bypass the journal")
             };
             self.rows.insert((*table, *key), record.clone());
         }
@@ -98,7 +98,7 @@ impl Recent {
         self.state.lock().expect_no_fault()
     }
 
-    /// A view of the environment, and the rows of this table between two keys that it lacks.
+    /// Returns a view of the environment, and the rows in the key range that the view lacks.
     pub(super) fn view(
         &self,
         base: &Base,

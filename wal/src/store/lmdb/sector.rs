@@ -1,44 +1,44 @@
-//! Sector: what a disk writes whole or not at all.
+//! Splits journal batches into checksummed sectors, the unit that a disk writes atomically.
 //!
-//! Form: `seal:8 | batch:8 | left:2 | length:2 | body`, 512 bytes in all, zeros behind the
-//! body. The seal is the XXH3-64 of the sector's number and all behind the seal, seeded with
-//! the journal's salt: a client that knows neither cannot make bytes that pass for a sector.
-//! `left` is how many sectors of the same batch come after this one.
+//! A sector is `seal:8 | batch:8 | left:2 | length:2 | body`, padded with zeros to 512 bytes. The
+//! seal is the XXH3-64 of the sector's number and everything after the seal, seeded with the
+//! journal's salt. Clients know neither, so they cannot craft data that passes for a sector.
+//! `left` is the number of sectors of the same batch that follow this one.
 //!
-//! A batch begins on a sector of its own, so nothing durable is ever written over.
+//! Each batch starts on a new sector, so writing it never touches a durable batch.
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// What disks write whole.
+/// The number of bytes that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 const SEAL_BYTES: usize = 8;
 const HEAD_BYTES: usize = SEAL_BYTES + 8 + 2 + 2;
 
-/// What fits behind the head.
+/// The capacity of a sector's body.
 const BODY_BYTES: usize = SECTOR_BYTES - HEAD_BYTES;
 
-/// A sector that was written, taken apart.
+/// A parsed sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sector<'b> {
-    /// The batch it belongs to.
+    /// The number of the sector's batch.
     pub batch: u64,
-    /// Sectors of that batch behind it.
+    /// The number of sectors of that batch that follow.
     pub left: u16,
-    /// Its part of the batch.
+    /// This sector's part of the batch.
     pub body: &'b [u8],
 }
 
-/// It is neither blank nor what was written there.
+/// The error for a sector that is neither blank nor intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Damaged;
 
-/// How many sectors a batch of so many bytes takes.
+/// Returns how many sectors a batch of `bytes` occupies.
 pub(super) fn sectors(bytes: usize) -> usize {
     bytes.div_ceil(BODY_BYTES).max(1)
 }
 
-/// The sectors of a batch, the first of which has this number.
+/// Encodes a batch as consecutive sectors, starting at sector number `first`.
 pub(super) fn seal(salt: u64, first: usize, batch: u64, body: &[u8]) -> Vec<u8> {
     let count = sectors(body.len());
     let mut sealed = vec![0; count * SECTOR_BYTES];
@@ -57,7 +57,7 @@ pub(super) fn seal(salt: u64, first: usize, batch: u64, body: &[u8]) -> Vec<u8> 
     sealed
 }
 
-/// Takes the sector of this number apart; `None` if nothing was ever written there.
+/// Verifies and parses sector `number`. Returns `None` if it was never written.
 pub(super) fn open(salt: u64, number: usize, sector: &[u8]) -> Result<Option<Sector<'_>>, Damaged> {
     let (seal, rest) = sector.split_first_chunk::<SEAL_BYTES>().ok_or(Damaged)?;
     if u64::from_be_bytes(*seal) != sum(salt, number, rest) {
