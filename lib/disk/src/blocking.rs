@@ -1,8 +1,7 @@
-//! Blocking: where does work run that waits for the disk?
+//! Runs blocking disk I/O off the async worker threads.
 //!
-//! On a thread of the runtime's pool: no task may wait behind a slow disk. The
-//! simulation of a cluster is one thread, and two runs of it are the same only if
-//! nothing runs beside it; there such work runs at once, where it is asked for.
+//! Work normally runs on tokio's blocking pool, so that a slow disk cannot stall other tasks. The
+//! cluster simulation is only deterministic on a single thread, so there the work runs inline.
 
 use std::cell::Cell;
 
@@ -12,13 +11,14 @@ thread_local! {
     static INLINE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on, whatever this thread asks for runs on it, at once.
+/// Makes every later [`run`] on this thread execute its work inline.
 pub fn inline_on_this_thread() {
     INLINE.set(true);
 }
 
-/// Runs `work`. An error says that it panicked, or that the runtime ends and it
-/// did not begin. Who stops waiting does not stop it.
+/// Runs `work` on the blocking pool. Dropping the returned future does not cancel the work.
+///
+/// Fails if `work` panicked, or if the runtime shut down before it started.
 pub async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {

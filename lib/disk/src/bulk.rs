@@ -1,25 +1,25 @@
-//! Bulk: how are large files written beside a log that must be synced soon?
+//! Writes large files without delaying log syncs.
 //!
-//! A disk works off its queue in order. A log sync queued behind a gigabyte of snapshot takes
-//! seconds, long enough for a leader to be replaced. So large files are synced piece by piece.
+//! A disk processes its queue in order. A log sync queued behind a gigabyte of snapshot takes
+//! seconds, long enough for a leader to be replaced. Large files are therefore synced in chunks.
 //!
-//! They would also evict hot pages from the page cache, so they can be dropped from it.
+//! Large files would also evict hot pages from the page cache, so they can be dropped from it.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-/// The most that a log sync is queued behind: tens of milliseconds on a slow disk.
+/// The most data that a log sync can be queued behind: tens of milliseconds on a slow disk.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// Counts what of a large file is not on the disk yet.
+/// Counts the unsynced bytes of a large file, and decides when to sync them.
 #[derive(Debug, Default)]
 pub struct Pieces {
     unsynced_bytes: usize,
 }
 
 impl Pieces {
-    /// Adds bytes that were just written. Returns whether they are to be synced now.
+    /// Counts bytes that were just written. Returns whether the caller must sync now.
     #[must_use]
     pub fn add(&mut self, bytes: usize) -> bool {
         self.unsynced_bytes += bytes;
@@ -31,7 +31,7 @@ impl Pieces {
     }
 }
 
-/// A large new file whose pieces are on the disk one after the other.
+/// A large new file that is synced in chunks as it is written.
 #[derive(Debug)]
 pub struct BulkFile {
     file: File,
@@ -40,12 +40,12 @@ pub struct BulkFile {
 }
 
 impl BulkFile {
-    /// Makes the file, which must not be there.
+    /// Creates the file. Fails if it already exists.
     pub fn create(path: &Path) -> io::Result<Self> {
         Ok(Self { file: File::create_new(path)?, pieces: Pieces::default(), is_unread: false })
     }
 
-    /// Drops synced pieces from the page cache. For a file that is not read soon.
+    /// Drops each chunk from the page cache once synced. Use it for files that are not read soon.
     #[must_use]
     pub fn unread(self) -> Self {
         Self { is_unread: true, ..self }
@@ -73,16 +73,16 @@ pub fn begin_to_write(file: &File, from: u64, bytes: u64) {
     use nix::libc::{SYNC_FILE_RANGE_WRITE, sync_file_range};
     use std::os::fd::AsRawFd;
     let (from, bytes) = (from.cast_signed(), bytes.cast_signed());
-    #[expect(unsafe_code, reason = "no crate at hand has this call")]
+    #[expect(unsafe_code, reason = "none of our dependencies wraps this system call")]
     // SAFETY: the file is open as long as it is borrowed, and the call touches no memory.
     let _begun = unsafe { sync_file_range(file.as_raw_fd(), from, bytes, SYNC_FILE_RANGE_WRITE) };
 }
 
-/// Does nothing: this system writes when it likes.
+/// Does nothing: on this platform the kernel decides when to write back.
 #[cfg(not(target_os = "linux"))]
 pub fn begin_to_write(_file: &File, _from: u64, _bytes: u64) {}
 
-/// Asks the system to drop the file from the page cache. It does no harm if that is ignored.
+/// Advises the kernel to drop the file from the page cache. It is harmless if the kernel does not.
 #[cfg(target_os = "linux")]
 fn leave_memory(file: &File) {
     use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -159,24 +159,24 @@ mod tests {
         std::fs::write(&path, vec![7; PIECE_BYTES]).unwrap();
         let file = File::open(&path).unwrap();
         begin_to_write(&file, 0, PIECE_BYTES as u64);
-        // Only what is on the disk leaves memory.
+        // The kernel only evicts pages that have been written back.
         let end = std::time::Instant::now() + std::time::Duration::from_secs(10);
         let before = bytes_from_disks();
         while bytes_from_disks() - before < PIECE_BYTES {
-            assert!(std::time::Instant::now() < end, "it is still in memory only");
+            assert!(std::time::Instant::now() < end, "the file was not written back");
             leave_memory(&file);
             let _read = std::fs::read(&path).unwrap();
         }
     }
 
-    /// Beside this program: where others are may be memory only.
+    /// Creates a directory next to the test binary, because the default one may be a tmpfs.
     #[cfg(target_os = "linux")]
     fn directory_on_a_disk() -> tempfile::TempDir {
         let program = std::env::current_exe().unwrap();
         tempfile::tempdir_in(program.parent().unwrap()).unwrap()
     }
 
-    /// What this process had to wait for disks for.
+    /// Returns how many bytes this process has read from disk rather than from the page cache.
     #[cfg(target_os = "linux")]
     fn bytes_from_disks() -> usize {
         let counts = std::fs::read_to_string("/proc/self/io").unwrap();

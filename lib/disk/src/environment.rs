@@ -1,4 +1,4 @@
-//! Environment: an open LMDB environment, its size, its sync, its copy.
+//! Opens, sizes, syncs and copies LMDB environments.
 
 use std::fs;
 use std::io;
@@ -16,44 +16,44 @@ pub const DATA_FILE: &str = "data.mdb";
 /// The name LMDB gives its lock file.
 pub const LOCK_FILE: &str = "lock.mdb";
 
-/// When a map is opened for writing, at least `map_bytes` divided by this is free.
+/// A map that is opened for writing has at least `map_bytes` divided by this free.
 const ROOM_PARTS: usize = 4;
 
-/// The largest pages that machines have; a map consists of whole ones.
+/// The largest page size of any supported machine. A map's size must be a multiple of it.
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
-/// An open environment. Clones share it.
+/// An open LMDB environment. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Environment {
     heed: Env<WithoutTls>,
     path: PathBuf,
 }
 
-/// How an environment is opened.
+/// Options for opening an [`Environment`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The size of the map. Address space, not disk: the file grows as it fills. A writable
-    /// environment gets a larger map if that is needed to leave a quarter of this size free.
+    /// The size of the memory map. This reserves address space only: the file grows as it fills.
+    /// A writable environment gets a larger map if needed to leave a quarter of this size free.
     pub map_bytes: usize,
-    /// Named databases in it.
+    /// The maximum number of named databases.
     pub databases: u32,
-    /// Read transactions open at once, over all threads and processes.
+    /// The maximum number of concurrent read transactions, over all threads and processes.
     pub readers: u32,
     /// When commits reach the disk.
     pub sync: Sync,
 }
 
 impl Options {
-    /// The size of the map for the file at `data`. A full environment must be writable after a
+    /// Returns the map size for the file at `data`. A full environment must be writable after a
     /// restart, because deleting needs free pages too.
     fn map_bytes_over(&self, data: &Path) -> Result<usize, Fault> {
         if self.sync == Sync::ReadOnly {
             return Ok(self.map_bytes);
         }
         let file_bytes = match fs::metadata(data) {
-            Ok(file) => usize::try_from(file.len()).expect("a file that was mapped before"),
+            Ok(file) => usize::try_from(file.len()).expect("the file was mapped before"),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(Fault::io("measure data file", data, error)),
+            Err(error) => return Err(Fault::io("stat data file", data, error)),
         };
         let with_room = file_bytes + self.map_bytes / ROOM_PARTS;
         Ok(self.map_bytes.max(with_room.next_multiple_of(PAGE_BYTES_MAX)))
@@ -65,34 +65,34 @@ impl Options {
 pub enum Sync {
     /// Before `commit` returns.
     EveryCommit,
-    /// When the system likes, or on [`Environment::sync`]. Survives a crash of
-    /// the process, not of the machine.
+    /// When the kernel writes them back, or on [`Environment::sync`]. Until then, a commit
+    /// survives a crash of the process, but not of the machine.
     OnRequest,
-    /// Never: opened for reading only.
+    /// Never: the environment is read-only.
     ReadOnly,
 }
 
 impl Environment {
-    /// Opens the environment in the directory `path`, which is made if missing.
+    /// Opens the environment in the directory `path`, which is created if missing.
     ///
-    /// Its pages are checked first, or, if another process may be writing to
-    /// them, before anything in them is looked up. That reads the whole file.
+    /// The pages are checked first, which reads the whole file. Another process may be writing to
+    /// a read-only environment, so that is checked after mapping, but before the first lookup.
     pub fn open(path: &Path, options: &Options) -> Result<Self, Fault> {
         if options.sync != Sync::ReadOnly {
             let _whole_or_new = pages::check(&path.join(DATA_FILE))?;
             return Self::open_checked(path, options);
         }
-        // So that LMDB does not map a file that is none.
+        // LMDB must not map a file that is not a valid data file.
         pages::check_start(&path.join(DATA_FILE))?;
         let environment = Self::open_checked(path, options)?;
         environment.check_pages()?;
         Ok(environment)
     }
 
-    /// Opens an environment whose pages were checked just now.
+    /// Opens an environment whose pages the caller has just checked.
     ///
-    /// The environment is never opened with `WRITEMAP`: a stray write of the
-    /// process must not reach the file.
+    /// The environment is never opened with `WRITEMAP`, so that a stray write to memory cannot
+    /// reach the file.
     pub fn open_checked(path: &Path, options: &Options) -> Result<Self, Fault> {
         let map_bytes = options.map_bytes_over(&path.join(DATA_FILE))?;
         let mut open = EnvOpenOptions::new().read_txn_without_tls();
@@ -105,13 +105,13 @@ impl Environment {
             Sync::ReadOnly => EnvFlags::READ_ONLY,
         };
         if options.sync != Sync::ReadOnly {
-            fs::create_dir_all(path).or_fault("make directory", path)?;
+            fs::create_dir_all(path).or_fault("create directory", path)?;
         }
-        #[expect(unsafe_code, reason = "LMDB maps the file; heed asks for these two promises")]
+        #[expect(unsafe_code, reason = "heed marks this unsafe because LMDB maps the file")]
         // SAFETY: `flags` holds none of the flags that let transactions race
         // (no NO_LOCK) or write through the map (no WRITE_MAP).
         let open = unsafe { open.flags(flags) };
-        #[expect(unsafe_code, reason = "LMDB maps the file; heed asks for these two promises")]
+        #[expect(unsafe_code, reason = "heed marks this unsafe because LMDB maps the file")]
         // SAFETY: nothing else truncates or writes the file while it is mapped:
         // the data directory is held by a `DirectoryLock`, and an environment
         // is replaced only after `close` returned.
@@ -119,13 +119,13 @@ impl Environment {
         Ok(Self { heed, path: path.to_owned() })
     }
 
-    /// The environment itself, for its transactions and databases.
+    /// Returns the underlying heed environment, for transactions and databases.
     #[must_use]
     pub fn heed(&self) -> &Env<WithoutTls> {
         &self.heed
     }
 
-    /// The directory it lies in.
+    /// Returns the environment's directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -136,8 +136,8 @@ impl Environment {
         self.heed.force_sync().or_fault("sync environment", &self.path)
     }
 
-    /// Writes a compacted copy of the last commit to `to`, which may be a pipe. Until it
-    /// ends, pages that are freed stay unused, as with any read transaction.
+    /// Writes a compacted copy of the last commit to `to`, which may be a pipe. Like any read
+    /// transaction, the copy keeps freed pages from being reused until it ends.
     pub fn copy_to(&self, to: &mut fs::File) -> Result<(), Fault> {
         let copied = self.heed.copy_to_file(to, CompactionOption::Enabled);
         copied.or_fault("copy environment", &self.path)
@@ -152,8 +152,8 @@ impl Environment {
         Ok(())
     }
 
-    /// Checks the pages of the last commit, beside whoever writes. Until it ends,
-    /// pages that are freed stay unused, as with any read transaction.
+    /// Checks the pages of the last commit, concurrently with writers. Like any read transaction,
+    /// the check keeps freed pages from being reused until it ends.
     pub fn check_pages(&self) -> Result<Summary, Fault> {
         let begin = || {
             let txn = self.heed.read_txn().or_fault("begin read", &self.path)?;
@@ -163,12 +163,12 @@ impl Environment {
         pages::check_pinned(&self.path.join(DATA_FILE), begin)
     }
 
-    /// Bytes of pages that hold data, free pages left out.
+    /// Returns the size of the pages that hold data, excluding free pages.
     pub fn used_bytes(&self) -> Result<u64, Fault> {
-        self.heed.non_free_pages_size().or_fault("measure environment", &self.path)
+        self.heed.non_free_pages_size().or_fault("get environment size", &self.path)
     }
 
-    /// Closes the environment: waits until every clone and transaction is gone.
+    /// Closes the environment, waiting until every clone and transaction is dropped.
     /// Returns whether that happened within `patience`.
     #[must_use]
     pub fn close(self, patience: Duration) -> bool {

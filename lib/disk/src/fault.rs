@@ -1,45 +1,47 @@
-//! Fault: what broke, where, doing what. Storage or an invariant is gone, and
-//! the process must stop: after a failed sync nobody knows what is on disk.
+//! Fatal storage errors.
+//!
+//! A [`Fault`] means that storage failed or an invariant is broken. The process must then stop:
+//! after a failed sync, the content of the disk is unknown.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use heed::MdbError;
 
-/// A storage error or a broken invariant. Never retried, never ignored.
+/// A storage error or a broken invariant. Callers must never retry or ignore it.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} in {}: {cause}", path.display())]
 pub struct Fault {
-    /// Verb and action, such as "commit log batch".
+    /// The operation that failed, as verb and object, such as "commit log batch".
     pub operation: &'static str,
-    /// The file or directory it happened in.
+    /// The affected file or directory.
     pub path: PathBuf,
-    /// What the layer below said.
+    /// The underlying error.
     #[source]
     pub cause: Cause,
 }
 
-/// What the layer below said.
+/// The underlying error of a [`Fault`].
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    /// The operating system refused.
+    /// An error from the operating system.
     #[error(transparent)]
     Io(io::Error),
-    /// LMDB refused.
+    /// An error from LMDB.
     #[error(transparent)]
     Lmdb(heed::Error),
-    /// The bytes are there but are not what was written, or what must be there is not.
+    /// The data differs from what was written, or required data is missing.
     #[error("corrupt: {0}")]
     Corrupt(String),
 }
 
 impl Fault {
-    /// An error of the operating system.
+    /// Creates a fault from an I/O error.
     pub fn io(operation: &'static str, path: impl Into<PathBuf>, error: io::Error) -> Self {
         Self { operation, path: path.into(), cause: Cause::Io(error) }
     }
 
-    /// An error of LMDB.
+    /// Creates a fault from an LMDB error.
     pub fn lmdb(operation: &'static str, path: impl Into<PathBuf>, error: heed::Error) -> Self {
         let cause = match error {
             heed::Error::Io(error) => Cause::Io(error),
@@ -48,7 +50,7 @@ impl Fault {
         Self { operation, path: path.into(), cause }
     }
 
-    /// Data that fails its check, or an invariant that does not hold.
+    /// Creates a fault for corrupt data or a broken invariant.
     pub fn corrupt(
         operation: &'static str,
         path: impl Into<PathBuf>,
@@ -57,8 +59,7 @@ impl Fault {
         Self { operation, path: path.into(), cause: Cause::Corrupt(what.into()) }
     }
 
-    /// Adds what the operator does about data that failed its check. Other faults
-    /// stay as they are.
+    /// Appends advice for the operator if this fault is corruption. Other faults are unchanged.
     #[must_use]
     pub fn advise(mut self, advice: &str) -> Self {
         if self.is_corruption() {
@@ -71,7 +72,7 @@ impl Fault {
         self
     }
 
-    /// Whether the disk, or the environment's map, has no room left.
+    /// Whether the disk or the environment's map is full.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         match &self.cause {
@@ -81,7 +82,7 @@ impl Fault {
         }
     }
 
-    /// Whether data failed its check.
+    /// Whether the fault was caused by corrupt data.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         match &self.cause {
@@ -100,7 +101,7 @@ impl From<Fault> for io::Error {
     }
 }
 
-/// Names the operation and path of a failed call: `result.or_fault("sync", path)?`.
+/// Adds the operation and path to the error of a call: `result.or_fault("sync", path)?`.
 pub trait OrFault<T> {
     /// Turns the error into a [`Fault`].
     fn or_fault(self, operation: &'static str, path: &Path) -> Result<T, Fault>;

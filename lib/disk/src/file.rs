@@ -1,4 +1,4 @@
-//! File: small files that are there whole after a crash, or not at all.
+//! Crash-safe file operations: atomic writes of small files, durable renames and removals.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -8,11 +8,11 @@ use failpoints::CrashPoint;
 
 use crate::fault::{Fault, OrFault};
 
-/// Writes `bytes` to `path` by temporary file, sync, rename and directory sync:
-/// after a crash the old file or the new one is there, never a mix.
+/// Atomically replaces the file at `path`: writes a temporary file, syncs it, renames it and syncs
+/// the directory. A crash leaves either the old file or the new one, never a mix.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Fault> {
     let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary).or_fault("make file", &temporary)?;
+    let mut file = File::create(&temporary).or_fault("create file", &temporary)?;
     file.write_all(bytes).or_fault("write file", &temporary)?;
     CrashPoint::FileWritten.reached();
     file.sync_all().or_fault("sync file", &temporary)?;
@@ -20,7 +20,7 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Fault> {
     rename_durably(&temporary, path)
 }
 
-/// Renames a file that is synced already, and syncs the directory it lands in.
+/// Renames a file that is already synced, and syncs the destination directory.
 pub fn rename_durably(from: &Path, to: &Path) -> Result<(), Fault> {
     fs::rename(from, to).or_fault("rename file", to)?;
     CrashPoint::FileRenamed.reached();
@@ -36,22 +36,22 @@ pub fn sync_or_remove(file: &File, path: &Path) -> Result<(), Fault> {
     })
 }
 
-/// Makes the names in a directory survive a crash.
+/// Syncs a directory, so that its entries survive a crash.
 pub fn sync_directory(path: &Path) -> Result<(), Fault> {
     let directory = File::open(path).or_fault("open directory", path)?;
     directory.sync_all().or_fault("sync directory", path)
 }
 
-/// Removes a folder and all that is in it, durably; one that is not there counts as removed.
+/// Durably removes a directory and its contents. A missing directory is not an error.
 pub fn remove_folder(path: &Path) -> Result<(), Fault> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        done => done.or_fault("remove folder", path)?,
+        done => done.or_fault("remove directory", path)?,
     }
     sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
-/// Removes a file; a file that is not there counts as removed.
+/// Removes a file. A missing file is not an error.
 pub fn remove_if_present(path: &Path) -> Result<(), Fault> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -70,7 +70,7 @@ mod tests {
         let file = File::create(&path).unwrap();
         sync_or_remove(&file, &path).unwrap();
         assert!(path.exists());
-        // Nothing can make this one durable.
+        // Syncing this device always fails.
         let unsyncable = File::options().write(true).open("/dev/full").unwrap();
         sync_or_remove(&unsyncable, &path).unwrap_err();
         assert!(!path.exists());

@@ -1,25 +1,23 @@
-//! Disk: opens LMDB environments, writes files so that they survive a crash,
-//! and names what broke.
+//! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
-//! * [`Environment`] is an open LMDB environment; opening one, and a system call in
-//!   [`bulk`], are the only `unsafe` of the workspace.
-//! * [`Fault`] says which operation on which path failed. A fault is never
-//!   retried: whoever gets one stops the process.
-//! * [`pages`] says whether a data file is what LMDB wrote, before LMDB reads it.
-//! * [`sealed`] writes small files that show whether they are what was written.
-//! * [`blocking`] says where work runs that waits for the disk.
-//! * [`mod@file`] writes small files durably, [`bulk`] large ones beside a busy log.
-//! * [`lock`] keeps a second process out.
+//! * [`Environment`] is an open LMDB environment. Opening one, and one system call in [`bulk`],
+//!   are the only `unsafe` code in the workspace.
+//! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
+//!   the process.
+//! * [`pages`] checks the structure of a data file before LMDB reads it.
+//! * [`sealed`] reads and writes small files with a checksum.
+//! * [`blocking`] runs blocking disk I/O off the async worker threads.
+//! * [`mod@file`] writes small files atomically, and [`bulk`] writes large ones without delaying
+//!   log syncs.
+//! * [`lock`] keeps a second process out of a data directory.
 //!
-//! # What is assumed of a disk
+//! This crate does not interpret the stored data: `wal` and `state` define their own tables.
 //!
-//! A sector of 512 bytes is written whole or not at all. Synced data survives a power loss; a
-//! new or renamed file does once its directory is synced. Unsynced writes may be lost in any
-//! order, and stored bits may flip, so everything is checked when it is read.
+//! # Assumptions about the disk
 //!
-//! # Not here
-//!
-//! What the bytes mean: `wal` and `state` know their own tables.
+//! A sector of 512 bytes is written atomically. Synced data survives a power loss, and a new or
+//! renamed file does once its directory is synced. Unsynced writes may be lost in any order, and
+//! stored bits may flip, so everything is checked when it is read.
 
 pub mod blocking;
 pub mod bulk;

@@ -1,4 +1,4 @@
-//! Lock: one process per data directory.
+//! An exclusive lock that allows only one process per data directory.
 
 use std::fs::File;
 use std::io::{Read, Seek, Write};
@@ -8,25 +8,24 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::fault::{Fault, OrFault};
 
-/// Holds a directory for this process. The system releases it when the
-/// process ends, however it ends.
+/// An exclusive lock on a directory. The kernel releases it when the process exits or crashes.
 #[derive(Debug)]
 pub struct DirectoryLock {
     _held: Flock<File>,
 }
 
-/// Why a directory was not locked.
+/// An error from [`DirectoryLock::take`].
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process has it; the operator stops that one or names another directory.
+    /// Another process holds the lock.
     #[error(
-        "data directory {} is in use by another process{}; stop it, or name another directory",
+        "data directory {} is in use by another process{}; stop it, or use another directory",
         path.display(), holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
     )]
     Held {
         /// The directory.
         path: PathBuf,
-        /// The other process, if it wrote its id.
+        /// The id of the other process, if it has written it to the lock file.
         holder: Option<u32>,
     },
     /// The lock file cannot be used.
@@ -35,7 +34,7 @@ pub enum LockError {
 }
 
 impl DirectoryLock {
-    /// Takes the directory's lock, or says at once who has it.
+    /// Locks the directory. Fails immediately if another process holds the lock.
     pub fn take(directory: &Path) -> Result<Self, LockError> {
         let path = directory.join("lock");
         let mut file = File::options()

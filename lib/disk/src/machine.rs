@@ -1,4 +1,4 @@
-//! Machine: what the system says about itself and its disk.
+//! Queries the operating system for the boot id, the address space limit and free disk space.
 
 use std::fs;
 use std::path::Path;
@@ -9,32 +9,32 @@ use crate::fault::{Fault, OrFault};
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// This boot of the machine. Another id later means that memory, and with it
-/// every unsynced page, was lost in between.
+/// Returns the kernel's boot id. If it changes, the machine has rebooted, and all unsynced pages
+/// have been lost.
 pub fn boot_id() -> Result<String, Fault> {
     let path = Path::new(BOOT_ID);
     Ok(fs::read_to_string(path).or_fault("read boot id", path)?.trim().to_owned())
 }
 
-/// What Linux gives a process on most machines; some have more.
+/// The address space that Linux gives a process on most machines. Some have more.
 const ADDRESSES: u64 = 1 << 47;
 
-/// How many bytes a process may map: `ulimit -v`, or all that the processor can address.
+/// Returns how many bytes this process may map: `ulimit -v`, or all that the CPU can address.
 #[must_use]
 pub fn addresses() -> u64 {
     getrlimit(Resource::RLIMIT_AS).map_or(ADDRESSES, |(soft, _)| soft.min(ADDRESSES))
 }
 
-/// Bytes of a file system, and how many of them an ordinary process may still use.
+/// The capacity and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Size of the file system.
+    /// The size of the file system.
     pub total_bytes: u64,
-    /// What is left.
+    /// The space that is available to an unprivileged process.
     pub free_bytes: u64,
 }
 
-/// Space of the file system that `path` lies on.
+/// Returns the capacity and free space of the file system that contains `path`.
 pub fn space(path: &Path) -> Result<Space, Fault> {
     let stat = nix::sys::statvfs::statvfs(path)
         .map_err(|errno| Fault::io("measure free space", path, errno.into()))?;

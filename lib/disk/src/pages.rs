@@ -1,32 +1,28 @@
-//! Pages: is the structure of an LMDB data file intact?
+//! Checks the page structure of an LMDB data file.
 //!
-//! LMDB puts no checksum on a page. A flipped page number, separator or length
-//! makes it read what it must not, hide rows, or write over pages in use, and it
-//! notices few of these. So every page of a file is looked at before LMDB uses
-//! the file: what LMDB relies on is checked, and that lookups find every row
-//! which a walk finds. What stands in the rows is for their own checksums.
+//! LMDB pages have no checksums. A corrupt page number, separator or length can make LMDB read out
+//! of bounds, hide rows or overwrite live pages, and it detects little of this. So every page is
+//! checked before LMDB uses the file: everything that LMDB relies on must hold, and a lookup must
+//! find every row that a scan finds. The contents of rows are covered by their own checksums.
 //!
-//! * [`check`] looks at a file that nobody writes.
-//! * [`Start`] tells how long a compacted copy is before it is there.
-//! * [`check_pinned`] looks at one that may be written, as a read transaction
-//!   sees it.
+//! * [`check`] checks a file that has no writer.
+//! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
+//! * [`Start`] gives the length of a compacted copy before the copy is complete.
+//!
+//! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the
+//! field that LMDB leaves unset in page headers.
 //!
 //! # Invariants
 //!
-//! * B1: each page up to the last one of the newest transaction is in exactly one
-//!   tree, or in the list of free pages, and nowhere twice.
-//! * B2: keys ascend in a page, and lie between the separators above it.
-//! * B3: counts and depths are what the trees show.
-//! * B4: the two meta pages belong to transactions that followed each other.
+//! * B1: each page up to the last page of the newest transaction appears exactly once, either in
+//!   a tree or in the free list.
+//! * B2: the keys in a page ascend, and lie between the separators in its parent.
+//! * B3: the recorded counts and depths match the trees.
+//! * B4: the two meta pages belong to consecutive transactions.
 //!
 //! # Limits
 //!
-//! Memory: a bit for each page of the file, and a page for each level of a tree.
-//!
-//! # Not here
-//!
-//! Space in a page that no node takes, pages that are free, the number LMDB
-//! leaves unset in page headers: nothing there is ever read.
+//! A check needs one bit of memory per page of the file, and one page per level of a tree.
 
 mod census;
 mod damage;
@@ -53,47 +49,47 @@ use tree::Leaves;
 
 const OPERATION: &str = "check data file";
 
-/// Attempts to read meta pages that a writer may be changing at that moment.
+/// How often to try reading meta pages that a writer may be changing.
 const META_TRIES: u32 = 100;
 
-/// Between two of them.
+/// The pause between two attempts to read the meta pages.
 const META_PAUSE: Duration = Duration::from_millis(1);
 
-/// What a file was found to hold.
+/// The page and row counts of a data file that passed the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Pages that hold data, the two meta pages among them.
+    /// Pages that hold data, including the two meta pages.
     pub used: u64,
-    /// Pages that wait to be used again.
+    /// Pages on the free list.
     pub free: u64,
     /// Rows of all named tables.
     pub rows: u64,
 }
 
-/// How a compacted copy of an environment begins.
+/// The start of a compacted copy of an environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// Its two meta pages.
+    /// The two meta pages.
     pub bytes: Vec<u8>,
-    /// How long it will be, these included.
+    /// The length of the complete copy, including the meta pages.
     pub file_bytes: u64,
 }
 
 impl Start {
-    /// Reads it from `copy`, whose source is at `path`.
+    /// Reads the meta pages from `copy`. `path` names the source environment in errors.
     pub fn read(copy: &mut impl Read, path: &Path) -> Result<Self, Fault> {
         meta::read_start(copy).map_err(|damage| damage.into_fault("copy environment", path))
     }
 }
 
-/// Checks the file at `path`, which nobody writes. `None` if there is none, or
-/// an empty one, as LMDB makes it first.
+/// Checks the file at `path`, which must have no writer. Returns `None` if the file is missing,
+/// or is empty, which is how LMDB first creates it.
 pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     let file = match File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         opened => opened.or_fault("open data file", path)?,
     };
-    if file.metadata().or_fault("measure data file", path)?.len() == 0 {
+    if file.metadata().or_fault("stat data file", path)?.len() == 0 {
         return Ok(None);
     }
     let judged = Metas::read(&file).and_then(|metas| {
@@ -104,14 +100,13 @@ pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     judged.map(Some).map_err(|damage| damage.into_fault(OPERATION, path))
 }
 
-/// Checks the meta pages of the file at `path`, which may be written: what LMDB
-/// goes by when it maps the file.
+/// Checks only the meta pages, which LMDB relies on to map the file. The file may have a writer.
 pub fn check_start(path: &Path) -> Result<(), Fault> {
     let file = File::open(path).or_fault("open data file", path)?;
     let mut tries = 1;
     loop {
         match Metas::read(&file).and_then(|metas| metas.newest().expect_usable()) {
-            // A writer may be at the page that was just read.
+            // A writer may have been changing the page during the read.
             Err(Damage::Page { .. }) if tries < META_TRIES => {
                 tries += 1;
                 thread::sleep(META_PAUSE);
@@ -144,12 +139,12 @@ pub fn check_pinned<T>(
     }
 }
 
-/// Meta pages that nobody was writing to, one of them of `transaction`.
+/// Reads the meta pages, and fails unless they are stable and one belongs to `transaction`.
 fn steady(file: &File, transaction: u64) -> Result<Metas, Damage> {
     let metas = Metas::read(file)?;
     metas.of(transaction)?;
     if Metas::read(file)? != metas {
-        return Err(Damage::File("its meta pages do not stand still".to_owned()));
+        return Err(Damage::File("the meta pages keep changing".to_owned()));
     }
     Ok(metas)
 }
@@ -157,7 +152,7 @@ fn steady(file: &File, transaction: u64) -> Result<Metas, Damage> {
 fn judge_pinned(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
     let (own, other) = metas.of(transaction)?;
     let judged = judge(file, own, other)?;
-    // If a writer was at the other page meanwhile, it says nothing.
+    // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {
         judged.succession?;
     }
@@ -167,7 +162,7 @@ fn judge_pinned(file: &File, metas: &Metas, transaction: u64) -> Result<Summary,
 /// The result for a file whose trees are consistent.
 struct Judged {
     summary: Summary,
-    /// B4: the other meta page is of the transaction before.
+    /// Whether the other meta page belongs to the previous transaction (B4).
     succession: Result<(), Damage>,
 }
 

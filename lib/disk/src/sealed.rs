@@ -1,8 +1,7 @@
-//! Sealed: a small file that shows whether it is what was written.
+//! Small text files that end with a checksum.
 //!
-//! A text for people and a last line for the machine: `xxh3 <16 hex digits>`, the
-//! XXH3-64 of all that stands before it. A file with any bit flipped, or cut
-//! anywhere, is damaged: no field of it is believed.
+//! A sealed file is human-readable text followed by the line `xxh3 <16 hex digits>`, the XXH3-64
+//! of everything before it. A file with a flipped bit, or a truncated one, is rejected entirely.
 
 use std::fs;
 use std::io;
@@ -13,16 +12,16 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::fault::{Fault, OrFault};
 use crate::file::write_durably;
 
-/// Bytes of the last line.
+/// The length of the checksum line.
 const SEAL_BYTES: usize = 22;
 
-/// Writes `text` to the file at `path`, sealed: after a crash the old file or the
-/// new one is there.
+/// Atomically writes `text` and its checksum to `path`. A crash leaves either the old file or the
+/// new one.
 pub fn write(path: &Path, text: &[u8]) -> Result<(), Fault> {
     write_durably(path, &seal(text))
 }
 
-/// Reads the text of the file at `path`; `None` if there is no file.
+/// Reads and verifies the text of the file at `path`. Returns `None` if the file is missing.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Fault> {
     let mut bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -30,14 +29,14 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Fault> {
     };
     let text = open(&bytes).map(<[u8]>::len);
     let text = text.ok_or_else(|| {
-        let what = "its last line is not the checksum of what stands before it";
+        let what = "the checksum in the last line does not match the content";
         Fault::corrupt("read file", path, what)
     })?;
     bytes.truncate(text);
     Ok(Some(bytes))
 }
 
-/// The file that holds `text`.
+/// Returns `text` followed by its checksum line.
 #[must_use]
 pub fn seal(text: &[u8]) -> Vec<u8> {
     let mut file = text.to_vec();
@@ -49,7 +48,7 @@ pub fn seal(text: &[u8]) -> Vec<u8> {
     file
 }
 
-/// The text in a file, if it is what was written.
+/// Returns the text of a sealed file, or `None` if the checksum does not match.
 #[must_use]
 pub fn open(file: &[u8]) -> Option<&[u8]> {
     let (text, found) = file.split_at(file.len().checked_sub(SEAL_BYTES)?);

@@ -1,24 +1,24 @@
-//! Census: is each page in use once, or free once (B1)?
+//! Checks that every page is accounted for exactly once, as either used or free (B1).
 
 use super::damage::{Damage, expect};
 
-/// Which pages were met.
+/// Tracks which pages have been seen.
 pub(super) struct Census {
-    /// A bit for each page that the file has.
+    /// One bit for each page of the file.
     met: Vec<u64>,
     file_pages: u64,
     last_page: u64,
     used: u64,
     free: u64,
-    /// Free pages behind the file's end: LMDB does not write a page that it took
-    /// and gave back in one transaction.
+    /// Free pages past the end of the file. LMDB does not write a page that it allocated and freed
+    /// in the same transaction.
     beyond: Vec<u64>,
 }
 
 impl Census {
-    /// Nothing was met but the meta pages.
+    /// Creates a census in which only the meta pages have been seen.
     pub(super) fn new(file_pages: u64, last_page: u64) -> Result<Self, Damage> {
-        let pages = usize::try_from(file_pages).expect("a file's pages can be counted");
+        let pages = usize::try_from(file_pages).expect("the page count fits in usize");
         let met = vec![0; pages.div_ceil(64)];
         let mut census = Self { met, file_pages, last_page, used: 0, free: 0, beyond: Vec::new() };
         census.claim(0)?;
@@ -26,21 +26,21 @@ impl Census {
         Ok(census)
     }
 
-    /// A page is met in a tree.
+    /// Records a page that a tree uses.
     pub(super) fn claim(&mut self, page: u64) -> Result<(), Damage> {
         let last = self.last_page;
         expect(page <= last, page, || format!("in use, but {last} is the last page"))?;
-        expect(page < self.file_pages, page, || "in use, but behind the file's end".to_owned())?;
+        expect(page < self.file_pages, page, || "in use, but past the end of the file".to_owned())?;
         self.used += 1;
         self.mark(page)
     }
 
-    /// Pages in a row are met in a tree.
+    /// Records consecutive pages that a tree uses.
     pub(super) fn claim_run(&mut self, first: u64, pages: u64) -> Result<(), Damage> {
         (first..first + pages).try_for_each(|page| self.claim(page))
     }
 
-    /// A page is met in the list of free pages.
+    /// Records a page on the free list.
     pub(super) fn free(&mut self, page: u64) -> Result<(), Damage> {
         let last = self.last_page;
         expect(page <= last, page, || format!("free, but {last} is the last page"))?;
@@ -52,25 +52,25 @@ impl Census {
         Ok(())
     }
 
-    /// Every page was met. Returns how many are in use, and how many are free.
+    /// Checks that every page was seen. Returns the numbers of used and of free pages.
     pub(super) fn finish(mut self) -> Result<(u64, u64), Damage> {
         self.beyond.sort_unstable();
         if let Some(twice) = self.beyond.windows(2).find(|pair| pair.first() == pair.last()) {
             let number = twice.first().copied().unwrap_or_default();
-            return Err(Damage::Page { number, what: "free twice".to_owned() });
+            return Err(Damage::Page { number, what: "on the free list twice".to_owned() });
         }
         let (met, last) = (self.used + self.free, self.last_page);
         if met == last.saturating_add(1) {
             return Ok((self.used, self.free));
         }
         let in_file = (0..self.file_pages.min(last)).find(|page| !self.has(*page));
-        let example = in_file.map_or_else(String::new, |page| format!(", page {page} for one"));
+        let example = in_file.map_or_else(String::new, |page| format!(", such as page {page}"));
         let lost = last - met + 1;
         Err(Damage::File(format!("{lost} pages are neither in use nor free{example}")))
     }
 
     fn mark(&mut self, page: u64) -> Result<(), Damage> {
-        expect(!self.has(page), page, || "met twice".to_owned())?;
+        expect(!self.has(page), page, || "referenced twice".to_owned())?;
         let (word, bit) = place(page);
         if let Some(word) = self.met.get_mut(word) {
             *word |= bit;
@@ -85,6 +85,6 @@ impl Census {
 }
 
 fn place(page: u64) -> (usize, u64) {
-    let word = usize::try_from(page / 64).expect("a file's pages can be counted");
+    let word = usize::try_from(page / 64).expect("the page count fits in usize");
     (word, 1 << (page % 64))
 }

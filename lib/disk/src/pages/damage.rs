@@ -1,23 +1,23 @@
-//! Damage: what is wrong with a data file, and on which page.
+//! The error type of the page check.
 
 use std::io;
 use std::path::Path;
 
 use crate::fault::Fault;
 
-/// Why a file did not pass.
+/// Why a data file failed the check.
 #[derive(Debug)]
 pub(super) enum Damage {
-    /// The system did not give the bytes.
+    /// The file could not be read.
     Unread(io::Error),
-    /// The bytes are not what LMDB writes.
+    /// A page is corrupt.
     Page {
-        /// The page.
+        /// The page number.
         number: u64,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
-    /// The pages do not fit together.
+    /// The pages are inconsistent with each other.
     File(String),
 }
 
@@ -33,7 +33,7 @@ impl Damage {
     }
 }
 
-/// Damage of a page, unless `holds`.
+/// Reports page `number` as corrupt unless `holds` is true.
 pub(super) fn expect(
     holds: bool,
     number: u64,

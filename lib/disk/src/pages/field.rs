@@ -1,24 +1,24 @@
-//! Field: a number in a page. LMDB writes them in the machine's own order.
+//! Reads integer fields from a page. LMDB stores them in native byte order.
 
-/// The 16-bit number at `at`.
-#[expect(clippy::host_endian_bytes, reason = "LMDB's files are in the machine's order")]
+/// Reads the `u16` at offset `at`.
+#[expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_ne_bytes(chunk(bytes, at))
 }
 
-/// The 32-bit number at `at`.
-#[expect(clippy::host_endian_bytes, reason = "LMDB's files are in the machine's order")]
+/// Reads the `u32` at offset `at`.
+#[expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_ne_bytes(chunk(bytes, at))
 }
 
-/// The 64-bit number at `at`.
-#[expect(clippy::host_endian_bytes, reason = "LMDB's files are in the machine's order")]
+/// Reads the `u64` at offset `at`.
+#[expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_ne_bytes(chunk(bytes, at))
 }
 
 fn chunk<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let field = bytes.get(at..).and_then(<[u8]>::first_chunk::<N>);
-    *field.expect("the caller looks for fields inside of what it has")
+    *field.expect("the caller has checked that the field is in bounds")
 }

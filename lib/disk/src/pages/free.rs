@@ -1,4 +1,4 @@
-//! Free: the records of the pages that each transaction gave back.
+//! Checks LMDB's free list, which records the pages that each transaction freed.
 
 use super::census::Census;
 use super::damage::{Damage, expect};
@@ -7,11 +7,11 @@ use super::meta::{Meta, NO_PAGE};
 
 const ID_BYTES: usize = 8;
 
-/// The list, as it is read.
+/// The state of the check while it walks the free list.
 pub(super) struct FreeList {
     /// The newest transaction, which wrote the last record.
     transaction: u64,
-    /// The root that the newest transaction must have given back.
+    /// The previous root page, which the newest transaction must have freed. `None` once found.
     root_before: Option<u64>,
 }
 
@@ -22,7 +22,7 @@ impl FreeList {
         Self { transaction: newest.transaction, root_before }
     }
 
-    /// Takes the record of `key`: how many, then the pages, the last one first.
+    /// Checks the record of transaction `key`: a count, then page numbers in descending order.
     pub(super) fn record(
         &mut self,
         key: u64,
@@ -31,19 +31,19 @@ impl FreeList {
     ) -> Result<(), Damage> {
         let bad = |what: String| Damage::File(format!("free pages of transaction {key}: {what}"));
         if key == 0 || key > self.transaction {
-            return Err(bad(format!("the newest is {}", self.transaction)));
+            return Err(bad(format!("the newest transaction is {}", self.transaction)));
         }
         if ids.len() < ID_BYTES || !ids.len().is_multiple_of(ID_BYTES) {
-            return Err(bad(format!("{} bytes", ids.len())));
+            return Err(bad(format!("invalid record length {}", ids.len())));
         }
         let count = u64_at(ids, 0);
         let room = ids.len() / ID_BYTES - 1;
         let count = usize::try_from(count).ok().filter(|count| *count <= room);
-        let Some(count) = count else { return Err(bad("more than its record holds".to_owned())) };
+        let Some(count) = count else { return Err(bad("the count is too large".to_owned())) };
         let mut above = u64::MAX;
         for index in 1..=count {
             let page = u64_at(ids, index * ID_BYTES);
-            expect(page < above && page > 1, page, || format!("free out of order, in {key}"))?;
+            expect(page < above && page > 1, page, || format!("out of order in free list {key}"))?;
             above = page;
             if key == self.transaction && self.root_before == Some(page) {
                 self.root_before = None;
@@ -53,15 +53,15 @@ impl FreeList {
         Ok(())
     }
 
-    /// B4: the other meta page is of the transaction before.
+    /// Checks that the other meta page belongs to the previous transaction (B4).
     pub(super) fn finish(self) -> Result<(), Damage> {
         match self.root_before {
-            // Every commit writes a new root and gives the old one back.
+            // Every commit writes a new root and frees the old one.
             Some(root) => Err(Damage::Page {
                 number: (self.transaction + 1) % 2,
                 what: format!(
-                    "its root {root} was not given back by transaction {}: it is not of the \
-                     transaction before",
+                    "root {root} was not freed by transaction {}, so this meta page does not \
+                     belong to the previous transaction",
                     self.transaction
                 ),
             }),

@@ -1,8 +1,7 @@
-//! Meta: which transaction is the newest, and where are its trees?
+//! Parses and checks the two meta pages, which locate the trees of the newest transaction.
 //!
-//! Transaction N writes meta page N mod 2, so the two pages are of transactions
-//! that followed each other, and the one before can be told from the free list
-//! of the newest: its root was given back there.
+//! Transaction N writes meta page N mod 2, so the two pages belong to consecutive transactions.
+//! The free list confirms this: the newest transaction must have freed the previous one's root.
 
 use std::fs::File;
 use std::io::Read;
@@ -17,28 +16,28 @@ const FLAG: u16 = 0x08;
 const MAGIC: u32 = 0xBEEF_C0DE;
 const VERSION: u32 = 1;
 
-/// The free list's keys are numbers.
+/// The flag for integer keys, which the free list uses.
 const NUMBER_KEYS: u16 = 0x08;
 
-/// No page: the root of an empty tree.
+/// The root page number of an empty tree.
 pub(super) const NO_PAGE: u64 = u64::MAX;
 
-/// Bytes of a tree's description.
+/// The size of a tree descriptor.
 pub(super) const TREE_BYTES: usize = 48;
 
-/// Levels that LMDB can follow.
+/// The deepest tree that LMDB can traverse.
 const DEPTH_MAX: u16 = 32;
 
-/// Bytes of a meta page that mean something.
+/// The size of the used part of a meta page.
 const META_BYTES: usize = HEADER_BYTES + 136;
 
-/// More than any machine can map; a number above it was never written.
+/// No machine can map more than this, so a larger map size is corrupt.
 const MAP_BYTES_MAX: u64 = 1 << 47;
 
 const PAGE_BYTES_MIN: usize = 1 << 12;
 const PAGE_BYTES_MAX: usize = 1 << 15;
 
-/// Where a tree is and what it should hold.
+/// A tree descriptor: the root page and the expected counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tree {
     pub pad: u32,
@@ -52,7 +51,7 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Reads a description that stands on page `number`.
+    /// Parses a descriptor that is stored on page `number`.
     pub(super) fn read(bytes: &[u8], number: u64) -> Result<Self, Damage> {
         let tree = Self {
             pad: u32_at(bytes, 0),
@@ -65,18 +64,18 @@ impl Tree {
             root: u64_at(bytes, 40),
         };
         let depth = tree.depth;
-        expect(depth <= DEPTH_MAX, number, || format!("a tree of {depth} levels"))?;
+        expect(depth <= DEPTH_MAX, number, || format!("invalid tree depth {depth}"))?;
         let is_empty = tree.root == NO_PAGE;
         expect(is_empty == (depth == 0), number, || {
-            format!("a tree of {depth} levels whose root is {}", tree.root)
+            format!("tree depth {depth} does not match root page {}", tree.root)
         })?;
         Ok(tree)
     }
 
-    /// One of the tables, or the table of tables: keys are plain bytes.
+    /// Checks that the tree has plain byte keys, as all tables and the table of tables do.
     pub(super) fn expect_plain(&self, number: u64) -> Result<(), Damage> {
         let (pad, flags) = (self.pad, self.flags);
-        expect(pad == 0 && flags == 0, number, || format!("a table of kind {flags:#x}/{pad}"))
+        expect(pad == 0 && flags == 0, number, || format!("invalid table flags {flags:#x}/{pad}"))
     }
 }
 
@@ -94,16 +93,16 @@ pub(super) struct Meta {
 impl Meta {
     fn read(page: &[u8], number: u64) -> Result<Self, Damage> {
         let own = u64_at(page, 0);
-        expect(own == number, number, || format!("says that it is {own}"))?;
+        expect(own == number, number, || format!("header has page number {own}"))?;
         let header = (u16_at(page, 8), u16_at(page, 10), u32_at(page, 12));
-        expect(header == (0, FLAG, 0), number, || format!("meta page with header {header:x?}"))?;
+        expect(header == (0, FLAG, 0), number, || format!("invalid meta header {header:x?}"))?;
         let (magic, version) = (u32_at(page, 16), u32_at(page, 20));
-        expect(magic == MAGIC, number, || format!("{magic:#x} is not LMDB's mark"))?;
-        expect(version == VERSION, number, || format!("LMDB format {version}"))?;
+        expect(magic == MAGIC, number, || format!("invalid magic number {magic:#x}"))?;
+        expect(version == VERSION, number, || format!("unsupported LMDB format {version}"))?;
         let address = u64_at(page, 24);
-        expect(address == 0, number, || format!("mapped at {address:#x}"))?;
+        expect(address == 0, number, || format!("unexpected map address {address:#x}"))?;
         let unused = page.get(META_BYTES..).unwrap_or_default();
-        expect(unused.iter().all(|byte| *byte == 0), number, || "bytes behind it".to_owned())?;
+        expect(unused.iter().all(|byte| *byte == 0), number, || "nonzero padding".to_owned())?;
         let tree = |at: usize| Tree::read(page.get(at..).unwrap_or_default(), number);
         Ok(Self {
             page_bytes: page.len(),
@@ -115,19 +114,19 @@ impl Meta {
         })
     }
 
-    /// What must hold of the transaction that is used. The other page may be left
-    /// over from a commit that failed.
+    /// Checks what must hold for the meta page that LMDB will use. The other page is exempt,
+    /// because it may be left over from a failed commit.
     pub(super) fn expect_usable(&self) -> Result<(), Damage> {
         let number = self.transaction % 2;
         self.main.expect_plain(number)?;
         let flags = self.free.flags;
-        expect(flags == NUMBER_KEYS, number, || format!("free list of kind {flags:#x}"))?;
+        expect(flags == NUMBER_KEYS, number, || format!("invalid free list flags {flags:#x}"))?;
         let (map, page_bytes) = (self.map_bytes, self.page_bytes as u64);
         let known = map.is_multiple_of(page_bytes) && map <= MAP_BYTES_MAX;
-        expect(known, number, || format!("a map of {map} bytes"))?;
+        expect(known, number, || format!("invalid map size {map}"))?;
         let pages = map / page_bytes;
         let last = self.last_page;
-        expect((1..pages).contains(&last), number, || format!("page {last} of {pages} is last"))
+        expect((1..pages).contains(&last), number, || format!("bad last page {last} of {pages}"))
     }
 
     /// Whether this transaction came right after `older`.
@@ -149,20 +148,20 @@ impl Metas {
         let mut read = |number: u64| {
             file.read_exact_at(&mut page, number * page_bytes as u64).map_err(short)?;
             let said = page_size(&page);
-            expect(said == Some(page_bytes), number, || "pages of another size".to_owned())?;
+            expect(said == Some(page_bytes), number, || "inconsistent page size".to_owned())?;
             Meta::read(&page, number)
         };
         Ok(Self([read(0)?, read(1)?]))
     }
 
-    /// The one that LMDB takes for the newest.
+    /// Returns the meta page that LMDB considers the newest.
     pub(super) fn newest(&self) -> &Meta {
         let Self([even, odd]) = self;
         if even.transaction < odd.transaction { odd } else { even }
     }
 
-    /// The newest, and the one before (B4). Of a file that was never written to,
-    /// they are the same.
+    /// Returns the newest meta page and the previous one (B4). In a file that was never written
+    /// to, both belong to transaction 0.
     pub(super) fn in_order(&self) -> Result<(&Meta, &Meta), Damage> {
         let Self([even, odd]) = self;
         let (own, newest, older) =
@@ -170,26 +169,26 @@ impl Metas {
         let (last, before) = (newest.transaction, older.transaction);
         let is_new = (last, before) == (0, 0);
         expect(is_new || newest.follows(older), own, || {
-            format!("transactions {last} and {before} do not follow each other")
+            format!("transactions {last} and {before} are not consecutive")
         })?;
-        expect(last % 2 == own, own, || format!("transaction {last} on the wrong page"))?;
+        expect(last % 2 == own, own, || format!("transaction {last} is on the wrong meta page"))?;
         newest.expect_usable()?;
         Ok((newest, older))
     }
 
-    /// The one of `transaction`, and the other.
+    /// Returns the meta page of `transaction`, and the other one.
     pub(super) fn of(&self, transaction: u64) -> Result<(&Meta, &Meta), Damage> {
         let Self([even, odd]) = self;
         let (own, other) = if transaction.is_multiple_of(2) { (even, odd) } else { (odd, even) };
         expect(own.transaction == transaction, transaction % 2, || {
-            format!("transaction {}, not {transaction}", own.transaction)
+            format!("found transaction {}, expected {transaction}", own.transaction)
         })?;
         own.expect_usable()?;
         Ok((own, other))
     }
 }
 
-/// Reads the two meta pages of a compacted copy, and what they say of its length.
+/// Reads the two meta pages of a compacted copy, and derives the copy's length from them.
 pub(super) fn read_start(copy: &mut impl Read) -> Result<Start, Damage> {
     let mut bytes = vec![0; META_BYTES];
     copy.read_exact(&mut bytes).map_err(short)?;
@@ -197,18 +196,18 @@ pub(super) fn read_start(copy: &mut impl Read) -> Result<Start, Damage> {
     bytes.resize(2 * page_bytes, 0);
     let (_read, rest) = bytes.split_at_mut(META_BYTES);
     copy.read_exact(rest).map_err(short)?;
-    // A copy has one transaction, the first, which uses this one.
+    // A copy contains only transaction 1, which uses meta page 1.
     let meta = Meta::read(bytes.get(page_bytes..).unwrap_or_default(), 1)?;
     meta.expect_usable()?;
     Ok(Start { bytes, file_bytes: (meta.last_page + 1) * page_bytes as u64 })
 }
 
-/// The size of a file's pages, which stands on the first.
+/// Reads and validates the file's page size, which is stored on the first page.
 fn page_bytes(start: &[u8]) -> Result<usize, Damage> {
     let known = page_size(start)
         .filter(|bytes| bytes.is_power_of_two())
         .filter(|bytes| (PAGE_BYTES_MIN..=PAGE_BYTES_MAX).contains(bytes));
-    known.ok_or_else(|| Damage::Page { number: 0, what: "pages of an unknown size".to_owned() })
+    known.ok_or_else(|| Damage::Page { number: 0, what: "invalid page size".to_owned() })
 }
 
 fn page_size(page: &[u8]) -> Option<usize> {
@@ -217,7 +216,7 @@ fn page_size(page: &[u8]) -> Option<usize> {
 
 fn short(error: std::io::Error) -> Damage {
     if error.kind() == std::io::ErrorKind::UnexpectedEof {
-        return Damage::File("shorter than its two meta pages".to_owned());
+        return Damage::File("the file is shorter than two meta pages".to_owned());
     }
     Damage::Unread(error)
 }

@@ -1,4 +1,4 @@
-//! Page: the nodes of one branch or leaf.
+//! Parses and checks the nodes of one branch or leaf page.
 
 use super::damage::{Damage, expect};
 use super::field::{u16_at, u32_at, u64_at};
@@ -7,15 +7,15 @@ use super::source::HEADER_BYTES;
 const BRANCH: u16 = 0x01;
 const LEAF: u16 = 0x02;
 
-/// Bytes of a node in front of its key.
+/// The size of a node's header, which precedes its key.
 const NODE_BYTES: usize = 8;
 
-/// The value stands on pages of its own.
+/// Node flag: the value is stored on overflow pages.
 const LONG: u16 = 0x01;
-/// The value describes a tree.
+/// Node flag: the value is a tree descriptor.
 const TREE: u16 = 0x02;
 
-/// A page whose nodes can be read.
+/// A page whose nodes are known to be in bounds.
 pub(super) struct Page<'b> {
     bytes: &'b [u8],
     number: u64,
@@ -23,36 +23,36 @@ pub(super) struct Page<'b> {
     pub(super) nodes: usize,
 }
 
-/// Where a leaf's value stands.
+/// The value of a leaf node.
 pub(super) enum Value<'b> {
-    /// Here.
+    /// The value is stored inline.
     Plain(&'b [u8]),
-    /// On pages of its own.
+    /// The value is stored on overflow pages.
     Long {
-        /// The first.
+        /// The first overflow page.
         page: u64,
-        /// Its length.
+        /// The length of the value.
         bytes: usize,
     },
-    /// It is a tree's description.
+    /// The value is a tree descriptor.
     Tree(&'b [u8]),
 }
 
 impl<'b> Page<'b> {
-    /// Opens page `number`. `scratch` is a buffer to reuse.
+    /// Parses and checks page `number`. `scratch` is a buffer to reuse.
     pub(super) fn open(
         bytes: &'b [u8],
         number: u64,
         scratch: &mut Vec<u16>,
     ) -> Result<Self, Damage> {
         let own = u64_at(bytes, 0);
-        expect(own == number, number, || format!("says that it is {own}"))?;
+        expect(own == number, number, || format!("header has page number {own}"))?;
         let flags = u16_at(bytes, 10);
-        expect(matches!(flags, BRANCH | LEAF), number, || format!("flags {flags:#x} in a tree"))?;
+        expect(matches!(flags, BRANCH | LEAF), number, || format!("invalid flags {flags:#x}"))?;
         let (lower, upper) = (usize::from(u16_at(bytes, 12)), usize::from(u16_at(bytes, 14)));
         let bounds = HEADER_BYTES <= lower && lower <= upper && upper <= bytes.len();
         expect(bounds && lower % 2 == 0 && upper % 2 == 0, number, || {
-            format!("free space from {lower} to {upper}")
+            format!("invalid free space bounds {lower}..{upper}")
         })?;
         let nodes = (lower - HEADER_BYTES) / 2;
         let page = Self { bytes, number, is_branch: flags == BRANCH, nodes };
@@ -60,38 +60,38 @@ impl<'b> Page<'b> {
         Ok(page)
     }
 
-    /// The nodes take all of the page from `upper` on, each once.
+    /// Checks that the nodes cover the page from `upper` to its end, without gaps or overlaps.
     fn expect_tiled(&self, upper: usize, scratch: &mut Vec<u16>) -> Result<(), Damage> {
-        // For every second byte: the length of the node that begins there.
+        // For each even offset, the length of the node that starts there.
         scratch.clear();
         scratch.resize(self.bytes.len() / 2, 0);
         for index in 0..self.nodes {
             let (at, length) = self.extent(index)?;
             let place = scratch.get_mut(at / 2).filter(|_| at >= upper && at % 2 == 0);
             let fits = place.map(|place| std::mem::replace(place, length)) == Some(0);
-            expect(fits, self.number, || format!("node {index} at {at}"))?;
+            expect(fits, self.number, || format!("node {index} has invalid offset {at}"))?;
         }
         let (mut at, mut met) = (upper, 0);
         while at < self.bytes.len() {
             let length = scratch.get(at / 2).copied().unwrap_or_default();
-            expect(length > 0, self.number, || format!("no node at {at}"))?;
+            expect(length > 0, self.number, || format!("no node at offset {at}"))?;
             at += usize::from(length);
             met += 1;
         }
         let whole = at == self.bytes.len() && met == self.nodes;
-        expect(whole, self.number, || format!("{met} of {} nodes, to {at}", self.nodes))
+        expect(whole, self.number, || format!("{met} of {} nodes end at offset {at}", self.nodes))
     }
 
-    /// Where a node begins, and its length.
+    /// Returns the offset and length of a node.
     fn extent(&self, index: usize) -> Result<(usize, u16), Damage> {
         let at = self.at(index);
-        let bad = || format!("node {index} at {at} does not end in the page");
+        let bad = || format!("node {index} at offset {at} extends past the page");
         expect(at + NODE_BYTES <= self.bytes.len(), self.number, bad)?;
         let mut length = NODE_BYTES + usize::from(u16_at(self.bytes, at + 6));
         if !self.is_branch {
             let flags = u16_at(self.bytes, at + 4);
             expect(matches!(flags, 0 | LONG | TREE), self.number, || {
-                format!("node {index} has flags {flags:#x}")
+                format!("node {index} has invalid flags {flags:#x}")
             })?;
             let value = usize::try_from(u32_at(self.bytes, at)).unwrap_or(usize::MAX);
             length = length.saturating_add(if flags == LONG { 8 } else { value });
@@ -107,23 +107,23 @@ impl<'b> Page<'b> {
     }
 
     fn take(&self, at: usize, bytes: usize) -> &'b [u8] {
-        self.bytes.get(at..at + bytes).expect("the page's nodes were found to be in it")
+        self.bytes.get(at..at + bytes).expect("node bounds were checked when the page was opened")
     }
 
-    /// The key of a node. The first of a branch has none that counts.
+    /// Returns the key of a node. LMDB ignores the key of a branch's first node.
     pub(super) fn key(&self, index: usize) -> &'b [u8] {
         let at = self.at(index);
         self.take(at + NODE_BYTES, usize::from(u16_at(self.bytes, at + 6)))
     }
 
-    /// The page below a node of a branch.
+    /// Returns the child page of a branch node.
     pub(super) fn child(&self, index: usize) -> u64 {
         let at = self.at(index);
         let (low, high) = (u32_at(self.bytes, at), u16_at(self.bytes, at + 4));
         u64::from(high) << 32 | u64::from(low)
     }
 
-    /// The key and the value of a node of a leaf.
+    /// Returns the key and value of a leaf node.
     pub(super) fn leaf(&self, index: usize) -> (&'b [u8], Value<'b>) {
         let at = self.at(index);
         let key = self.key(index);

@@ -1,4 +1,4 @@
-//! Real files pass, at any moment of their lives; no flipped bit gets by that
+//! Tests that the page check accepts every file that LMDB writes, and detects every bit flip that
 //! LMDB would act on.
 
 mod flips;

@@ -1,4 +1,4 @@
-//! Tree: one tree from its root to its leaves, as lookups go through it.
+//! Walks one B+ tree from its root to its leaves, checking key order and counts (B2, B3).
 
 use std::cmp::Ordering;
 
@@ -10,16 +10,16 @@ use super::meta::{NO_PAGE, TREE_BYTES, Tree};
 use super::page::{Page, Value};
 use super::source::Source;
 
-/// Named tables of an environment. LMDB is told how many to expect, far fewer.
+/// The most named tables accepted. Environments are opened with a far lower limit.
 const TABLES_MAX: usize = 1_000;
 
-/// What the leaves of a tree are.
+/// What the leaves of a tree contain.
 pub(super) enum Leaves<'t> {
     /// Rows of a table.
     Rows,
-    /// Descriptions of the tables.
+    /// Table descriptors, which are collected here.
     Tables(&'t mut Vec<Tree>),
-    /// Records of free pages; keys are numbers.
+    /// Free list records, which have integer keys.
     Free(&'t mut FreeList),
 }
 
@@ -28,19 +28,19 @@ struct Walk<'w> {
     source: &'w Source<'w>,
     census: &'w mut Census,
     counted: Tree,
-    /// Pages that are not read at the moment, to be used again.
+    /// Idle page buffers, kept for reuse.
     spare: Vec<Vec<u8>>,
     scratch: Vec<u16>,
 }
 
-/// The keys that a page may hold: from the first, below the second.
+/// The half-open range of keys that a page may hold.
 #[derive(Clone, Copy)]
 struct Bounds<'k> {
     from: Option<&'k [u8]>,
     below: Option<&'k [u8]>,
 }
 
-/// Checks every page of a tree, and that its counts are right (B3).
+/// Checks every page of a tree, and that the recorded counts are correct (B3).
 pub(super) fn walk(
     source: &Source<'_>,
     census: &mut Census,
@@ -53,7 +53,7 @@ pub(super) fn walk(
         walk.page(tree.root, tree.depth, Bounds { from: None, below: None }, &mut leaves)?;
     }
     if walk.counted != *tree {
-        return Err(Damage::File(format!("a tree counts {tree:?}, but it is {:?}", walk.counted)));
+        return Err(Damage::File(format!("expected {tree:?}, but counted {:?}", walk.counted)));
     }
     Ok(())
 }
@@ -72,11 +72,11 @@ impl Walk<'_> {
         self.source.read(number, &mut bytes)?;
         let page = Page::open(&bytes, number, &mut self.scratch)?;
         expect(page.is_branch == (levels > 1), number, || {
-            format!("the wrong kind of page, {levels} levels from the end")
+            format!("wrong page type for a subtree of {levels} levels")
         })?;
         // LMDB may leave one child in a branch of the free list.
         let least = if page.is_branch && !matches!(leaves, Leaves::Free(_)) { 2 } else { 1 };
-        expect(page.nodes >= least, number, || format!("{} nodes", page.nodes))?;
+        expect(page.nodes >= least, number, || format!("only {} nodes", page.nodes))?;
         expect_order(&page, number, bounds, leaves)?;
         if page.is_branch {
             self.counted.branches += 1;
@@ -105,7 +105,7 @@ impl Walk<'_> {
         leaves: &mut Leaves<'_>,
     ) -> Result<(), Damage> {
         let (key, value) = page.leaf(index);
-        let kind = || format!("node {index} is of the wrong kind");
+        let kind = || format!("node {index} has the wrong type");
         if let Value::Long { page, bytes } = value {
             let pages = self.source.run(page, bytes as u64)?;
             self.census.claim_run(page, pages)?;
@@ -135,7 +135,7 @@ impl Walk<'_> {
     }
 }
 
-/// B2: the page's keys ascend, within its bounds.
+/// Checks that the page's keys ascend and lie within `bounds` (B2).
 fn expect_order(
     page: &Page<'_>,
     number: u64,
@@ -143,20 +143,20 @@ fn expect_order(
     leaves: &Leaves<'_>,
 ) -> Result<(), Damage> {
     let as_numbers = matches!(leaves, Leaves::Free(_));
-    // The key of a branch's first node is never looked at.
+    // LMDB ignores the key of a branch's first node.
     let first = usize::from(page.is_branch);
     let mut last = bounds.from;
     for index in first..page.nodes {
         let key = page.key(index);
-        expect(!as_numbers || key.len() == 8, number, || format!("key of node {index}"))?;
+        expect(!as_numbers || key.len() == 8, number, || format!("bad key size in node {index}"))?;
         expect(!key.is_empty(), number, || format!("node {index} has no key"))?;
         let order = last.map_or(Ordering::Less, |last| compare(last, key, as_numbers));
-        // A separator is at most the first key below it.
+        // A separator may equal the first key of its subtree.
         let may_equal = index == first && !page.is_branch;
         let ascends = order.is_lt() || (may_equal && order.is_eq());
         expect(ascends, number, || format!("node {index} is out of order"))?;
         let below = bounds.below.is_none_or(|below| compare(key, below, as_numbers).is_lt());
-        expect(below, number, || format!("node {index} belongs further right"))?;
+        expect(below, number, || format!("node {index} exceeds the page's upper bound"))?;
         last = Some(key);
     }
     Ok(())

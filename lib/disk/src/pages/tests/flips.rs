@@ -1,4 +1,4 @@
-//! Flips: a bit that LMDB goes by is refused; one it does not go by changes nothing.
+//! Tests that a flipped bit is either rejected by the page check or ignored by LMDB.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::{Environment, Sync};
 
 const PAGE: u64 = 4096;
 
-/// A small environment: three levels in one table, long values, free pages.
+/// Builds a small environment with a table of three levels, overflow values and free pages.
 fn small(path: &Path, seed: u64) -> Rows {
     let mut made = Made::new(path, seed);
     for turn in 0..24 {
@@ -21,20 +21,21 @@ fn small(path: &Path, seed: u64) -> Rows {
     made.close()
 }
 
-/// What a flip came to.
+/// The effect of a flipped bit.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
-    /// The check refused the file.
+    /// The check rejected the file.
     Refused,
     /// Everything reads as before, and can be written to.
     Harmless,
-    /// Rows read otherwise: their own checksums have to tell.
+    /// Rows have changed, which their own checksums must detect.
     Content,
 }
 
-/// Never crashes, whatever was flipped: that would be the page check's failure.
-/// Leaves the file as it was, unless it was written to, too, which every eighth
-/// that passes is; returns whether that was so.
+/// Flips a bit and classifies the effect. A crash here means that the page check missed damage.
+///
+/// For every eighth bit that passes the check, this also writes to the file, and returns `true`.
+/// Otherwise it restores the file.
 fn fate(at: &Path, bit: u64, rows: &Rows) -> (Fate, bool) {
     flip(at, bit);
     if let Err(fault) = check(at) {
@@ -50,7 +51,7 @@ fn fate(at: &Path, bit: u64, rows: &Rows) -> (Fate, bool) {
         flip(at, bit);
         return (fate, false);
     }
-    // Writing takes free pages: those in use must not be among them.
+    // Writing allocates free pages, which must not include any that are in use.
     let mut made = Made::new(at, bit);
     made.rows = found;
     for _ in 0..3 {
@@ -62,9 +63,9 @@ fn fate(at: &Path, bit: u64, rows: &Rows) -> (Fate, bool) {
     (fate, true)
 }
 
-/// The fates of these bits.
+/// Returns the effect of flipping each of the chosen bits.
 fn fates(seed: u64, bits: impl Fn(&[u8]) -> Vec<u64>) -> Vec<(u64, Fate)> {
-    // In memory, if the machine has such: there are thousands of them.
+    // Prefer a tmpfs, because there are thousands of flips.
     let memory = Path::new("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     let dir = dir.unwrap();
@@ -97,12 +98,12 @@ fn b4_every_bit_of_both_meta_pages_is_refused_or_means_nothing() {
     for (bit, fate) in &found {
         let (page, byte) = (bit / 8 / PAGE, bit / 8 % PAGE);
         assert_ne!(*fate, Fate::Content, "page {page} byte {byte}");
-        // Behind the numbers everything is zero.
+        // Everything after the fields must be zero.
         assert!(byte < newest_bytes || *fate == Fate::Refused, "page {page} byte {byte}");
     }
     let harmless = found.iter().filter(|(_, fate)| *fate == Fate::Harmless);
     let bytes: BTreeSet<u64> = harmless.map(|(bit, _)| bit / 8 % PAGE).collect();
-    // The size of the map, and trees and end of the transaction before.
+    // Only the map size, and the trees and last page of the previous transaction, may change.
     let known = |byte: &u64| (32..40).contains(byte) || (44..144).contains(byte);
     assert!(bytes.iter().all(known), "{bytes:?}");
 }
@@ -132,7 +133,7 @@ fn b2_b3_every_bit_of_every_branch_is_refused_or_means_nothing() {
             let at = usize::try_from(page * PAGE).unwrap();
             u64_at(file, at) == *page && u16_at(file, at + 10) == 1
         };
-        // Free pages look like branches, too: what they hold means nothing.
+        // Free pages can look like branches too, but their content is irrelevant.
         (2..pages)
             .filter(is_branch)
             .flat_map(|page| {

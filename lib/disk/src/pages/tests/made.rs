@@ -1,4 +1,4 @@
-//! Made: environments with a random past, and what they hold.
+//! Builds environments from random transactions, and tracks their expected contents.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,7 +21,7 @@ pub(super) fn options(sync: Sync) -> Options {
     Options { map_bytes: 64 << 20, databases: 16, readers: 16, sync }
 }
 
-/// An environment that is written to at random, and what must be in it.
+/// An environment that receives random writes, with the rows that it must contain.
 pub(super) struct Made {
     pub(super) environment: Environment,
     pub(super) rows: Rows,
@@ -34,7 +34,7 @@ impl Made {
         Self { environment, rows: Rows::new(), random: StdRng::seed_from_u64(seed) }
     }
 
-    /// One transaction of `changes` puts and deletes; one in eight is given up.
+    /// Runs one transaction of `changes` puts and deletes. One in eight is aborted.
     pub(super) fn change(&mut self, changes: usize) {
         let heed = self.environment.heed().clone();
         let mut txn = heed.write_txn().unwrap();
@@ -45,7 +45,7 @@ impl Made {
                 heed.create_database::<Bytes, Bytes>(&mut txn, Some(TABLES[number])).unwrap();
             let key = key(&mut self.random);
             if self.random.random_range(0..3) == 0 {
-                // A range, as purges and sweeps delete.
+                // Delete a range, as purges and sweeps do.
                 let below: Vec<_> = rows.range((number, key)..).take(20).collect();
                 let gone: Vec<_> = below.into_iter().map(|(key, _)| key.clone()).collect();
                 for at in gone.into_iter().filter(|(table, _)| *table == number) {
@@ -78,14 +78,14 @@ fn key(random: &mut StdRng) -> Vec<u8> {
     (0..length).map(|_| random.random_range(b'a'..=b'f')).collect()
 }
 
-/// Mostly short, sometimes as long as a page, sometimes of several.
+/// Returns a value that is usually short, but sometimes fills one or several pages.
 fn value(random: &mut StdRng) -> Vec<u8> {
     let longest = [40, 40, 40, 400, 2_100, 9_000, 40_000][random.random_range(0..7)];
     let length = random.random_range(0..longest);
     vec![random.random(); length]
 }
 
-/// Everything in the environment, by walking and by looking each key up.
+/// Reads all rows with a scan, and checks that a lookup finds each of them.
 pub(super) fn read(environment: &Environment) -> Rows {
     let txn = environment.heed().read_txn().unwrap();
     let mut rows = Rows::new();

@@ -1,4 +1,4 @@
-//! Real files: whatever LMDB leaves behind passes.
+//! Tests that the page check accepts every file that LMDB itself writes.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -26,7 +26,7 @@ fn b1_b2_b3_b4_random_pasts_pass_after_every_transaction() {
         let dir = tempfile::tempdir().unwrap();
         let mut made = Made::new(dir.path(), seed);
         for turn in 0..120 {
-            // Small ones, and ones that give many pages back at once.
+            // Mix small transactions with ones that free many pages at once.
             made.change([1, 3, 30, 400][turn % 4]);
             check(dir.path()).unwrap_or_else(|fault| panic!("seed {seed} turn {turn}: {fault}"));
         }
@@ -81,7 +81,7 @@ fn compacted_copies_pass_and_what_is_written_to_them() {
     }
 }
 
-/// In the child process: where it writes until it is killed.
+/// Set in the child process to the directory that it writes to until it is killed.
 const WRITE_AT: &str = "RDB_TEST_WRITE_AT";
 
 #[test]
@@ -101,7 +101,7 @@ fn a_killed_writer_leaves_a_file_that_passes() {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        // Beside the writer, as an inspector and the scrubber look.
+        // Check while the writer runs, as the inspector and the scrubber do.
         thread::sleep(Duration::from_millis(150 + 37 * round));
         for _ in 0..5 {
             let looked = Environment::open(dir.path(), &options(Sync::ReadOnly)).unwrap();
