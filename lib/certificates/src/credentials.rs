@@ -1,4 +1,4 @@
-//! Credentials: what the files held at one moment, as rustls needs it.
+//! Builds rustls configurations from a loaded certificate, key and set of CAs.
 
 use std::sync::Arc;
 
@@ -18,23 +18,23 @@ use crate::expiry::Expiry;
 use crate::files::{CertificateError, Files};
 use crate::subject::{ROLE_NODE, subject};
 
-/// Which clients a server lets in.
+/// The client authentication policy of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clients {
-    /// Anyone; nobody is asked for a certificate.
+    /// Accepts any client, and does not request a certificate.
     Anyone,
-    /// Anyone, but a client that presents a certificate must present a valid one.
+    /// Accepts clients without a certificate, but rejects invalid certificates.
     AnyoneOrCertified,
-    /// Only clients with a valid certificate.
+    /// Accepts only clients with a valid certificate.
     Certified,
 }
 
-/// A certificate with its key, and who is trusted, each read once: whatever is
-/// made of them is made of the same bytes.
+/// A certificate chain, its key and the trusted CAs. Each file was read once, so all
+/// configurations built from one value use the same bytes.
 #[derive(Debug)]
 pub struct Credentials {
     pub(crate) files: Files,
-    /// The own certificate first.
+    /// The certificate chain, leaf first.
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) roots: Arc<RootCertStore>,
@@ -42,15 +42,15 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Until when the certificate is valid.
+    /// Returns when the leaf certificate expires.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
         self.expiry
     }
 
-    /// Whether other nodes would take the certificate for that of the node called `name`.
+    /// Checks that other nodes would accept the certificate as that of the node `name`.
     pub fn check_node(&self, name: &str) -> Result<(), CertificateError> {
-        let own = self.chain.first().expect("an empty chain is refused when it is read");
+        let own = self.chain.first().expect("an empty chain is rejected when it is read");
         fits_node(own, name).map_err(|problem| {
             let problem = format!(
                 "is not the certificate of {name}: {problem}; it must have {name} as common name \
@@ -60,7 +60,7 @@ impl Credentials {
         })
     }
 
-    /// What a server needs that speaks these protocols, the preferred one first.
+    /// Builds a server configuration that offers these ALPN protocols, in order of preference.
     pub fn server(
         &self,
         clients: Clients,
@@ -72,13 +72,13 @@ impl Credentials {
         let mut config = config.map_err(|source| self.unusable(source))?;
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         // Session tickets let a returning client skip the full handshake on any number of
-        // connections: a proxy opens hundreds at once when a node dies. A reload voids all
+        // connections: a proxy opens hundreds at once when a node dies. A reload invalidates all
         // tickets.
         config.ticketer = Ticketer::new().map_err(|source| self.unusable(source))?;
         Ok(config)
     }
 
-    /// What a client needs that shows the certificate and trusts the authorities.
+    /// Builds a client configuration that presents the certificate and trusts the CAs.
     pub fn client(&self, protocols: &[&[u8]]) -> Result<ClientConfig, CertificateError> {
         let config = of_versions(ClientConfig::builder_with_provider(provider()))
             .with_root_certificates(Arc::clone(&self.roots))
@@ -120,7 +120,8 @@ fn fits_node(certificate: &CertificateDer<'_>, name: &str) -> Result<(), String>
         .map_err(|_| format!("{name} is not among its alternative names"))
 }
 
-/// Always passed explicitly: a process-wide default would depend on which caller sets it first.
+/// Returns the crypto provider. It is always passed explicitly, because a process-wide default
+/// would depend on which caller sets it first.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -137,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    /// What is wrong with the certificate of this subject and alternative name as n0's.
+    /// Returns why a certificate with these fields is not valid for the node n0, if it is not.
     fn fault(name: &str, role: Option<&str>, alternative: &str) -> Option<String> {
         let mut params = CertificateParams::new(vec![alternative.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);

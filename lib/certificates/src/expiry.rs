@@ -1,4 +1,4 @@
-//! Expiry: until when is a certificate valid?
+//! The expiry time of a certificate.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -13,18 +13,18 @@ use crate::x509::{self, Unreadable};
 pub struct Expiry(ASN1Time);
 
 impl Expiry {
-    /// Reads it from a certificate.
+    /// Reads the expiry time from a certificate.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, Unreadable> {
         Ok(Self(x509::parse(certificate)?.validity().not_after))
     }
 
-    /// As Unix time.
+    /// Returns the expiry time in seconds since the Unix epoch.
     #[must_use]
     pub fn unix_seconds(self) -> i64 {
         self.0.timestamp()
     }
 
-    /// Whether the certificate has expired at that time.
+    /// Whether the certificate has expired at `now`.
     #[must_use]
     pub fn has_passed(self, now: SystemTime) -> bool {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -32,7 +32,7 @@ impl Expiry {
     }
 }
 
-/// As `openssl x509 -enddate` writes it, but for the name of the time zone.
+/// Formats like `openssl x509 -enddate`, but with a numeric time zone.
 impl fmt::Display for Expiry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -1,4 +1,4 @@
-//! Files: which PEM files there are, and what is in them; an error names the file.
+//! Reads certificates and keys from PEM files. Every error names the file.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -10,17 +10,17 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::credentials::Credentials;
 use crate::expiry::Expiry;
 
-/// In the first line of a key with a passphrase, or in the second, as OpenSSL's own form has it.
+/// Marks a key with a passphrase: in the first line, or in the second in OpenSSL's own format.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
 
-/// A certificate with its key, and who is trusted.
+/// The paths of a certificate chain, its key and the trusted CAs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// The certificate chain, the own certificate first.
+    /// The certificate chain, leaf first.
     pub chain: PathBuf,
-    /// Its private key.
+    /// The private key of the leaf certificate.
     pub key: PathBuf,
-    /// The authorities whose certificates are trusted.
+    /// The certificates of the trusted CAs.
     pub authorities: Option<PathBuf>,
 }
 
@@ -36,12 +36,12 @@ impl CertificateError {
     }
 
     pub(crate) fn no_authority(path: &Path, problem: impl Display) -> Self {
-        Self::of(path, format!("cannot be trusted as an authority: {problem}"))
+        Self::of(path, format!("cannot be used as a CA certificate: {problem}"))
     }
 }
 
 impl Files {
-    /// All files, to be watched.
+    /// Returns all paths, so that they can be watched for changes.
     #[must_use]
     pub fn paths(&self) -> Vec<PathBuf> {
         let mut paths = vec![self.chain.clone(), self.key.clone()];
@@ -49,7 +49,7 @@ impl Files {
         paths
     }
 
-    /// Reads them all, each once.
+    /// Reads and parses each file once.
     pub fn read(&self) -> Result<Credentials, CertificateError> {
         let (chain, expiry) = read_chain(&self.chain)?;
         let key = read_key(&self.key)?;
@@ -67,10 +67,10 @@ impl Files {
     }
 }
 
-/// The chain, and the expiry of its first certificate, which is the one that is shown.
+/// Reads a chain, and the expiry time of its leaf certificate.
 fn read_chain(path: &Path) -> Result<(Vec<CertificateDer<'static>>, Expiry), CertificateError> {
     let chain = read_certificates(path)?;
-    let own = chain.first().expect("a file without certificates is refused");
+    let own = chain.first().expect("a file without certificates is rejected");
     let expiry = Expiry::of(own)
         .map_err(|error| CertificateError(format!("{}: {error}", path.display())))?;
     Ok((chain, expiry))
@@ -82,7 +82,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certif
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| not_pem(path, &error))?;
     if certificates.is_empty() {
-        let problem = "holds no certificate (a block `BEGIN CERTIFICATE`)";
+        let problem = "contains no certificate (no `BEGIN CERTIFICATE` block)";
         return Err(CertificateError::of(path, problem));
     }
     Ok(certificates)
@@ -93,13 +93,13 @@ fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
     if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
         let file = path.display();
         return Err(CertificateError(format!(
-            "the key in {file} has a passphrase, and nobody is asked for it; `openssl pkey -in \
-             {file} -out NEW` writes it without one"
+            "the key in {file} has a passphrase, which is not supported; remove it with \
+             `openssl pkey -in {file} -out NEW`"
         )));
     }
     PrivateKeyDer::from_pem_slice(&pem).map_err(|error| match error {
         pem::Error::NoItemsFound => {
-            CertificateError::of(path, "holds no private key (a block `BEGIN ... PRIVATE KEY`)")
+            CertificateError::of(path, "contains no private key (no `BEGIN ... PRIVATE KEY` block)")
         }
         error => not_pem(path, &error),
     })
@@ -110,13 +110,13 @@ fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
         .map_err(|error| CertificateError(format!("cannot read {}: {error}", path.display())))
 }
 
-/// The error's kind only: some of its forms quote what stands in the file.
+/// Reports only the kind of a PEM error, because some variants quote the file's content.
 fn not_pem(path: &Path, error: &pem::Error) -> CertificateError {
     let problem = match error {
         pem::Error::MissingSectionEnd { .. } => "a block has no END line",
         pem::Error::IllegalSectionStart { .. } => "a BEGIN line is malformed",
         pem::Error::Base64Decode(_) => "a block is not base64",
-        _ => "it cannot be parsed",
+        _ => "parsing failed",
     };
     CertificateError::of(path, format!("is not valid PEM: {problem}"))
 }
@@ -151,9 +151,9 @@ mod tests {
         assert!(read.server(Clients::AnyoneOrCertified, &[b"h2"]).is_ok());
         assert!(read.client(&[b"h2"]).is_ok());
         let swapped = refusal(&Files { chain: good.key.clone(), ..good.clone() });
-        assert!(swapped.ends_with("holds no certificate (a block `BEGIN CERTIFICATE`)"));
+        assert!(swapped.ends_with("contains no certificate (no `BEGIN CERTIFICATE` block)"));
         let swapped = refusal(&Files { key: good.chain.clone(), ..good.clone() });
-        assert!(swapped.contains("holds no private key"), "{swapped}");
+        assert!(swapped.contains("contains no private key"), "{swapped}");
         let encrypted = folder.path().join("encrypted.key");
         fs::write(&encrypted, "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n").unwrap();
         let encrypted = refusal(&Files { key: encrypted, ..good.clone() });
@@ -161,7 +161,7 @@ mod tests {
         let missing = refusal(&Files { chain: "/nowhere/node.crt".into(), ..good.clone() });
         assert!(missing.starts_with("cannot read /nowhere/node.crt: "), "{missing}");
         let trustless = Files { authorities: Some(good.key.clone()), ..good.clone() };
-        assert!(refusal(&trustless).contains("node.key holds no certificate"));
+        assert!(refusal(&trustless).contains("node.key contains no certificate"));
         fs::write(&good.chain, "-----BEGIN CERTIFICATE-----\nAAAA\n").unwrap();
         let torn = refusal(&good);
         assert!(torn.ends_with("node.crt is not valid PEM: a block has no END line"), "{torn}");

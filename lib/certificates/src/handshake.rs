@@ -1,16 +1,16 @@
-//! Handshake: why did one fail, in words, and what would mend it?
+//! Explains why a TLS handshake failed, and how to fix it.
 //!
-//! For a log line that says by itself where the connection came from or went
-//! to. In the words, "it" is the other end and "this node" the one that logs.
+//! The explanations are meant for a log line that already names the remote address. In them,
+//! "this node" is the one that logs.
 
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 
 /// The reason to log for a connection that [`is_plain_http`].
-pub const PLAIN_HTTP: &str = "it speaks plain HTTP on a TLS port: use https://";
+pub const PLAIN_HTTP: &str = "the client sent plain HTTP to a TLS port: use https://";
 
-/// The start of a connection that [`is_plain_http`] looks at.
+/// The first bytes of a connection, which [`is_plain_http`] examines.
 pub type Opening = [u8; 8];
 
 const METHODS: [&[u8]; 10] = [
@@ -27,15 +27,15 @@ const METHODS: [&[u8]; 10] = [
     b"PRI ",
 ];
 
-/// Whether a connection that opens like this speaks HTTP without TLS. No TLS
-/// connection does: its first byte is no letter.
+/// Whether a connection that starts with these bytes speaks HTTP without TLS. A TLS connection
+/// never matches, because its first byte is not a letter.
 #[must_use]
 pub fn is_plain_http(opening: &Opening) -> bool {
     METHODS.iter().any(|method| opening.starts_with(method))
 }
 
-/// Why a handshake failed, and what would mend it. `trusted` is the setting that
-/// names the authorities which this end trusts.
+/// Explains why a handshake failed, and how to fix it. `trusted` is the name of the setting that
+/// holds this node's trusted CAs.
 #[must_use]
 pub fn reason(error: &io::Error, trusted: &str) -> String {
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -46,9 +46,9 @@ pub fn reason(error: &io::Error, trusted: &str) -> String {
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe => {
-            "it closed the connection before the handshake was over".to_owned()
+            "the remote end closed the connection during the handshake".to_owned()
         }
-        io::ErrorKind::TimedOut => "it did not finish the handshake in time".to_owned(),
+        io::ErrorKind::TimedOut => "the remote end did not finish the handshake in time".to_owned(),
         _ => error.to_string(),
     }
 }
@@ -57,73 +57,81 @@ fn reason_of_tls(error: &Error, trusted: &str) -> String {
     match error {
         Error::InvalidCertificate(error) => reason_of_certificate(error, trusted),
         Error::NoCertificatesPresented => {
-            "it showed no certificate: only nodes connect here, clients use the https port"
+            "the client presented no certificate: this port is for nodes, clients use the https \
+             port"
                 .to_owned()
         }
         Error::AlertReceived(alert) => reason_of_alert(*alert),
-        Error::InvalidMessage(_) => "it does not speak TLS".to_owned(),
+        Error::InvalidMessage(_) => "the remote end does not speak TLS".to_owned(),
         Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered | PeerIncompatible::Tls12NotOfferedOrEnabled,
-        ) => "it speaks neither TLS 1.3 nor 1.2".to_owned(),
+        ) => "the remote end supports neither TLS 1.3 nor 1.2".to_owned(),
         Error::PeerIncompatible(what) => {
-            format!("it offers nothing that this node takes: {what:?}")
+            format!("the remote end offers no TLS parameters that this node supports: {what:?}")
         }
         other => other.to_string(),
     }
 }
 
-/// What this end finds wrong with the other's certificate.
+/// Explains why this node rejected the remote certificate.
 fn reason_of_certificate(error: &CertificateError, trusted: &str) -> String {
     match error {
         CertificateError::UnknownIssuer => format!(
-            "its certificate is signed by an authority that this node does not trust: \
-             is that authority in {trusted}?"
+            "the remote certificate is signed by a CA that this node does not trust: check that \
+             the CA is in {trusted}"
         ),
-        // An authority that was made anew under the same name: its name fits, its key
-        // does not. Or the signature is the other end's own, which looks the same here.
+        // Either the CA was recreated with the same name but a new key, or the remote end's own
+        // handshake signature is invalid. The two cases cannot be distinguished here.
         CertificateError::BadSignature => format!(
-            "its certificate is signed by an authority that this node does not trust, or its \
-             key is not the one of its certificate: is that authority in {trusted}?"
+            "the remote certificate is signed by a CA that this node does not trust, or the remote \
+             key does not match it: check that the CA is in {trusted}"
         ),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired: renew it, or correct this node's clock".to_owned()
+            "the remote certificate has expired: renew it, or correct this node's clock".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: correct this node's clock, or the one of who \
-             made it"
+            "the remote certificate is not valid yet: correct the clock of this node or of the \
+             issuer"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { expected, .. } => {
             let name = expected.to_str();
-            format!("its certificate is not for {name}: make one with that alternative name")
+            format!(
+                "the remote certificate is not valid for {name}: reissue it with that alternative \
+                 name"
+            )
         }
         CertificateError::InvalidPurposeContext { required, .. } => {
-            format!("its certificate is not for {required}: make one with that extended key usage")
+            format!(
+                "the remote certificate is not valid for {required}: reissue it with that extended \
+                 key usage"
+            )
         }
-        other => format!("its certificate is not valid: {other}"),
+        other => format!("the remote certificate is invalid: {other}"),
     }
 }
 
-/// What the other end finds wrong, as far as TLS lets it say so.
+/// Explains why the remote end aborted the handshake, as far as its TLS alert reveals.
 fn reason_of_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "it does not trust the authority that signed this node's certificate: give it that \
-             authority's certificate"
+            "the remote end does not trust the CA that signed this node's certificate: give it \
+             that CA's certificate"
                 .to_owned()
         }
         AlertDescription::CertificateExpired => {
-            "it says that this node's certificate has expired: renew it, or correct the clock there"
+            "the remote end reports that this node's certificate has expired: renew it, or correct \
+             the remote clock"
                 .to_owned()
         }
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::AccessDenied => format!(
-            "it refuses this node's certificate ({alert:?}): is the name that it asked for among \
-             the alternative names?"
+            "the remote end rejected this node's certificate ({alert:?}): check that the requested \
+             host name is among the alternative names"
         ),
-        other => format!("it ended the handshake ({other:?})"),
+        other => format!("the remote end aborted the handshake ({other:?})"),
     }
 }
 
@@ -138,11 +146,11 @@ mod tests {
     #[test]
     fn a_reason_names_what_mends_it() {
         for (error, words) in [
-            (CertificateError::UnknownIssuer.into(), "is that authority in peer.ca?"),
-            (CertificateError::BadSignature.into(), "is that authority in peer.ca?"),
-            (CertificateError::Expired.into(), "its certificate has expired: renew it"),
-            (Error::NoCertificatesPresented, "showed no certificate"),
-            (Error::AlertReceived(AlertDescription::UnknownCA), "it does not trust"),
+            (CertificateError::UnknownIssuer.into(), "check that the CA is in peer.ca"),
+            (CertificateError::BadSignature.into(), "check that the CA is in peer.ca"),
+            (CertificateError::Expired.into(), "the remote certificate has expired: renew it"),
+            (Error::NoCertificatesPresented, "presented no certificate"),
+            (Error::AlertReceived(AlertDescription::UnknownCA), "the remote end does not trust"),
             (Error::AlertReceived(AlertDescription::CertificateExpired), "this node's certificate"),
             (Error::AlertReceived(AlertDescription::BadCertificate), "alternative names"),
         ] {
@@ -151,7 +159,7 @@ mod tests {
         }
         assert_eq!(
             of(Error::AlertReceived(AlertDescription::HandshakeFailure)),
-            "it ended the handshake (HandshakeFailure)"
+            "the remote end aborted the handshake (HandshakeFailure)"
         );
     }
 

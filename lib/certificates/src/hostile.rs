@@ -1,4 +1,4 @@
-//! Hostile: any bytes in place of a certificate or of the files that hold one.
+//! Fuzz tests for the parsing of certificates and PEM files.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use crate::subject::SubjectError;
 use crate::{Expiry, Files, subject};
 
-/// A certificate of that name and role, and its key.
+/// Generates a certificate with this name and role, and its key.
 fn made(name: &str, role: &str) -> (rcgen::Certificate, KeyPair) {
     let mut params = CertificateParams::new(vec!["n0".to_owned()]).unwrap();
     params.distinguished_name = DistinguishedName::new();
@@ -40,7 +40,7 @@ fn fuzz_certificates() {
     });
 }
 
-/// One file in place of all three: chain, key and authorities.
+/// Uses one file as chain, key and CA bundle.
 #[test]
 fn fuzz_pem_files() {
     let folder = tempfile::tempdir().unwrap();
@@ -59,7 +59,7 @@ fn fuzz_pem_files() {
         ])
         .memory(|bytes| 32 * bytes + 65_536)
         .run(|input| {
-            // A new file each time: ext4 syncs one that is written over.
+            // Create a new file each time, because ext4 syncs a file that is overwritten.
             let _absent = fs::remove_file(&path);
             fs::write(&path, input.bytes).unwrap();
             match input.decode(|_| files.read()) {

@@ -1,13 +1,13 @@
-//! Certificates of a node: whom they name, where they are read, how they change.
+//! Loads, reloads and inspects a node's TLS certificates.
 //!
-//! * [`files`]: PEM files to [`Credentials`]; errors name the file.
-//! * [`credentials`]: what was read at one moment, to rustls configurations.
-//! * [`reloading`]: a configuration that follows its files while it is in use.
-//! * [`handshake`]: why one failed, in words, and what mends it.
-//! * [`mod@subject`]: who a certificate says its holder is, and as what.
-//! * [`expiry`]: until when a certificate is valid.
+//! * [`files`] reads PEM files into [`Credentials`].
+//! * [`credentials`] builds rustls configurations from them.
+//! * [`reloading`] rebuilds a configuration when its files change.
+//! * [`handshake`] explains why a handshake failed, and how to fix it.
+//! * [`mod@subject`] reads the name and role of a certificate's holder.
+//! * [`expiry`] reads when a certificate expires.
 //!
-//! No sockets here: the doors and the transport between nodes have those.
+//! This crate opens no sockets: the client listeners and the peer transport do.
 
 pub mod credentials;
 pub mod expiry;

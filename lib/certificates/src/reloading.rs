@@ -1,12 +1,12 @@
-//! Reloading: a configuration that follows its files while it is in use.
+//! A TLS configuration that is reloaded when its files change.
 //!
-//! Whoever renews a certificate replaces several files, one after the other. In
-//! between they do not fit each other; then the present configuration stays and
-//! the next look tries again.
+//! Renewing a certificate replaces several files one after another, so they are briefly
+//! inconsistent. A reload then fails and keeps the current configuration, and the next poll
+//! tries again.
 //!
 //! # Invariants
 //!
-//! * L1: what [`Reloading::get`] gives was read whole and fits together.
+//! * L1: [`Reloading::get`] only returns a configuration built from complete, matching files.
 
 use std::fmt;
 use std::fs;
@@ -20,12 +20,12 @@ use crate::credentials::Credentials;
 use crate::expiry::Expiry;
 use crate::files::{CertificateError, Files};
 
-/// A configuration, the files it comes from, and how it is made of them.
+/// A TLS configuration, with the files and the function that it is built from.
 pub struct Reloading<T> {
     files: Files,
     make: Box<Make<T>>,
     present: ArcSwap<Loaded<T>>,
-    /// How the files looked when they were last read well.
+    /// The files' metadata at the last successful load.
     seen: Mutex<Vec<Stamp>>,
 }
 
@@ -37,36 +37,36 @@ struct Loaded<T> {
     expiry: Expiry,
 }
 
-/// What tells a file from the one that was there before: device, inode, size,
-/// seconds and nanoseconds of its last change. `None`: it cannot be looked at.
+/// The metadata that reveals a changed file: device, inode, size, and modification time in seconds
+/// and nanoseconds. `None` if the metadata cannot be read.
 type Stamp = Option<(u64, u64, u64, i64, i64)>;
 
 impl<T> Reloading<T> {
-    /// Reads the files for the first time.
+    /// Loads the files, and builds the first configuration with `make`.
     pub fn new(
         files: Files,
         make: impl Fn(&Credentials) -> Result<T, CertificateError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, CertificateError> {
-        // Looked at before they are read: a change in between is seen next time.
+        // Read the metadata before the content, so that the next poll sees a change in between.
         let seen = Mutex::new(stamps(&files.paths()));
         let present = ArcSwap::from_pointee(load(&files, &make)?);
         Ok(Arc::new(Self { files, make: Box::new(make), present, seen }))
     }
 
-    /// The configuration for whatever begins now.
+    /// Returns the current configuration, for a new connection.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.present.load().config)
     }
 
-    /// Until when the certificate in use is valid.
+    /// Returns when the certificate in use expires.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
         self.present.load().expiry
     }
 
-    /// Reads the files again if they changed since they were last read well.
-    /// `Ok(true)`: the new configuration is in use. An error keeps the old one.
+    /// Reloads the files if they have changed since the last successful load. Returns whether a
+    /// new configuration is in use. On error, the old one stays in use.
     pub fn reload_if_changed(&self) -> Result<bool, CertificateError> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let now = stamps(&self.files.paths());
@@ -78,7 +78,7 @@ impl<T> Reloading<T> {
         Ok(true)
     }
 
-    /// The files it follows.
+    /// Returns the watched files.
     #[must_use]
     pub fn files(&self) -> &Files {
         &self.files

@@ -1,7 +1,7 @@
-//! Subject: who does a certificate say its holder is?
+//! Reads the name and role of a certificate's holder.
 //!
-//! The subject's common name is the name, its organizational unit the role:
-//! `node`, `client`, `admin` or `proxy`.
+//! The name is the subject's common name (CN). The role is its organizational unit (OU): `node`,
+//! `client`, `admin` or `proxy`.
 
 use rustls::pki_types::{CertificateDer, DnsName};
 use x509_parser::asn1_rs::Tag;
@@ -9,31 +9,31 @@ use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::x509::{self, Unreadable};
 
-/// The role that may speak on the peer port.
+/// The role of nodes, which may connect to the peer port.
 pub const ROLE_NODE: &str = "node";
 
-/// The role whose request ids are taken at the client door.
+/// The role of proxies, whose request ids the client API trusts.
 pub const ROLE_PROXY: &str = "proxy";
 
 /// The role of the operator, who may do everything.
 pub const ROLE_ADMIN: &str = "admin";
 
-/// The role whose names can be given rights.
+/// The role of ordinary clients, whose names can be granted permissions.
 pub const ROLE_CLIENT: &str = "client";
 
-/// Who a certificate belongs to.
+/// The identity of a certificate's holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// Common name.
+    /// The common name (CN).
     pub name: String,
-    /// Organisational unit.
+    /// The organizational unit (OU).
     pub role: String,
 }
 
-/// Why a certificate names nobody we know how to treat.
+/// Why a certificate has no usable name and role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubjectError {
-    /// It is not an X.509 certificate.
+    /// The bytes are not an X.509 certificate.
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     /// The field is missing, repeated or not text.
@@ -41,8 +41,8 @@ pub enum SubjectError {
     Missing(&'static str),
 }
 
-/// Whether a certificate can have this as an alternative name: 1 and db.1, for example, would
-/// be read as parts of addresses.
+/// Whether `name` is valid as a DNS alternative name in a certificate. For example, `1` and `db.1`
+/// are not, because they look like parts of IP addresses.
 #[must_use]
 pub fn is_dns_name(name: &str) -> bool {
     DnsName::try_from(name).is_ok()

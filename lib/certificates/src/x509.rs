@@ -1,14 +1,14 @@
-//! X.509: the one place that takes a certificate apart.
+//! Parses X.509 certificates. All other modules go through this one.
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The bytes are no X.509 certificate.
+/// The bytes are not an X.509 certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("certificate cannot be read: {0}")]
 pub struct Unreadable(String);
 
-/// Takes a certificate apart; whether it is to be trusted is the TLS library's question.
+/// Parses a certificate without verifying it, which is the TLS library's job.
 pub(crate) fn parse<'c>(
     certificate: &'c CertificateDer<'_>,
 ) -> Result<X509Certificate<'c>, Unreadable> {
