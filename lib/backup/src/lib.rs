@@ -1,14 +1,15 @@
-//! The backup file: writes it, reads it, and checks that it is whole.
+//! Writes, reads and verifies backup files.
 //!
-//! One gzip stream of `rdb-backup | format:1 | frame of the manifest | frames of parts | last
-//! frame | SHA-256 of all before`. [`api::backup`] has manifest and frames. Parts of different
-//! shards come in any order. Each shard ends with a part that says what it must add up to.
+//! A backup is one gzip stream of `rdb-backup | format:1 | manifest frame | part frames | last
+//! frame | SHA-256 of all preceding bytes`. [`api::backup`] defines the manifest and the frames.
+//! Parts of different shards may be interleaved. The last part of each shard carries the row and
+//! byte counts that its parts must add up to.
 //!
-//! Memory does not grow with the rows: one frame is held at a time.
+//! Only one frame is held at a time, so memory use does not grow with the number of rows.
 //!
 //! # Invariants
 //!
-//! * Y1: a file is written or read to its end only if it has every shard once and whole.
+//! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
 
 mod reader;
 mod tally;
@@ -25,49 +26,49 @@ use serde::Serialize;
 pub use reader::{Reader, verify};
 pub use writer::Writer;
 
-/// What the unpacked stream begins with.
+/// The first bytes of the decompressed stream.
 const MAGIC: &[u8; 10] = b"rdb-backup";
 
-/// The version of the form.
+/// The version of the file format.
 const FORMAT: u8 = 1;
 
-/// What a backup holds.
+/// A summary of a backup's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// Of the backup.
+    /// The id of the backup.
     pub id: BackupId,
-    /// The cluster that it was taken of.
+    /// The cluster that was backed up.
     pub cluster: ClusterId,
-    /// When, in milliseconds since 1970.
+    /// When the backup was taken, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// Whether rights were on.
+    /// Whether auth was enabled. The field's name is part of the JSON output.
     pub rights: bool,
-    /// Collections.
+    /// The number of collections.
     pub collections: usize,
-    /// Rows.
+    /// The number of rows.
     pub rows: u64,
-    /// Bytes of their keys and values.
+    /// The total size of all keys and values.
     pub bytes: u64,
-    /// Remembered requests.
+    /// The number of dedup records.
     pub requests: u64,
 }
 
-/// Why a file is no backup to rely on.
+/// An error from reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It never was one.
-    #[error("it is not a backup of rdb")]
+    /// The file does not start like a backup.
+    #[error("the file is not a backup made by rdb")]
     Foreign,
-    /// A later release wrote it.
-    #[error("it has format {0}, and this release reads {FORMAT}")]
+    /// A later release wrote the file.
+    #[error("the backup has format {0}, but this release only reads format {FORMAT}")]
     Format(u8),
-    /// Its end is missing.
-    #[error("it is cut short")]
+    /// The end of the file is missing.
+    #[error("the backup is truncated")]
     Cut,
-    /// Its bytes are not those that were written.
-    #[error("it is damaged: {0}")]
+    /// The content is corrupt or inconsistent.
+    #[error("the backup is damaged: {0}")]
     Damaged(String),
-    /// The disk or the pipe failed.
+    /// An I/O error on the file or pipe.
     #[error(transparent)]
     Io(io::Error),
 }

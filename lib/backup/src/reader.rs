@@ -1,4 +1,6 @@
-//! Reader: takes a file apart. Only its end tells that all before was right.
+//! Reads a backup part by part.
+//!
+//! The checksum comes last, so the parts are only known to be intact once the end is reached.
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
@@ -11,14 +13,14 @@ use sha2::{Digest, Sha256};
 use crate::tally::Tally;
 use crate::{Error, FORMAT, MAGIC, Summary, damaged};
 
-/// More than a manifest with all collections and roles that a cluster may have.
+/// The largest frame accepted. A manifest with the most collections and roles allowed is smaller.
 const FRAME_BYTES_MAX: u64 = 256 << 20;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// A backup that is being read.
+/// A streaming reader of a backup file.
 pub struct Reader<R> {
-    /// What it holds beside its shards.
+    /// Everything in the backup other than the shards' data.
     pub manifest: Manifest,
     stream: Stream<R>,
     tally: Tally,
@@ -29,7 +31,7 @@ struct Stream<R> {
     hash: Sha256,
 }
 
-/// Reads a whole backup. `progress` is told the rows so far.
+/// Reads and verifies a whole backup, calling `progress` with the number of rows read so far.
 pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summary, Error> {
     let mut reader = Reader::open(from)?;
     while reader.part()?.is_some() {
@@ -39,7 +41,7 @@ pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summa
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads all that comes before the parts.
+    /// Reads the header and the manifest.
     pub fn open(mut from: R) -> Result<Self, Error> {
         if !from.fill_buf().map_err(Error::Io)?.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
             return Err(Error::Foreign);
@@ -58,7 +60,7 @@ impl<R: BufRead> Reader<R> {
         Ok(Self { tally: Tally::new(&manifest), manifest, stream })
     }
 
-    /// The next part. `None`: the file has ended, and it is whole.
+    /// Returns the next part, or `None` once the whole file has been read and verified.
     pub fn part(&mut self) -> Result<Option<Part>, Error> {
         let form = self.stream.frame()?;
         if !form.is_empty() {
@@ -66,13 +68,13 @@ impl<R: BufRead> Reader<R> {
         }
         let hash: [u8; 32] = self.stream.hash.clone().finalize().into();
         if self.stream.array()? != hash {
-            return Err(damaged("its SHA-256 is not that of its content"));
+            return Err(damaged("SHA-256 checksum mismatch"));
         }
         let packed = &mut self.stream.packed;
         if packed.read(&mut [0]).map_err(unreadable)? > 0
             || !packed.get_mut().fill_buf().map_err(Error::Io)?.is_empty()
         {
-            return Err(damaged("bytes follow its end"));
+            return Err(damaged("unexpected bytes after the end"));
         }
         self.tally.finish().map(|_| None)
     }
@@ -86,7 +88,7 @@ impl<R: BufRead> Stream<R> {
         Ok(bytes)
     }
 
-    /// Memory is taken as bytes arrive, not as they are declared.
+    /// Reads one frame. The buffer grows as bytes arrive, because the declared length may be wrong.
     fn frame(&mut self) -> Result<Bytes, Error> {
         let (length, mut form) = (u32::from_be_bytes(self.array()?).into(), Vec::new());
         if length > FRAME_BYTES_MAX {

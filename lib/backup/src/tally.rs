@@ -1,4 +1,4 @@
-//! Tally: do the parts add up to what their groups counted (Y1)?
+//! Checks that the parts of a backup add up to the counts that their groups reported (Y1).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::{Error, Summary, damaged};
 pub(crate) struct Tally {
     pub(crate) summary: Summary,
     collections: BTreeSet<u32>,
-    /// What the shards have had that have not ended.
+    /// The rows and bytes seen so far of each shard that has not ended.
     open: BTreeMap<ShardId, Size>,
     unended: ShardSet,
 }
@@ -51,7 +51,7 @@ impl Tally {
     }
 
     fn row(&mut self, row: &Row) -> Result<(), Error> {
-        let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is short"))?;
+        let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
         self.is_open(shard)?;
         if !self.collections.contains(&collection.0) {
             return Err(damaged(format!("collection {collection} is not in the manifest")));
@@ -64,20 +64,20 @@ impl Tally {
     }
 
     fn end(&mut self, end: &End) -> Result<(), Error> {
-        let [(shard, _)] = end.sequences[..] else { return Err(damaged("an end has no shard")) };
+        let [(shard, _)] = end.sequences[..] else { return Err(damaged("invalid end of shard")) };
         self.is_open(shard)?;
         self.unended = self.unended - ShardSet::from_iter([shard]);
         let counted: Size = end.counts.iter().map(|it| it.1).sum();
         match self.open.remove(&shard).unwrap_or_default() == counted {
             true => Ok(()),
-            false => Err(damaged(format!("shard {shard} lacks rows, or has too many"))),
+            false => Err(damaged(format!("shard {shard} has too few or too many rows"))),
         }
     }
 
     fn is_open(&self, shard: ShardId) -> Result<(), Error> {
         match self.unended.contains(shard) {
             true => Ok(()),
-            false => Err(damaged(format!("shard {shard} comes twice, or does not exist"))),
+            false => Err(damaged(format!("shard {shard} appears twice or does not exist"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests: is a file taken only if it is whole?
+//! Tests that only complete and intact backups are written and accepted.
 
 use std::io::{Read, Write};
 
@@ -67,10 +67,10 @@ fn a_file_gives_back_its_parts() {
 fn y1_no_file_is_written_without_every_shard_once_and_whole() {
     let all = parts();
     for (parts, words) in [
-        (all[1..].to_vec(), "shard 7 lacks rows"),
+        (all[1..].to_vec(), "shard 7 has too few"),
         (all[..1_024].to_vec(), "shards 1023 are missing"),
-        ([&all[..1], &all[..]].concat(), "or has too many"),
-        ([&all[..], &all[..1]].concat(), "shard 7 comes twice"),
+        ([&all[..1], &all[..]].concat(), "or too many rows"),
+        ([&all[..], &all[..1]].concat(), "shard 7 appears twice"),
     ] {
         let error = written(&parts).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
@@ -81,14 +81,17 @@ fn y1_no_file_is_written_without_every_shard_once_and_whole() {
 fn each_fault_of_a_file_is_named() {
     let (file, mut bytes) = (written(&parts()).unwrap(), unpacked());
     for length in (0..file.len()).step_by(97).chain(file.len() - 20..file.len()) {
-        assert_eq!(why(&file[..length]), "it is cut short", "{length}");
+        assert_eq!(why(&file[..length]), "the backup is truncated", "{length}");
     }
-    assert!(why(&[&file[..], b"x"].concat()).contains("bytes follow its end"));
+    assert!(why(&[&file[..], b"x"].concat()).contains("unexpected bytes after the end"));
     let value = bytes.windows(5).position(|it| it == b"value").unwrap();
     bytes[value] ^= 1;
     assert!(why(&packed(&bytes)).contains("SHA-256"));
     bytes[MAGIC.len()] = 2;
-    assert_eq!(why(&packed(&bytes)), "it has format 2, and this release reads 1");
+    assert_eq!(
+        why(&packed(&bytes)),
+        "the backup has format 2, but this release only reads format 1"
+    );
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn fuzz_backup_files() {
             let file = packed(input.bytes);
             match input.decode(|_| verify(&file[..], |_| {})) {
                 Ok(_) => {
-                    assert!(input.bytes == whole, "a changed file was taken");
+                    assert!(input.bytes == whole, "a modified file was accepted");
                     Taken::Read
                 }
                 Err(why) => Taken::refused(why),

@@ -1,4 +1,4 @@
-//! Writer: makes a file of a manifest and frames, which it checks as a reader will.
+//! Writes a backup from a manifest and frames, applying the same checks as the reader.
 
 use std::io::Write;
 
@@ -12,7 +12,8 @@ use sha2::{Digest, Sha256};
 use crate::tally::Tally;
 use crate::{Error, FORMAT, MAGIC, Summary, damaged};
 
-/// A backup in the making. Without [`Writer::finish`], readers find it cut short.
+/// A streaming writer of a backup file. Readers reject the file as truncated unless
+/// [`Writer::finish`] was called.
 pub struct Writer<W: Write> {
     packed: GzEncoder<W>,
     hash: Sha256,
@@ -20,7 +21,7 @@ pub struct Writer<W: Write> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Writes all that comes before the parts.
+    /// Writes the header and the manifest.
     pub fn begin(to: W, manifest: &Manifest) -> Result<Self, Error> {
         let packed = GzEncoder::new(to, Compression::fast());
         let mut writer = Self { packed, hash: Sha256::new(), tally: Tally::new(manifest) };
@@ -30,7 +31,7 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Adds whole frames. Returns whether they end with the last one of their sequence.
+    /// Appends complete frames. Returns whether they include the last frame of their sequence.
     pub fn add(&mut self, frames: Bytes) -> Result<bool, Error> {
         let mut frames = Reader::new(frames);
         while !frames.is_empty() {
@@ -44,13 +45,13 @@ impl<W: Write> Writer<W> {
         Ok(false)
     }
 
-    /// Rows so far.
+    /// Returns the number of rows written so far.
     #[must_use]
     pub fn rows(&self) -> u64 {
         self.tally.summary.rows
     }
 
-    /// Ends the file, if no shard is missing.
+    /// Writes the last frame and the checksum. Fails if a shard is missing.
     pub fn finish(mut self) -> Result<Summary, Error> {
         let summary = self.tally.finish()?;
         self.write(&LAST_FRAME)?;
