@@ -1,18 +1,18 @@
-//! Linger: what becomes of a request's body that nobody reads to its end?
+//! Drains request bodies that a handler drops before their end (a lingering close).
 //!
-//! A request may be answered before its body has arrived: it is too long, its path is unknown,
-//! or the node is busy. Many clients read only after they have sent everything. Closing a
-//! socket with unread data resets the connection, and the client loses the answer. So the rest
-//! of a dropped body is read and discarded (a lingering close).
+//! A server may respond before the request body has arrived: the body is too large, the path is
+//! unknown, or the node is busy. Many clients only read after they have sent everything. Closing
+//! a socket with unread data resets the connection, and the client loses the response. So the
+//! rest of a dropped body is read and discarded.
 //!
-//! Over HTTP/1.1 such an answer says that the connection closes (RFC 9112, 9.3): its client
-//! may send no more of the body, and a request that followed would be taken for the rest.
-//! Over HTTP/2 only the stream ends.
+//! Over HTTP/1.1, an early response carries `Connection: close` (RFC 9112, 9.3). The client may
+//! stop sending the body, and its next request would then be mistaken for the rest of it. Over
+//! HTTP/2, only the stream ends.
 //!
 //! # Limits
 //!
-//! A body has [`TIME_MAX`] to come, whether it is wanted or not, and its rest at least
-//! [`SILENCE_MAX`]. It is given up as soon as nothing has come for that long.
+//! A body must arrive within [`TIME_MAX`], whether or not the handler reads it. Draining always
+//! gets at least [`SILENCE_MAX`], and stops as soon as the client has been silent for that long.
 
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -30,38 +30,39 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// From a request's head to the end of its body.
+/// The time allowed from a request's headers to the end of its body.
 pub const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The longest pause in a body. A client that has seen the answer may stop sending.
+/// The longest pause allowed while draining. A client that has seen the response may stop sending.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// What one call takes from a socket.
+/// The buffer size for reads from a socket.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// What is known of a request whose body is on its way.
+/// The state of a request whose body is still arriving.
 #[derive(Debug)]
 pub struct Arrival<K> {
     is_http1: bool,
     /// The deadline for the body.
     due: Instant,
-    /// It was read to its end.
+    /// Whether the body was read to its end.
     is_whole: AtomicBool,
-    /// Kept until nothing more of the body is read.
+    /// A caller's value, such as a guard, that is kept alive until the body is read or drained.
     pub kept: K,
 }
 
-/// A request's body. Dropped, its rest is read.
+/// A request body that drains its remainder in the background when it is dropped.
 #[derive(Debug)]
 pub struct Arriving<K: Debug + Send + Sync + 'static = ()> {
-    /// `None`: there is nothing more to read.
+    /// `None` once there is nothing more to read.
     body: Option<Incoming>,
-    /// The client waits for `100 Continue`, which the first read sends.
+    /// Whether the client is still waiting for `100 Continue`, which the first read sends.
     waits: bool,
     arrival: Arc<Arrival<K>>,
 }
 
-/// The request, with a body that nobody has to read to its end.
+/// Wraps the body of `request`, so that a handler may drop it at any time. The returned
+/// [`Arrival`] holds `kept`, and tracks whether the body was read to its end.
 pub fn watch<K>(request: Request<Incoming>, kept: K) -> (Request<Arriving<K>>, Arc<Arrival<K>>)
 where
     K: Debug + Send + Sync + 'static,
@@ -77,7 +78,7 @@ where
     (request.map(arriving), arrival)
 }
 
-/// Reads what still comes from a socket whose other end has its answer.
+/// Drains a socket after the response has been sent on it.
 pub async fn read_rest(socket: &mut (impl AsyncRead + Unpin)) {
     let mut piece = vec![0; PIECE_BYTES];
     let reading =
@@ -86,7 +87,7 @@ pub async fn read_rest(socket: &mut (impl AsyncRead + Unpin)) {
 }
 
 impl<K> Arrival<K> {
-    /// Adds `Connection: close` to an HTTP/1 answer if the body was not read to its end.
+    /// Adds `Connection: close` to an HTTP/1 response if the body was not read to its end.
     pub fn sign<B>(&self, answer: &mut Response<B>) {
         if self.is_http1 && !self.is_whole.load(Ordering::Relaxed) {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -137,7 +138,7 @@ impl<K: Debug + Send + Sync + 'static> Drop for Arriving<K> {
     }
 }
 
-/// Reads the rest of a body. There is at most one on each connection or stream.
+/// Drains the rest of a body. At most one such task runs per connection or stream.
 async fn read_on<K>(mut body: Incoming, arrival: Arc<Arrival<K>>) {
     let reading = async { while let Ok(Some(Ok(_))) = timeout(SILENCE_MAX, body.frame()).await {} };
     let due = arrival.due.max(Instant::now() + SILENCE_MAX);
