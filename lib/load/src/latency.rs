@@ -1,16 +1,16 @@
-//! Latency: how long did most calls take, and the slowest?
+//! A histogram of call latencies.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Longer times count as this one. Every call has a deadline far below.
+/// The largest latency that the histogram distinguishes. Every call times out far earlier.
 pub const TIME_MAX: Duration = Duration::from_secs(600);
 
-/// One part in a hundred, which keeps a thousand clients' counts within some megabytes.
+/// Significant digits. A precision of 1% keeps a thousand clients' counts within a few megabytes.
 const DIGITS: u8 = 2;
 
-/// How long calls took.
+/// A latency histogram with an exact maximum.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     micros: Histogram<u64>,
@@ -25,31 +25,31 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// One more call.
+    /// Records the latency of one call.
     pub fn record(&mut self, took: Duration) {
         self.micros.saturating_record(in_micros(took).max(1));
         self.max = self.max.max(took);
     }
 
-    /// Adds what another counted.
+    /// Adds all calls recorded in `other`.
     pub fn merge(&mut self, other: &Self) {
-        self.micros.add(&other.micros).expect("all have the same bounds");
+        self.micros.add(&other.micros).expect("all histograms have the same bounds");
         self.max = self.max.max(other.max);
     }
 
-    /// How many calls there were.
+    /// Returns the number of recorded calls.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.micros.len()
     }
 
-    /// The longest of them; `None`: there were none.
+    /// Returns the highest latency, or `None` if no call was recorded.
     #[must_use]
     pub fn max(&self) -> Option<Duration> {
         (self.count() > 0).then_some(self.max)
     }
 
-    /// The time within which so many percent of them ended; `None`: there were none.
+    /// Returns the latency at a percentile from 0 to 100, or `None` if no call was recorded.
     #[must_use]
     pub fn percentile(&self, percent: f64) -> Option<Duration> {
         let micros = self.micros.value_at_percentile(percent);

@@ -1,21 +1,22 @@
-//! Load: the load generator of `rdbctl bench` and of the benchmarks.
+//! The load generator of `rdbctl bench` and of the benchmarks.
 //!
-//! * [`workload`] chooses the calls: actions, rows, sizes.
-//! * [`pace`] starts each after the previous answer (closed loop), or at a fixed rate (open loop).
+//! * [`workload`] chooses the calls: actions, rows and sizes.
+//! * [`pace`] starts each call after the previous response (closed loop), or at a fixed rate
+//!   (open loop).
 //! * [`target`] is the interface of the system under test.
-//! * [`run`](mod@run) drives the clients, [`tally`] counts results, [`latency`] records times.
+//! * [`run`](mod@run) drives the clients, [`tally`] counts results, [`latency`] records latencies.
 //!
 //! # Invariants
 //!
-//! * A call that fails is counted by its kind and never as a time.
-//! * At a fixed rate a call's time begins when it was due, not when a client was free
-//!   for it: a target that stands still is slow for every call that was due meanwhile
-//!   (Gil Tene's "coordinated omission"). What was due and never begun is counted.
+//! * A failed call is counted by its kind of error, and never contributes a latency.
+//! * At a fixed rate, latency is measured from when a call was due, not from when a client became
+//!   free. A stall therefore counts against every call that was due during it, which avoids Gil
+//!   Tene's "coordinated omission". Calls that were due but never started are counted too.
 //!
 //! # Limits
 //!
-//! Memory does not grow with the number of calls. Times are kept to one part in a
-//! hundred, up to [`latency::TIME_MAX`].
+//! Memory does not grow with the number of calls. Latencies are recorded with a precision of 1%,
+//! up to [`latency::TIME_MAX`].
 
 pub mod latency;
 pub mod pace;

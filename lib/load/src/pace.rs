@@ -1,4 +1,4 @@
-//! Pace: when does the next call begin?
+//! Schedules calls in a closed or an open loop.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,20 +8,20 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-/// How finely calls at a fixed rate are released. Timers of tokio are no finer than
-/// 1 ms, so a thread of its own does it.
+/// The interval at which calls at a fixed rate are released. tokio's timers have a resolution of
+/// 1 ms, so a dedicated thread releases them.
 const RELEASE_EVERY: Duration = Duration::from_micros(200);
 
-/// When clients ask.
+/// When clients start their calls.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Pace {
-    /// Closed loop: each client waits for its answer, then for a random think time.
+    /// Closed loop: each client waits for its response, then for a random think time.
     Closed {
-        /// How long it thinks; nothing if both ends are equal.
+        /// The range of think times. If it is empty, clients do not pause.
         think: Range<Duration>,
     },
-    /// Open loop: so many calls a second are due, whatever became of those before. A
-    /// client that is free takes the next one.
+    /// Open loop: calls become due at a fixed rate, whether or not earlier ones have completed.
+    /// Any idle client takes the next one.
     Open {
         /// Calls per second.
         rate: f64,
@@ -29,7 +29,7 @@ pub enum Pace {
 }
 
 impl Pace {
-    /// One call after the other.
+    /// A closed loop without think time.
     #[must_use]
     pub fn at_once() -> Self {
         Self::Closed { think: Duration::ZERO..Duration::ZERO }
@@ -73,8 +73,8 @@ impl Schedule {
         schedule
     }
 
-    /// Waits for the next call; the time at which it was due. `None`: no more are.
-    #[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
+    /// Waits for the next call, and returns when it was due. Returns `None` once the run is over.
+    #[expect(clippy::cast_precision_loss, reason = "a run makes far fewer than 2^52 calls")]
     pub(crate) async fn next(&self) -> Option<Instant> {
         self.due.acquire().await.ok()?.forget();
         let number = self.taken.fetch_add(1, Ordering::Relaxed);
@@ -90,7 +90,7 @@ impl Schedule {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a rate times some minutes is far from 2^64"
+        reason = "a run makes far fewer than 2^64 calls"
     )]
     fn due_until(&self, now: Instant) -> u64 {
         let intervals = now.saturating_duration_since(self.start).as_secs_f64() * self.rate;

@@ -1,4 +1,4 @@
-//! Run: drives concurrent clients for a fixed time.
+//! Drives concurrent clients for a fixed time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,34 +15,34 @@ use crate::tally::Tally;
 use crate::target::{Connection, FailureOf, Target};
 use crate::workload::{Generator, Workload};
 
-/// What clients do.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What they ask for.
+    /// The calls that the clients make.
     pub workload: Workload,
-    /// How many there are.
+    /// The number of concurrent clients.
     pub clients: u32,
-    /// When they ask.
+    /// When the clients start their calls.
     pub pace: Pace,
-    /// How long they ask before anything is counted but failures.
+    /// The length of the warm-up, during which only failures are counted.
     pub warmup: Duration,
-    /// How long they ask then.
+    /// The length of the measured period, which follows the warm-up.
     pub time: Duration,
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Ran<F> {
-    /// What became of the calls.
+    /// The counts and latencies of the calls.
     pub tally: Tally<F>,
-    /// How long calls were counted.
+    /// The actual length of the measured period.
     pub elapsed: Duration,
 }
 
 impl<F> Ran<F> {
     /// Successful calls per second.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
+    #[expect(clippy::cast_precision_loss, reason = "a run makes far fewer than 2^52 calls")]
     pub fn per_second(&self) -> f64 {
         self.tally.ok() as f64 / self.elapsed.as_secs_f64().max(f64::MIN_POSITIVE)
     }
@@ -62,7 +62,7 @@ impl Watch {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Ends the run before its time.
+    /// Stops the run early.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
@@ -72,11 +72,11 @@ impl Watch {
     }
 }
 
-/// Connects all clients, then lets them ask until the time is over.
+/// Connects all clients, then runs the workload until the time is up.
 ///
 /// # Errors
 ///
-/// If a client cannot connect; nothing was asked then.
+/// If a client cannot connect. No call has been made in that case.
 pub async fn run<T: Target>(
     target: &T,
     plan: &Plan,
@@ -129,7 +129,7 @@ struct Client<C: Connection> {
     pace: Pace,
     schedule: Option<Arc<Schedule>>,
     watch: Arc<Watch>,
-    /// Shared: a thousand tallies would not fit into a processor's cache.
+    /// Shared by all clients, because a thousand tallies would not fit into the CPU cache.
     tally: Arc<Mutex<Tally<C::Failure>>>,
     from: Instant,
     ends: Instant,
@@ -155,7 +155,7 @@ impl<C: Connection> Client<C> {
         (self.from..self.ends).contains(&decides)
     }
 
-    /// Waits until the next call; the time at which it begins. `None`: the time is over.
+    /// Waits until the next call is due, and returns its start time, or `None` once time is up.
     async fn begin(&mut self) -> Option<Instant> {
         if let Pace::Closed { think } = &self.pace
             && !think.is_empty()
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
     use crate::workload::{Action, Mix, Operation, Spread};
 
-    /// Takes its time; every so many calls fail.
+    /// A target with a fixed latency, on which every `fails_one_in`-th call fails.
     #[derive(Clone)]
     struct Slow {
         takes: Duration,

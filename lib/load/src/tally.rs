@@ -1,4 +1,4 @@
-//! Tally: counts successes, failures and latencies by action. Pure.
+//! Counts successes, failures and latencies by action.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,25 +7,25 @@ use crate::latency::Latencies;
 use crate::target::Failure;
 use crate::workload::Action;
 
-/// What became of all calls.
+/// The results of all calls of a run.
 #[derive(Clone, Debug)]
 pub struct Tally<F> {
-    /// By what they did.
+    /// The results by action.
     pub calls: BTreeMap<Action, Calls>,
-    /// How often which failure was seen.
+    /// The number of failures by kind.
     pub failures: BTreeMap<String, u64>,
-    /// One of the failures.
+    /// The first failure.
     pub example: Option<F>,
-    /// Calls that were due by the clock and never begun.
+    /// The number of calls that were due at a fixed rate, but never started.
     pub missed: u64,
 }
 
-/// What became of the calls of one action.
+/// The results of the calls of one action.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     /// Latencies of the successful calls.
     pub ok: Latencies,
-    /// How many failed.
+    /// The number of failed calls.
     pub failed: u64,
 }
 
@@ -36,7 +36,7 @@ impl<F> Default for Tally<F> {
 }
 
 impl<F: Failure> Tally<F> {
-    /// One more call has ended.
+    /// Records the result of one call.
     pub fn record(&mut self, action: Action, took: Duration, done: Result<(), F>) {
         let calls = self.calls.entry(action).or_default();
         match done {

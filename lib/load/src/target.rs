@@ -1,4 +1,4 @@
-//! Target: the interface of the system under test.
+//! The interface of the system under test.
 
 use std::fmt;
 use std::future::Future;
@@ -7,30 +7,30 @@ use crate::workload::Operation;
 
 /// The system under test. Each client has a connection of its own.
 pub trait Target: Send + Sync {
-    /// What a client asks through.
+    /// The connection through which a client makes its calls.
     type Connection: Connection;
 
     /// Connects one more client.
     ///
     /// # Errors
     ///
-    /// If nobody answers.
+    /// If the target is unreachable.
     fn connect(&self) -> impl Future<Output = Result<Self::Connection, FailureOf<Self>>> + Send;
 }
 
-/// Why calls of a target's clients fail.
+/// The error type of a target's connections.
 pub type FailureOf<T> = <<T as Target>::Connection as Connection>::Failure;
 
-/// One client's way to the target.
+/// One client's connection to the target.
 pub trait Connection: Send + 'static {
     /// Why a call failed.
     type Failure: Failure;
 
-    /// Does one call, and checks the answer.
+    /// Makes one call, and validates the response.
     ///
     /// # Errors
     ///
-    /// If it was not answered, or not as it should be. The next call must be possible.
+    /// If the response is missing or wrong. The connection must remain usable for the next call.
     fn call(
         &mut self,
         operation: &Operation,
@@ -39,7 +39,7 @@ pub trait Connection: Send + 'static {
 
 /// Why a call failed.
 pub trait Failure: fmt::Debug + Send + 'static {
-    /// Failures of one kind are counted together.
+    /// Returns the kind of this failure. Failures of one kind are counted together.
     fn kind(&self) -> String;
 }
 

@@ -1,4 +1,4 @@
-//! Workload: what is asked for, and of which rows?
+//! Generates random operations with a given mix of actions and distribution of keys.
 
 use rand::distr::Distribution;
 use rand::{Rng, RngExt};
@@ -9,16 +9,16 @@ use rand_distr::Zipf;
 pub enum Action {
     /// Writes a row.
     Put,
-    /// Reads one.
+    /// Reads a row.
     Get,
-    /// Writes to the end of one.
+    /// Appends to a row.
     Append,
-    /// Reads the first rows of a collection from one on.
+    /// Scans a collection, starting at a row.
     Range,
 }
 
 impl Action {
-    /// What reports call it.
+    /// Returns the action's name in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -30,82 +30,81 @@ impl Action {
     }
 }
 
-/// How often which action is called.
+/// The proportions of two actions in a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// What most calls do.
+    /// The action of most calls.
     pub main: Action,
-    /// What the others do.
+    /// The action of the remaining calls.
     pub other: Action,
-    /// How many percent these are.
+    /// The percentage of calls that use `other`.
     pub other_percent: u32,
 }
 
 impl Mix {
-    /// One action only.
+    /// A mix of a single action.
     #[must_use]
     pub fn only(action: Action) -> Self {
         Self { main: action, other: action, other_percent: 0 }
     }
 
-    /// Four reads, then a write: what caches and registries see.
+    /// Four reads per write, which is typical of caches and registries.
     #[must_use]
     pub fn mixed() -> Self {
         Self { main: Action::Get, other: Action::Put, other_percent: 20 }
     }
 }
 
-/// Which rows are asked for more often than others.
+/// The distribution of calls over rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
-    /// None.
+    /// All rows are equally likely.
     Uniform,
-    /// The row of rank r as often as 1/r: a few are hot, and most are seldom touched.
+    /// The row of rank r has weight 1/r, so a few rows are hot and most are rarely used.
     Zipf,
-    /// Every read is of the first row, writes go to all alike: a page that everybody
-    /// looks at.
+    /// All reads go to the first row, like visits to one popular page. Writes are uniform.
     OneRead,
 }
 
-/// What clients ask for.
+/// A description of the calls that clients make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Workload {
-    /// Actions.
+    /// The mix of actions.
     pub mix: Mix,
-    /// Different rows of each collection.
+    /// The number of distinct rows in each collection.
     pub keys: u32,
-    /// Which of them.
+    /// The distribution of calls over those rows.
     pub spread: Spread,
-    /// Collections, each as likely as another.
+    /// The number of collections, which are chosen uniformly.
     pub collections: u32,
     /// The length of values, and of what is appended, in bytes.
     pub value_bytes: usize,
 }
 
-/// A call.
+/// One call of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What it does.
+    /// The action.
     pub action: Action,
-    /// In which collection, from 0.
+    /// The collection number, from 0.
     pub collection: u32,
-    /// Of which row, from 0.
+    /// The row number, from 0.
     pub row: u32,
-    /// How long the value is that it writes, in bytes.
+    /// The length of the value to write, in bytes.
     pub value_bytes: usize,
     /// A random number that makes each value new: rewriting the same value could be cheaper.
     pub draft: u32,
 }
 
 impl Operation {
-    /// The key of its row. Appends use separate keys, so that gets can check their values.
+    /// Returns the row's key. Appends use separate keys, so that gets can check their values.
     #[must_use]
     pub fn key(&self) -> String {
         let kind = if self.action == Action::Append { "log" } else { "key" };
         format!("{kind}-{:08}", self.row)
     }
 
-    /// What it writes. A reader can tell of every value whether it belongs to its row.
+    /// Returns the value to write. It encodes the row number, so that readers can validate it.
     #[must_use]
     pub fn value(&self) -> String {
         let mut value = format!("{:08x}{:08x}", self.row, self.draft);
@@ -114,7 +113,7 @@ impl Operation {
         value
     }
 
-    /// Whether a bench wrote this value into this row, of whatever length.
+    /// Whether `value`, of any length, is one that the generator could have written to this row.
     #[must_use]
     pub fn is_value(&self, value: &str) -> bool {
         let row = format!("{:08x}", self.row);
@@ -124,21 +123,21 @@ impl Operation {
     }
 }
 
-/// The digits that a value repeats: of its row, and of its draft.
+/// The length of the pattern that a value repeats: the row number and `draft`, in hex.
 const HEAD_BYTES: usize = 16;
 
-/// A workload, ready to be drawn from.
+/// Draws random operations from a workload.
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
     workload: Workload,
-    /// Made once: it has logarithms in it.
+    /// The Zipf distribution, which is built once because that computes logarithms.
     ranks: Option<Zipf<f64>>,
 }
 
 impl Generator {
     pub(crate) fn new(workload: &Workload) -> Self {
         let ranks = (workload.spread == Spread::Zipf)
-            .then(|| Zipf::new(f64::from(workload.keys.max(1)), 1.0).expect("a number of rows"));
+            .then(|| Zipf::new(f64::from(workload.keys.max(1)), 1.0).expect("at least one row"));
         Self { workload: workload.clone(), ranks }
     }
 
@@ -166,12 +165,12 @@ fn rank(sample: f64, keys: u32) -> u32 {
     (sample as u32).clamp(1, keys) - 1
 }
 
-/// Hot rows must not be neighbours, or they would share pages and shards. An odd factor
-/// keeps different rows different only for powers of two; otherwise a few meet, which
-/// changes nothing of the shape.
+/// Maps a rank to a row, so that hot rows are not adjacent and do not share pages and shards. The
+/// odd factor is only guaranteed to avoid collisions if `keys` is a power of two. Otherwise a few
+/// ranks may collide, which does not change the shape of the distribution.
 fn scattered(rank: u32, keys: u32) -> u32 {
     let wide = u64::from(rank) * 2_654_435_761 % u64::from(keys);
-    u32::try_from(wide).expect("below the number of rows")
+    u32::try_from(wide).expect("the remainder is below the number of rows")
 }
 
 #[cfg(test)]
