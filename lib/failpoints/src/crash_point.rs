@@ -1,26 +1,26 @@
-//! Crash point: a moment at which a process may die.
+//! Named points at which a test can abort the process.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::ARMED;
 
-/// Names the point at which this process dies, and at which visit: `log-synced:3`.
+/// Selects the point at which this process aborts, and on which visit: `log-synced:3`.
 const VARIABLE: &str = "RDB_CRASH_AT";
 
 macro_rules! crash_points {
     ($($point:ident $name:literal $doc:literal;)*) => {
-        /// Moments between two steps from which a restart must recover.
+        /// A point between two steps, at which a crash must be recoverable.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum CrashPoint {
             $(#[doc = $doc] $point,)*
         }
 
         impl CrashPoint {
-            /// All of them.
+            /// All crash points.
             pub const ALL: &'static [Self] = &[$(Self::$point),*];
 
-            /// What `RDB_CRASH_AT` calls it.
+            /// Returns the name that selects this point in `RDB_CRASH_AT`.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -32,93 +32,93 @@ macro_rules! crash_points {
 }
 
 crash_points! {
-    FileWritten "file-written" "A small file is written under its temporary name, not synced.";
-    FileSynced "file-synced" "It is synced, and has its temporary name.";
-    FileRenamed "file-renamed" "A file has its name, which is not synced.";
+    FileWritten "file-written" "A small file is written under its temporary name, but not synced.";
+    FileSynced "file-synced" "A small file is synced, but not renamed yet.";
+    FileRenamed "file-renamed" "A file is renamed, but its directory is not synced yet.";
 
-    LogWriting "log-writing" "A batch of the log is about to be written.";
-    JournalWritten "journal-written" "A batch is in the log's journal, not synced.";
-    JournalLanding "journal-landing" "The log's environment is about to take over batches.";
-    JournalLanded "journal-landed" "It has, durably, and the journal still has them.";
-    LogSynced "log-synced" "A batch of the log is synced, but that is not reported yet.";
+    LogWriting "log-writing" "A log batch is about to be written.";
+    JournalWritten "journal-written" "A log batch is written to the journal, but not synced.";
+    JournalLanding "journal-landing" "A checkpoint of the journal is about to commit.";
+    JournalLanded "journal-landed" "A checkpoint is durable; the journal still has its batches.";
+    LogSynced "log-synced" "A log batch is synced, but not acknowledged yet.";
     VoteSaving "vote-saving" "A vote is about to be written.";
-    VoteSaved "vote-saved" "A vote is synced, but that is not reported yet.";
-    TailCutting "tail-cutting" "Entries that lost against a leader's are about to go.";
-    TailCut "tail-cut" "They are gone, durably.";
-    PurgeMarked "purge-marked" "The log knows that entries are purged; all of them are there.";
-    SliceDeleted "slice-deleted" "A slice of purged entries is gone.";
-    LogMarkedClean "log-marked-clean" "The log says that it was closed cleanly.";
+    VoteSaved "vote-saved" "A vote is synced, but not acknowledged yet.";
+    TailCutting "tail-cutting" "Entries that conflict with the leader's are about to be truncated.";
+    TailCut "tail-cut" "The truncation of conflicting entries is durable.";
+    PurgeMarked "purge-marked" "A purge is recorded, but none of its entries is deleted yet.";
+    SliceDeleted "slice-deleted" "A slice of purged entries is deleted.";
+    LogMarkedClean "log-marked-clean" "The log is marked as cleanly closed.";
 
-    StateDiscarded "state-discarded" "A state that cannot be trusted is gone.";
-    StateMarked "state-marked" "The marker says that the state is in use.";
+    StateDiscarded "state-discarded" "A state that cannot be trusted is deleted.";
+    StateMarked "state-marked" "The state is marked as in use.";
     StateApplied "state-applied" "Entries are applied in a transaction that is not committed.";
-    StateCommitted "state-committed" "It is committed, but that is not reported yet.";
+    StateCommitted "state-committed" "Applied entries are committed, but not reported yet.";
     StateSynced "state-synced" "The state is synced for a clean close.";
-    StateMarkedClean "state-marked-clean" "The marker says that it was closed cleanly.";
+    StateMarkedClean "state-marked-clean" "The state is marked as cleanly closed.";
 
-    SnapshotWritten "snapshot-written" "A snapshot is written, not synced.";
-    SnapshotSynced "snapshot-synced" "It is synced, and has a temporary name.";
-    SnapshotNamed "snapshot-named" "The snapshot has its name, durably.";
-    SnapshotPruned "snapshot-pruned" "Old snapshots are gone.";
+    SnapshotWritten "snapshot-written" "A snapshot is written, but not synced.";
+    SnapshotSynced "snapshot-synced" "A snapshot is synced under its temporary name.";
+    SnapshotNamed "snapshot-named" "A snapshot is durably renamed to its final name.";
+    SnapshotPruned "snapshot-pruned" "Old snapshots are deleted.";
 
-    ChunkReceived "chunk-received" "A piece of a snapshot is written where it arrives.";
-    SnapshotReceived "snapshot-received" "A snapshot arrived and is synced.";
-    SnapshotUnpacked "snapshot-unpacked" "It is unpacked, checked and synced beside the state.";
-    SnapshotAccepted "snapshot-accepted" "It is about to be given to openraft.";
-    SnapshotKept "snapshot-kept" "It is kept as the newest, durably; the state is the old one.";
+    ChunkReceived "chunk-received" "A chunk of an incoming snapshot is written.";
+    SnapshotReceived "snapshot-received" "An incoming snapshot is complete and synced.";
+    SnapshotUnpacked "snapshot-unpacked" "A snapshot is unpacked, verified and synced, but unused.";
+    SnapshotAccepted "snapshot-accepted" "A received snapshot is about to be passed to openraft.";
+    SnapshotKept "snapshot-kept" "A received snapshot is durably stored; the state is the old one.";
     StateClosed "state-closed" "The old state is closed.";
-    StateReplaced "state-replaced" "The new data file is in its place, not synced.";
-    StateUnlocked "state-unlocked" "The old lock file is gone, and both are durable.";
-    StateReopened "state-reopened" "The new state is open, but that is not reported yet.";
+    StateReplaced "state-replaced" "The new data file is renamed into place, but not durably.";
+    StateUnlocked "state-unlocked" "The data file's rename and the old lock's removal are durable.";
+    StateReopened "state-reopened" "The new state is open, but not reported yet.";
 
     EntriesSending "entries-sending" "A leader is about to send entries.";
-    EntriesAcknowledging "entries-acknowledging" "A follower is about to say that it has entries.";
-    VoteAnswering "vote-answering" "A member is about to answer who asked for its vote.";
+    EntriesAcknowledging "entries-acknowledging" "A follower is about to acknowledge entries.";
+    VoteAnswering "vote-answering" "A member is about to respond to a vote request.";
 
     ClusterAdopting "cluster-adopting" "A node is about to become a member.";
-    ClusterAdopted "cluster-adopted" "It has, durably, but that is not reported yet.";
-    RaftNoted "raft-noted" "The identity says that a log must be there.";
+    ClusterAdopted "cluster-adopted" "A node has durably become a member, but not reported it yet.";
+    RaftNoted "raft-noted" "The node's identity records that a log must exist.";
     MembershipWriting "membership-writing" "A group's first membership is about to be written.";
-    MembershipWritten "membership-written" "That membership is written.";
-    ClusterRegistering "cluster-registering" "The cluster's first state is about to be written.";
-    ClusterRegistered "cluster-registered" "That state is written.";
-    ShardsTaken "shards-taken" "A group owns its shards.";
+    MembershipWritten "membership-written" "A group's first membership is written.";
+    ClusterRegistering "cluster-registering" "The cluster's initial state is about to be written.";
+    ClusterRegistered "cluster-registered" "The cluster's initial state is written.";
+    ShardsTaken "shards-taken" "A group has taken ownership of its shards.";
 
-    NodeRegistered "node-registered" "A member has registered a node, which is not told yet.";
-    NodeJoining "node-joining" "A node was told its id, and has not written it.";
-    TopologySaved "topology-saved" "A new topology is on the disk; nothing has acted on it.";
-    OrderTaken "order-taken" "The meta group has an operator's order, who is not told yet.";
+    NodeRegistered "node-registered" "A member has registered a joining node, but not responded.";
+    NodeJoining "node-joining" "A joining node has received its id, but not stored it yet.";
+    TopologySaved "topology-saved" "A new topology is on disk, but has not taken effect yet.";
+    OrderTaken "order-taken" "The meta group has an admin operation, but has not responded yet.";
     PlacementChanged "placement-changed" "The meta leader has changed a group's placement.";
     LearnerAdded "learner-added" "A leader has added a learner.";
-    ReplicaCaughtUp "replica-caught-up" "A new replica has caught up, which is not reported yet.";
+    ReplicaCaughtUp "replica-caught-up" "A new replica has caught up, but not reported it yet.";
     JointEntered "joint-entered" "A leader has committed a joint membership.";
-    JointLeft "joint-left" "It has committed the new voters alone.";
-    LearnerDropped "learner-dropped" "It has dropped a member, which is not reported yet.";
-    ReplicaStateDeleted "replica-state-deleted" "A lost replica's state is gone, its log is there.";
-    ReplicaDeleted "replica-deleted" "Its log is gone too, which is not reported yet.";
+    JointLeft "joint-left" "A leader has committed the membership with only the new voters.";
+    LearnerDropped "learner-dropped" "A leader has dropped a member, but not reported it yet.";
+    ReplicaStateDeleted "replica-state-deleted" "A removed replica has a log left, but no state.";
+    ReplicaDeleted "replica-deleted" "A removed replica is fully deleted, but not reported yet.";
     GroupOpened "group-opened" "A new group's leader has reported that it leads.";
-    GroupPrepared "group-prepared" "It has the fences of earlier drops, and no shard yet.";
-    GroupClosed "group-closed" "A last group has stopped serving, which is not reported yet.";
+    GroupPrepared "group-prepared" "A new group has the fences of earlier drops, but no shard yet.";
+    GroupClosed "group-closed" "One of the last groups has stopped serving, but not reported it.";
     GroupEnded "group-ended" "The meta leader has ended an empty group.";
-    GroupLogDeleted "group-log-deleted" "An ended group's log is gone, its state is there.";
+    GroupLogDeleted "group-log-deleted" "An ended group's log is deleted, but not its state.";
     MoveBegun "move-begun" "The meta leader has begun a move.";
-    MoveReceiving "move-receiving" "Its target expects the shards.";
-    MoveSending "move-sending" "Its source notes which rows change.";
-    MoveImported "move-imported" "The target has taken in a part that is not the last.";
-    MoveFrozen "move-frozen" "The source has stopped serving the shards.";
-    MoveComplete "move-complete" "The target has the last part, and nothing is decided.";
-    MoveCommitted "move-committed" "The meta group has given it the shards.";
-    MoveActivated "move-activated" "It serves them.";
-    MoveReleased "move-released" "The source knows that it has lost them.";
-    MoveCleared "move-cleared" "A group has deleted some of what a move left.";
-    MoveFinished "move-finished" "It has reported that it is done with the move.";
+    MoveReceiving "move-receiving" "A move's target is ready to receive the shards.";
+    MoveSending "move-sending" "A move's source has started to track changed rows.";
+    MoveImported "move-imported" "A move's target has imported a part other than the last.";
+    MoveFrozen "move-frozen" "A move's source has stopped serving the shards.";
+    MoveComplete "move-complete" "A move's target has the last part, but the move is undecided.";
+    MoveCommitted "move-committed" "The meta group has assigned a move's shards to its target.";
+    MoveActivated "move-activated" "A move's target has started serving the shards.";
+    MoveReleased "move-released" "A move's source has recorded that it no longer owns the shards.";
+    MoveCleared "move-cleared" "A group has deleted some of the rows that a move left behind.";
+    MoveFinished "move-finished" "A group has reported that it has finished its part of a move.";
     MoveAborted "move-aborted" "The meta group has aborted a move.";
-    MoveCancelled "move-cancelled" "One of its groups has taken note of that.";
+    MoveCancelled "move-cancelled" "The source or target of a move has recorded the abort.";
 }
 
 impl CrashPoint {
-    /// Dies here, if this is the point and the visit that were chosen: at once, with
-    /// nothing flushed and nothing dropped.
+    /// Aborts the process if `RDB_CRASH_AT` selects this point and this visit. Nothing is flushed,
+    /// and no destructors run.
     ///
     /// # Panics
     ///
@@ -130,7 +130,7 @@ impl CrashPoint {
         }
     }
 
-    #[expect(clippy::print_stderr, reason = "the last words of a process that is about to die")]
+    #[expect(clippy::print_stderr, reason = "the process aborts right after this message")]
     fn die_if_chosen(self) {
         static VISITS: AtomicU64 = AtomicU64::new(0);
         static CHOSEN: LazyLock<Option<(CrashPoint, u64)>> = LazyLock::new(|| {
@@ -148,10 +148,10 @@ impl CrashPoint {
         }
     }
 
-    /// What a process prints before it dies here.
+    /// Returns the message that a process prints before it aborts at this point.
     #[must_use]
     pub fn last_words(self) -> String {
-        format!("crash point {}: this process dies", self.name())
+        format!("crash point {}: aborting the process", self.name())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Injected bug: a bug that our tests must notice.
+//! Deliberate bugs that the test suite must detect.
 
 use std::sync::LazyLock;
 
@@ -7,20 +7,20 @@ use crate::ARMED;
 /// Names the bug that is active in this process.
 const VARIABLE: &str = "RDB_INJECTED_BUG";
 
-/// Writes the list once: a variant, and what `RDB_INJECTED_BUG` calls it.
+/// Defines [`InjectedBug`] from a list of variants and their names in `RDB_INJECTED_BUG`.
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// Bugs that databases of this kind have had; each breaks one rule in one place.
+        /// A bug that databases of this kind have had. Each breaks one invariant in one place.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum InjectedBug {
             $($(#[doc = $doc])+ $variant,)+
         }
 
         impl InjectedBug {
-            /// All of them.
+            /// All injected bugs.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// What `RDB_INJECTED_BUG` calls it.
+            /// Returns the name that selects this bug in `RDB_INJECTED_BUG`.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -32,60 +32,60 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// A leader gives a read index without asking whether it still leads (R1).
-    /// etcd and Consul once read so by default; VoltDB by an optimisation.
+    /// A leader returns a read index without confirming its leadership (R1). etcd and Consul once
+    /// did this by default, and VoltDB as an optimization.
     ReadWithoutQuorum = "read-without-quorum",
-    /// A reader is served by a read round that began before it came (R1).
-    /// Raft's read index is safe only if the round begins after the reader came.
+    /// A read joins a read round that is already in flight (R1). Raft's read index is only safe
+    /// if the round starts after the read arrives.
     JoinRoundInFlight = "join-round-in-flight",
     /// The log reports entries as durable before they are synced (W1).
-    /// NATS JetStream 2.12 lost acknowledged messages so.
+    /// NATS JetStream 2.12 lost acknowledged messages this way.
     AckBeforeSync = "ack-before-sync",
-    /// A vote is given before it is durable, so that it may be given twice (W1).
+    /// A vote is granted before it is durable, so a node may vote twice in one term (W1).
     VoteBeforeSync = "vote-before-sync",
-    /// The applied position is committed by itself, before what was applied (G1).
-    /// etcd 3.5 lost writes so (#13766).
+    /// The applied index is committed separately, before the effects of its entries (G1).
+    /// etcd 3.5 lost writes this way (#13766).
     AppliedApart = "applied-apart",
-    /// A command is not asked at apply whether the group owns its shard; only the
-    /// router looks, whose map may be old.
+    /// The state machine does not check that the group owns a command's shard. Only the router
+    /// checks, and its map may be stale.
     OwnerUnchecked = "owner-unchecked",
-    /// A move leaves the remembered requests behind, so that a retry runs again (O3).
+    /// A move leaves the dedup records behind, so a retry executes again (O3).
     RequestsLeftBehind = "requests-left-behind",
-    /// The source of a committed move serves the shards again, beside the target (O1).
+    /// The source of a committed move resumes serving the shards alongside the target (O1).
     BothGroupsActive = "both-groups-active",
-    /// A snapshot lacks which requests ran before, so that they may run again (D2).
+    /// A snapshot omits the dedup records, so requests may execute twice (D2).
     SnapshotWithoutDedup = "snapshot-without-dedup",
-    /// The router repeats an attempt of unknown fate under another id (U2).
-    /// jetcd 0.8 and TiDB 2.1 repeated writes so.
+    /// The router retries an attempt with an unknown outcome under a new request id (U2).
+    /// jetcd 0.8 and TiDB 2.1 duplicated writes this way.
     RetryWithoutId = "retry-without-id",
-    /// The client library repeats a call under another key (E1), as jetcd did.
+    /// The client library retries a call under a new idempotency key (E1), as jetcd did.
     RetryWithoutKey = "retry-without-key",
-    /// The log goes on after a sync that failed (W6).
-    /// PostgreSQL did until 2018: what the kernel dropped was never written.
+    /// The log continues after a failed sync (W6). PostgreSQL did this until 2018, and the pages
+    /// that the kernel had dropped were never written.
     GoOnAfterFailedSync = "go-on-after-failed-sync",
     /// A node that lost its log starts again under its old id (I3).
     LostLogStarts = "lost-log-starts",
     /// A node that was wiped is given its old id (F4), and votes again under it.
     WipedNodeRejoins = "wiped-node-rejoins",
-    /// A leader counts learners among those who confirm it for a read (R3).
+    /// A leader counts learners toward the quorum that confirms a read (R3).
     LearnerCounted = "learner-counted",
-    /// A received snapshot takes the state's place but is not kept itself, so that a
-    /// power loss leaves neither it nor the log before it.
+    /// A received snapshot replaces the state but is not stored itself, so a power loss leaves
+    /// neither the snapshot nor the log before it.
     SnapshotNotKept = "snapshot-not-kept",
-    /// Of an installed snapshot the rows are used, and of the state before it the
-    /// memory of what ran: a mix of two states.
+    /// Installing a snapshot replaces the rows but keeps the old in-memory dedup state, which
+    /// mixes two states.
     InstallByHalves = "install-by-halves",
     /// Applying an entry reads the replica's own clock.
     ClockInApply = "clock-in-apply",
-    /// A write whose fate is unknown when its time is up is called not applied (Q1).
+    /// A write that times out with an unknown outcome is reported as not applied (Q1).
     TimeoutAsFailure = "timeout-as-failure",
-    /// A stored value's checksum is not looked at when it is read (K1). NATS JetStream
-    /// 2.12 lost most of a stream's messages to one bit.
+    /// A stored value's checksum is not verified on read (K1). NATS JetStream 2.12 lost most of a
+    /// stream's messages to one flipped bit.
     ChecksumUnread = "checksum-unread",
 }
 
 impl InjectedBug {
-    /// Whether this process has the bug.
+    /// Whether this bug is enabled in this process.
     ///
     /// # Panics
     ///
@@ -96,7 +96,7 @@ impl InjectedBug {
         static CHOSEN: LazyLock<Option<InjectedBug>> = LazyLock::new(|| {
             let name = std::env::var(VARIABLE).ok()?;
             let bug = InjectedBug::ALL.iter().find(|bug| bug.name() == name);
-            Some(*bug.unwrap_or_else(|| panic!("{VARIABLE}: there is no bug `{name}`")))
+            Some(*bug.unwrap_or_else(|| panic!("{VARIABLE}: unknown bug `{name}`")))
         });
         ARMED && *CHOSEN == Some(self)
     }

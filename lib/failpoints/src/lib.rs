@@ -1,7 +1,7 @@
-//! Failpoints: bugs and crashes that a test switches on through the environment.
+//! Bugs and crashes that tests enable through environment variables.
 //!
-//! * An [`InjectedBug`] breaks one rule, to prove that the tests notice. The code that keeps
-//!   the rule asks [`InjectedBug::is_active`]. Example: `RDB_INJECTED_BUG=ack-before-sync`.
+//! * An [`InjectedBug`] breaks one invariant, to prove that the tests detect it. The affected
+//!   code checks [`InjectedBug::is_active`]. Example: `RDB_INJECTED_BUG=ack-before-sync`.
 //! * A [`CrashPoint`] aborts the process between two steps, to test recovery. The code there
 //!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
 //!
@@ -14,5 +14,5 @@ mod injected_bug;
 pub use crash_point::CrashPoint;
 pub use injected_bug::InjectedBug;
 
-/// Whether failpoints can be switched on.
+/// Whether failpoints can be enabled in this build.
 const ARMED: bool = cfg!(all(feature = "armed", debug_assertions));
