@@ -1,8 +1,8 @@
-//! Hostile: any bytes in place of peers' messages, log records and what else
-//! this crate reads.
+//! Fuzz tests of everything that this crate decodes: peer messages, log records, identity files and
+//! cursors.
 //!
-//! Messages are protobuf: unknown fields are skipped and numbers have several
-//! forms, so what is read is compared after it was written and read again.
+//! Protobuf skips unknown fields and has several encodings for a number. So the tests compare
+//! decoded values after a round trip, and not the bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -36,12 +36,12 @@ use crate::membership::founding;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{self, Query};
 
-/// The smallest entry of a message is two bytes, and a vector doubles. What a
-/// node with a certificate of ours may cost us is bounded by this and by
-/// [`MESSAGE_BYTES_MAX`](crate::transport::peers::MESSAGE_BYTES_MAX).
+/// The memory limit for decoding a message. Its smallest element is two bytes, and a vector grows
+/// by doubling. This and [`MESSAGE_BYTES_MAX`](crate::transport::peers::MESSAGE_BYTES_MAX) bound
+/// the memory that an authenticated peer can make a node allocate.
 const MESSAGE_MEMORY: fn(usize) -> usize = |bytes| 400 * bytes + 8192;
 
-/// Texts and lists of a JSON file.
+/// The memory limit for the strings and lists of a JSON file.
 const JSON_MEMORY: fn(usize) -> usize = |bytes| 64 * bytes + 65_536;
 
 fn id(index: u64) -> LogId {
@@ -72,7 +72,8 @@ fn route() -> peer::Route {
     peer::Route::between(ClusterId([5; 16]), GroupId(1), NodeId(1), NodeId(2))
 }
 
-/// Tries one kind of message: `read` to our types, `write` back.
+/// Fuzzes one kind of message. `read` converts it to this crate's type, and `write` converts it
+/// back.
 fn converted<M, T, E>(
     input: &Input<'_>,
     read: impl Fn(M) -> Result<T, E>,
@@ -90,9 +91,9 @@ where
     match decoded {
         Ok(meant) => {
             let again = write(&meant).encode_to_vec();
-            let again = read(M::decode(&*again).expect("we wrote it"));
-            let Ok(again) = again else { panic!("what we write is refused: {meant:?}") };
-            // openraft's results cannot be compared, but shown.
+            let again = read(M::decode(&*again).expect("the message was just encoded"));
+            let Ok(again) = again else { panic!("an encoded message was rejected: {meant:?}") };
+            // openraft's results do not implement `PartialEq`, so compare their debug output.
             assert_eq!(format!("{again:?}"), format!("{meant:?}"));
             Taken::Read
         }
@@ -219,7 +220,7 @@ fn whole<M>(message: M) -> Result<M, BadMessage> {
     Ok(message)
 }
 
-/// Messages of which nothing is an openraft type: snapshots, forwarded calls, hello.
+/// Covers the messages that contain no openraft type: snapshots, forwarded calls and hellos.
 #[test]
 fn fuzz_other_messages() {
     let header = peer::SnapshotHeader {
@@ -267,7 +268,7 @@ fn fuzz_other_messages() {
                     Some(peer::propose_response::Result::Refused(refused)) => {
                         Ok(Unavailable::from(refused))
                     }
-                    _ => Err("no refusal"),
+                    _ => Err("not an error response"),
                 },
                 |refusal| {
                     let refused = peer::propose_response::Result::Refused(refusal.into());
@@ -382,7 +383,7 @@ fn fuzz_identity_files() {
     .map(|identity| serde_json::to_vec_pretty(&identity).unwrap());
     let words = ["\"format\":", "\"adopted\":", "null", "{", "}", "[", "]", "1e99", "\\ud800"];
     Target::new("identity files", seeds).words(words).memory(JSON_MEMORY).run(|input| {
-        // A new file each time: ext4 syncs one that is written over.
+        // Use a new file each time, because ext4 syncs a file that is overwritten.
         let _absent = fs::remove_file(&path);
         fs::write(&path, disk::sealed::seal(input.bytes)).unwrap();
         let load =
@@ -394,13 +395,13 @@ fn fuzz_identity_files() {
                 assert_eq!(load().unwrap(), identity);
                 Taken::Read
             }
-            // It may quote what it found, for the operator.
+            // The error may quote the input, for the operator.
             Err(_) => Taken::Refused,
         }
     });
 }
 
-/// Cursors come from clients, and nothing keeps one from making them up.
+/// Cursors come from clients, which can forge them.
 #[test]
 fn fuzz_cursors() {
     let collection = CollectionId(4);
@@ -416,8 +417,8 @@ fn fuzz_cursors() {
         let Some(Place { position: Position { mut value, key }, version }) = place.clone() else {
             return Taken::refused("no cursor of this scan");
         };
-        // Of those that are given out, one without a version has all of its value in it, and
-        // one with a version has as much of it as fits.
+        // A real cursor without a version holds the whole value, and one with a version holds as
+        // much of it as fits. Other cursors are forged, and need not round-trip.
         if (value.len() > 4096) || (version.is_some() && value.len() < 4096) {
             return Taken::Read;
         }

@@ -8,12 +8,12 @@
 //!
 //! 1. [`consensus`] binds openraft's types, [`host`] is the machine's clock and disk, and
 //!    [`transport`] has the authenticated connections to other nodes.
-//! 2. [`identity`] is what a data directory knows about itself.
+//! 2. [`identity`] records which node and cluster a data directory belongs to.
 //! 3. [`group`] is one group's replica, and this node's view of all groups and nodes.
 //! 4. [`node`] is the state that all tasks of one process share.
 //! 5. [`campaign`], [`replication`], [`snapshot`] and [`request`] are the protocols between nodes,
 //!    each with its sender, its receiver and its limits.
-//! 6. [`membership`] bootstraps or joins a cluster, and keeps in touch with its nodes.
+//! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes.
 //! 7. [`supervisor`] starts and stops all of these.
 
 pub mod campaign;

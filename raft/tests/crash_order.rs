@@ -1,11 +1,11 @@
-//! Crash order: log and state, cut off at every point between their commits.
+//! Checks that the log and the state stay consistent after a crash at any point between their
+//! commits.
 //!
-//! A quorum may commit an entry that this node's own log has not synced yet. If
-//! the state got ahead of the log, a crash followed by a conflicting leader would
-//! leave a node that cannot start ("inverted log order"). Here a random schedule
-//! of appends, truncations, flushes and applies runs on the real log and the
-//! real state; after every single effect the files are copied as a crash of the
-//! process would leave them, opened again, and asked to start.
+//! A quorum may commit an entry that this node's own log has not synced yet. If the state got ahead
+//! of the log, a crash followed by a conflicting leader would leave a node that cannot start
+//! ("inverted log order"). This test runs a random schedule of appends, truncations, flushes and
+//! applies on the real log and the real state. After every step, it copies the files as a process
+//! crash would leave them, and checks that openraft starts on the copy.
 
 use std::fs;
 use std::future::Future;
@@ -43,7 +43,7 @@ impl LogWatermark for Watermark {
     }
 }
 
-/// One node's files, open.
+/// One node's open log and state.
 struct Node {
     wal: Wal,
     log: Log<Types, Codec>,
@@ -70,7 +70,7 @@ impl Node {
         while self.wal.drive() {}
     }
 
-    /// Runs what is durable when it returns, turning the writer meanwhile.
+    /// Drives the log's writer while it awaits `work`, which waits for durability.
     async fn flushing<T>(wal: &Wal, work: impl Future<Output = T>) -> T {
         let turning = async {
             loop {
@@ -80,12 +80,12 @@ impl Node {
         };
         tokio::select! {
             done = work => done,
-            () = turning => unreachable!("turning never ends"),
+            () = turning => unreachable!("the loop never ends"),
         }
     }
 }
 
-/// What a crash of the process leaves: what is committed, in both folders.
+/// Copies both folders as a process crash would leave them, with only what is committed.
 fn crash_copy(from: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().expect("a temporary directory");
     for folder in ["replication", "state"] {
@@ -122,13 +122,13 @@ async fn check(from: &Path, boot: &str, context: &str) {
 
 type Applying = JoinHandle<Result<(), disk::Fault>>;
 
-/// A follower's life under changing leaders.
+/// A simulated follower under changing leaders.
 struct Life {
     random: StdRng,
     term: u64,
-    /// The log as its owner sees it, synced or not.
+    /// The log as the follower sees it, synced or not.
     entries: Vec<Entry>,
-    /// How many of them are committed, and so handed to the state.
+    /// How many of the entries are committed, and so passed to the state.
     committed: usize,
     applying: Option<Applying>,
 }
@@ -166,8 +166,8 @@ impl Life {
         }
     }
 
-    /// Waits for an apply that nothing holds up any more, so that no copy is
-    /// taken in the middle of a commit.
+    /// Waits for an apply that is no longer blocked by the log, so that no copy is taken in the
+    /// middle of a commit.
     async fn settle(&mut self, node: &Node) {
         let last = self.committed.checked_sub(1).map(|last| last as u64);
         if node.wal.flushed(GROUP).index() >= last
@@ -177,7 +177,7 @@ impl Life {
         }
     }
 
-    /// A quorum has some more entries, whether or not this node has synced them.
+    /// Commits more entries as a quorum would, whether or not this node has synced them.
     async fn commit_more(&mut self, node: &Node) {
         if let Some(applying) = self.applying.take() {
             let done = Node::flushing(&node.wal, applying).await.expect("apply ends");

@@ -1,5 +1,5 @@
-//! openraft's own conformance suite, on the log and the state as they are
-//! joined in a node: LMDB log, LMDB state, the state waiting for the log.
+//! Runs openraft's conformance suite on the LMDB log and the LMDB state, connected as in a node:
+//! the state waits for the log.
 
 use std::sync::Arc;
 use std::time::Duration;

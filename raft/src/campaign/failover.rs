@@ -1,19 +1,20 @@
-//! Failover: the process that led is gone, so nobody waits for its silence.
+//! Fast failover: if the leader's connection closes and cannot be reopened, followers campaign
+//! before the election timeout.
 //!
-//! openraft takes a leader for lost when it was not heard for a while, up to two times
-//! `election_max`. But a process that dies hangs up, and nobody answers at its address any
-//! more. Then its followers do what it would have told them, had it had the time: they
-//! release each other from waiting, and stand for election one after the other.
+//! openraft suspects a leader only after a silence of up to twice `election_max`. A process that
+//! dies is noticed much sooner, because its connections close and its address stops accepting new
+//! ones. Its followers then act as if it had transferred leadership: each ends its lease on the
+//! leader, and they campaign one after the other.
 //!
 //! # Invariants
 //!
-//! * C3: a minority cannot depose a leader: a candidate asks for pre-votes first,
-//!   and only members that take it for gone as well, or have not heard it for long, agree.
+//! * C3: a minority cannot depose a leader. A candidate needs pre-votes first, and a member grants
+//!   one only if it also found the leader gone, or its lease has expired.
 //!
-//! # Not here
+//! # Limitations
 //!
-//! Machines that lose power or are cut off do not hang up; openraft's timers are for them.
-//! A node that stops in order hands over (`handover`).
+//! A machine that loses power or is partitioned does not close its connections, so openraft's
+//! timers handle it. A node that stops gracefully transfers its leaderships (see `transfer`).
 
 use std::time::Duration;
 
@@ -27,16 +28,16 @@ use crate::group::{Group, Leadership};
 use crate::host::space::Space;
 use crate::transport::peers::Peer;
 
-/// How long a peer that hung up may take to let this node in again, plus the round trips of TCP
-/// and TLS. One that is busier than this and hangs up on a majority leads nobody.
+/// How long a peer that closed a connection may take to accept a new one, plus the round trips of
+/// TCP and TLS. A leader that is slower than this, and disconnects from a majority, is deposed.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 
-/// How often a member stands in its turn: voters refuse until they, too, have noticed that
+/// How many times a member campaigns in its turn. Voters reject it until they too have noticed that
 /// the leader is gone.
 const CHANCES: u32 = 4;
 
-/// Follows one peer. `turn` is how long one member may take to be elected on a local network
-/// before the next one stands.
+/// Watches one peer, and starts elections in the groups that it led if its process dies. `turn` is
+/// the time that each candidate gets on a local network before the next one campaigns.
 pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: Duration) {
     loop {
         peer.hung_up().await;
@@ -54,7 +55,7 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
     }
 }
 
-/// Finds the group a new leader, unless it has one by now. Only voters stand.
+/// Elects a new leader for the group, unless it already has one. Only voters campaign.
 async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, turn: Duration) {
     let mut leadership = group.leadership.clone();
     let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
@@ -78,7 +79,7 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
         tokio::select! {
             biased;
             _somebody_stands = leadership.changed() => return,
-            // A follower with a longer log than the candidate stands without waiting for it.
+            // A follower with a longer log than the candidate campaigns without waiting for it.
             Ok(()) = outdone.changed() => {
                 let candidate = *outdone.borrow_and_update();
                 let wait = moment * before(&candidates, cluster.me, candidate);
@@ -93,8 +94,8 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
     }
 }
 
-/// The order in which voters stand. It differs by group, to spread the leaders. Nodes that are
-/// short of disk come last: they would hand over soon.
+/// Returns the order in which voters campaign. It differs by group, to spread the leaders. Nodes
+/// that are low on disk space come last, because they would soon transfer leadership again.
 fn candidates(
     group: GroupId,
     others: impl Iterator<Item = NodeId>,
@@ -107,7 +108,8 @@ fn candidates(
     candidates
 }
 
-/// How many of them stand before this one, from the first on or after that one.
+/// Returns how many candidates campaign before `me`, counting from the start or from the one that
+/// follows `after`.
 fn before(candidates: &[NodeId], me: NodeId, after: Option<NodeId>) -> u32 {
     let place = |of| candidates.iter().position(|id| *id == of);
     let first = after.and_then(place).map_or(0, |place| place + 1);

@@ -1,5 +1,7 @@
-//! Handover: others lead what this node leads, before it goes or loses its vote, or because
-//! its disk is nearly full or slow, or to spread the leaders.
+//! Transfers leadership to another voter.
+//!
+//! A node does this before it stops or loses its vote, when its disk is nearly full or slow, and
+//! when the control plane balances leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,35 +20,38 @@ use crate::group::view::Cluster;
 use crate::host::space::Space;
 use crate::node::Node;
 
-/// How long a node waits for another to take over a group, on a local network.
+/// How long a node waits for a leadership transfer to complete, on a local network.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often a node looks whether its disk is nearly full and others should lead.
+/// How often a node checks whether its disk is nearly full or slow.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long it then leads what comes back to it: disks that are all about to be full must
-/// not pass groups around.
+/// The pause after such a transfer, during which the node keeps any leadership that returns to it.
+/// This stops groups from bouncing between nodes whose disks are all nearly full.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Entries that a follower may lack to take over at once. It gets them first, and nobody
-/// leads meanwhile.
+/// The most entries that a follower may lag by and still take over promptly. It must receive them
+/// first, and the group has no leader meanwhile.
 const LACKS_MAX: u64 = 16;
 
-/// A member keeps up if it gets within this time and two round trips what the leader had before.
+/// A member is up to date if it replicates the leader's current log within this time plus two round
+/// trips.
 const NEAR: Duration = Duration::from_secs(1);
 
-/// A disk is slow if a majority has had an entry for so long, and it has not.
+/// A disk is slow if it has still not flushed an entry this long after the entry was committed.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// At so many of the last eight looks.
+/// How many of the last eight checks must find the disk slow before leadership is transferred.
 const SLOW_LOOKS: u32 = 3;
 
-/// The transfer, the vote and the first heartbeat take two round trips, and so may asking for them.
+/// Returns the timeout of a transfer. The transfer, the vote and the first heartbeat take two round
+/// trips, and requesting the transfer may take two more.
 fn handover_timeout(cluster: &Cluster) -> Duration {
     HANDOVER_PATIENCE + 4 * cluster.round_trip()
 }
 
-/// Asks a group's `leader` to hand over, and waits for that, but not for long.
+/// Requests that a group's `leader` transfer leadership to `to`, and waits for a limited time.
+/// Failures are ignored.
 pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
     let asked = async {
         if let Some(peer) = cluster.peer(leader) {
@@ -61,14 +66,14 @@ pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
     let _late = tokio::time::timeout(handover_timeout(cluster), asked).await;
 }
 
-/// Has that node lead the group, if it votes and keeps up.
+/// Transfers leadership to `node`, if it is a voter and up to date.
 pub(super) async fn to_voter(group: &Group, cluster: &Cluster, node: NodeId) {
     let mut near = near(group, cluster, [node].into()).await;
     near.retain(|id| cluster.view().voters(group.gid).iter().all(|voters| voters.contains(id)));
     to_one_of(group, cluster, &near).await;
 }
 
-/// Those of the other `members` that keep up with this leader.
+/// Returns those of the other `members` that are reachable and keep up with this leader's log.
 pub async fn near(
     group: &Group,
     cluster: &Cluster,
@@ -88,9 +93,10 @@ pub async fn near(
     members
 }
 
-/// Has one of these voters lead the group, if it will.
+/// Transfers leadership to one of these voters, and waits for a limited time. The transfer may
+/// fail.
 pub async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<NodeId>) {
-    // Not all groups to one of them.
+    // Choose by group id, so that the groups spread over the candidates.
     let turn = group.gid.0 as usize % candidates.len().max(1);
     if let Some(candidate) = candidates.iter().nth(turn) {
         tell(group, cluster, *candidate).await;
@@ -104,14 +110,15 @@ async fn taken_over(group: &Group, me: NodeId) {
     let _stopped = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != me)).await;
 }
 
-/// Has other nodes lead the groups that this one leads, as far as they will.
+/// Tries to transfer the leadership of every group that this node leads.
 pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
     let me = cluster.me;
     let mut led = cluster.view().led_by(me);
     led.retain(|group| !followers(group, cluster).is_empty());
     for group in &led {
         let followers = followers(group, cluster);
-        // The one with the longest log takes over soonest, but a full disk soon ends it.
+        // The follower with the longest log takes over fastest, but avoid one that is low on disk
+        // space, because it would not lead for long.
         let candidate = followers.iter().min_by_key(|(id, lacks)| {
             let unfit = *lacks > LACKS_MAX || space.disks.is_short(*id);
             (unfit, *lacks)
@@ -122,13 +129,13 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
     }
     let handed_over = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
     if tokio::time::timeout(handover_timeout(cluster), handed_over).await.is_err() {
-        // As expected when all nodes are stopped together.
-        tracing::info!("nobody took over some groups in time; they will elect a leader");
+        // This is expected when all nodes are stopped together.
+        tracing::info!("some leadership transfers timed out; those groups will elect a leader");
     }
 }
 
-/// Hands groups to nodes with plenty of room whenever this node's disk is nearly full or slow.
-/// Until one takes over, it goes on leading.
+/// Transfers leaderships to nodes with disk headroom whenever this node's disk is nearly full or
+/// slow. This node keeps leading until one of them takes over.
 pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
     let mut slow_looks = 0_u8;
     loop {
@@ -137,7 +144,9 @@ pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
         let is_slow = lags && slow_looks.count_ones() >= SLOW_LOOKS;
         if is_slow {
             if !node.has_slow_disk() {
-                tracing::warn!("this node's disk is much slower than the others: they should lead");
+                tracing::warn!(
+                    "this node's disk is much slower than its peers'; yielding leadership"
+                );
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
@@ -147,7 +156,7 @@ pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
     }
 }
 
-/// Whether a group that this node leads has committed what its own disk takes long for.
+/// Whether this node's disk is slow to flush entries that a group it leads has already committed.
 async fn lags(cluster: &Cluster) -> bool {
     let led = cluster.view().led_by(cluster.me).into_iter();
     let mut led = Vec::from_iter(led.map(|it| (it.committed().map(|at| at.index), it)));
@@ -159,7 +168,8 @@ async fn lags(cluster: &Cluster) -> bool {
     led.iter().any(lags)
 }
 
-/// Returns whether somebody was told to take over.
+/// Starts transferring each group that this node leads to a healthy follower. Returns whether any
+/// transfer was started.
 async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
     let mut told = false;
     let led = cluster.view().led_by(cluster.me);
@@ -167,7 +177,7 @@ async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
         let mut candidates = followers(group, cluster);
         candidates.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
         candidates.retain(|(id, _)| cluster.view().answer(*id).is_some_and(|it| !it.slow_disk));
-        // Not all groups to one of them.
+        // Choose by group id, so that the groups spread over the candidates.
         let turn = group.gid.0 as usize % candidates.len().max(1);
         if let Some((candidate, _)) = candidates.get(turn) {
             tell(group, cluster, *candidate).await;
@@ -177,12 +187,12 @@ async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
     told
 }
 
-/// The other voters that can be reached, and how many entries each of them lacks.
+/// Returns the other reachable voters, each with the number of entries that it lags by.
 fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
     let metrics = group.handle.metrics();
     let last = metrics.last_log_index.unwrap_or(0);
     let followers = metrics.replication.iter().flatten();
-    // openraft would hand over to a learner, too.
+    // openraft would also transfer leadership to a learner.
     let voters = majority::ids(cluster.view().voters(group.gid));
     let followers = followers
         .filter(|(id, _)| voters.contains(id))
@@ -192,6 +202,10 @@ fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
 }
 
 async fn tell(group: &Group, cluster: &Cluster, candidate: NodeId) {
-    tracing::info!(group = %group.gid, candidate = cluster.name(candidate), "handing over");
+    tracing::info!(
+        group = %group.gid,
+        candidate = cluster.name(candidate),
+        "transferring leadership"
+    );
     let _stopped = group.handle.transfer_to(candidate).await;
 }

@@ -1,9 +1,9 @@
-//! Idle: one timer for all groups that write nothing.
+//! Drives all idle groups from one shared timer.
 //!
-//! openraft wakes every replica five times per heartbeat, each at a moment of its own. That is
-//! most of what an idle group costs. So its timer is switched off: a leader's heartbeats go out
-//! from here, together with those of the other groups, and a follower's timer is switched on again
-//! long before it could stand for election.
+//! openraft wakes every replica five times per heartbeat, each on its own schedule, and that is
+//! most of the cost of an idle group. So an idle group's timer is disabled. A leader's heartbeats
+//! are triggered from here, together with those of the other groups. A follower's timer is enabled
+//! again well before its election timeout could expire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tokio::task::unconstrained;
 use crate::consensus::Timers;
 use crate::group::view::Cluster;
 
-/// A group is idle if its log has not grown for so many turns.
+/// A group is idle if its log has not grown for this many turns of the shared timer.
 const IDLE_TURNS: u32 = 5;
 
-/// Runs for as long as the node does.
+/// Runs the shared timer until the node stops.
 pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
     let turn = timers.election_min / 2;
     let mut logs = BTreeMap::new();
@@ -36,7 +36,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
                 group.handle.0.runtime_config().tick(!is_idle);
             }
             if is_idle && leads {
-                // A group whose queue is full must not hold up the others.
+                // A group whose queue is full must not block the others.
                 let _queued = unconstrained(group.handle.0.trigger().heartbeat()).now_or_never();
             }
         }

@@ -1,19 +1,18 @@
-//! Campaign: how a group finds its leader, and how one hands over.
+//! Elections and leadership transfer.
 //!
-//! openraft decides when to stand and whether a ballot wins. This module
-//! carries votes, pre-votes and transfers between nodes: [`ask_vote`] and
-//! [`tell_transfer`] send, [`CampaignService`] answers. It also answers leaders who want to
-//! know whether they still are ([`crate::request::confirmations`]).
+//! openraft decides when to campaign and which candidate wins. This module carries votes, pre-votes
+//! and transfers between nodes: [`request_vote`] and [`send_transfer`] send them, and
+//! [`CampaignService`] handles them. The service also handles the leadership checks of linearizable
+//! reads ([`crate::request::confirmations`]).
+//!
+//! Election timeouts are part of openraft's configuration, and the log supplies the last log id
+//! that candidates are compared by.
 //!
 //! # Invariants
 //!
-//! * C1: a granted vote is on disk before its reply leaves the node (the log's
-//!   `save_vote` returns only then).
+//! * C1: a granted vote is on disk before its response leaves the node (the log's `save_vote`
+//!   returns only then).
 //! * C2: a member that cannot be reached grants no pre-vote.
-//!
-//! # Not here
-//!
-//! Timers are openraft configuration; whose log is newer is the log's to say.
 
 pub(crate) mod failover;
 pub mod handover;
@@ -39,7 +38,7 @@ use crate::group::Group;
 use crate::group::link::{Link, unreachable};
 use crate::group::registry::{GroupRegistry, peer_name, refuse};
 
-/// Asks a member for its vote, or whether it would give it.
+/// Requests a member's vote or pre-vote.
 pub async fn ask_vote(
     link: &Link,
     request: &VoteRequest<Types>,
@@ -53,7 +52,7 @@ pub async fn ask_vote(
     message::read_vote_response(response).map_err(unreachable)
 }
 
-/// Tells a member that the leader hands over.
+/// Notifies a member that the leader is transferring leadership.
 pub async fn tell_transfer(
     link: &Link,
     request: &TransferLeaderRequest<Types>,
@@ -66,7 +65,7 @@ pub async fn tell_transfer(
     Ok(refused.map_err(unreachable)?.map_or(Ok(()), Err))
 }
 
-/// Handles votes, transfers and checks of leadership.
+/// Handles votes, leadership transfers and leadership checks.
 pub struct CampaignService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
@@ -128,7 +127,11 @@ impl Campaign for CampaignService {
     }
 }
 
-/// A replica that is still copying takes no part in elections (C5).
+/// Rejects the request if the replica is still catching up, because it must not take part in
+/// elections yet (C5).
 fn caught_up(group: Arc<Group>) -> Result<Arc<Group>, Status> {
-    group.has_caught_up().then_some(group).ok_or(Status::failed_precondition("it is still copying"))
+    group
+        .has_caught_up()
+        .then_some(group)
+        .ok_or(Status::failed_precondition("the replica is still catching up"))
 }

@@ -1,7 +1,7 @@
-//! Codec: the log records of this system's entries and votes.
+//! Encodes entries, votes and log ids as log records.
 //!
-//! A record's body is the peer message of the entry: one form on the wire and
-//! on disk. The log adds version and checksum around it.
+//! A record's body is the corresponding peer message, so the wire and the disk share one encoding.
+//! The log adds a version and a checksum around it.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -13,13 +13,13 @@ use state::membership;
 use crate::consensus::message;
 use crate::consensus::{Entry, EntryContent, LogId, Types, Vote};
 
-/// Bytes of an entry beside its payload: ids, tags, lengths.
+/// The estimated overhead of an entry beyond its payload: ids, tags and lengths.
 const ENTRY_FRAME_BYTES: usize = 48;
 
-/// Bytes of one member in a membership: id, name, address, incarnation.
+/// The estimated size of one member in a membership: id, name, address and incarnation.
 const MEMBER_BYTES: usize = 128;
 
-/// Writes and reads log records.
+/// Encodes and decodes log records.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Codec;
 

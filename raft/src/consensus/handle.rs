@@ -1,7 +1,7 @@
-//! Handle: one group's openraft instance, in this system's words.
+//! Wraps one group's openraft instance.
 //!
-//! Its errors become refusals here: what openraft certainly did not append is
-//! not applied, everything else that has no answer is unknown.
+//! openraft's errors are converted to [`Unavailable`] here. A proposal that was certainly not
+//! appended is reported as not applied. Any other proposal without a result is reported as unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::consensus::{
     StoredMembership, Types, Vote,
 };
 
-/// A stream of append results, boxed.
+/// A boxed stream of append results.
 pub type AppendResults =
     std::pin::Pin<Box<dyn Stream<Item = Result<AppendResult, Fatal<Types>>> + Send>>;
 
@@ -38,8 +38,8 @@ pub type AppendResults =
 pub struct Handle(pub Raft<Types, state::Store>);
 
 impl Handle {
-    /// Puts one payload into the log and waits until it is applied. Records in `commits`
-    /// how long it took until a majority had it.
+    /// Appends one payload to the log and waits until it is applied. Records the commit latency in
+    /// `commits`.
     pub async fn propose(
         &self,
         group: GroupId,
@@ -64,9 +64,11 @@ impl Handle {
         }
     }
 
-    /// The entry that a linearizable read must see applied, if its leader led after the call
-    /// (the other half of a read: [`crate::request::confirmations`]). Where a follower will
-    /// serve the read, `tell_followers` at once that they may apply so far.
+    /// Returns the entry that a linearizable read must wait for.
+    ///
+    /// The result is only valid if the entry's leader still led after this call began, which
+    /// [`crate::request::confirmations`] checks. Set `notify_followers` if a follower will serve
+    /// the read, so that it learns the commit index at once.
     pub async fn read_index(
         &self,
         group: GroupId,
@@ -75,7 +77,7 @@ impl Handle {
         let linearizer = if tell_followers {
             self.0.get_read_linearizer(ReadPolicy::ReadIndex).await
         } else {
-            // Without a heartbeat, unless the last one was heard too long ago to matter.
+            // Sends no heartbeat, unless the last acknowledged one is too old.
             self.0.get_read_linearizer(LinearizerOption::new(None, true)).await
         };
         match linearizer {
@@ -90,12 +92,14 @@ impl Handle {
         }
     }
 
-    /// The membership in force, from the core: openraft's metrics may lag. `None`: stopped.
+    /// Returns the effective membership from openraft's core, because its metrics may lag. Returns
+    /// `None` if the group has stopped.
     pub async fn effective_membership(&self) -> Option<Arc<StoredMembership>> {
         self.0.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await.ok()
     }
 
-    /// As whom `me` leads, and the membership, if that is committed.
+    /// Returns the leader id and the membership, if `me` is the leader and the membership is
+    /// committed.
     pub async fn committed_membership(
         &self,
         me: NodeId,
@@ -109,8 +113,8 @@ impl Handle {
         look.await.ok()?
     }
 
-    /// Appends the `next` membership if `leader` still leads under the `last` one, and waits
-    /// until it is applied.
+    /// Appends the `next` membership and waits until it is applied. Fails unless `leader` still
+    /// leads and `last` is still the latest membership.
     pub async fn append_membership(
         &self,
         group: GroupId,
@@ -124,12 +128,12 @@ impl Handle {
         ];
         let appended = self.0.append_membership(next, EntryContent::Blank, conditions).await;
         appended.map(drop).map_err(|error| {
-            tracing::debug!(%group, %error, "a change of the membership got no answer");
+            tracing::debug!(%group, %error, "a membership change failed; its outcome is unknown");
             Unavailable::Unknown { group, waited: std::time::Duration::ZERO }
         })
     }
 
-    /// Answers a vote or a pre-vote.
+    /// Handles a vote or pre-vote request.
     pub async fn vote(
         &self,
         request: VoteRequest<Types>,
@@ -138,7 +142,7 @@ impl Handle {
         if pre_vote { self.0.pre_vote(request).await } else { self.0.vote(request).await }
     }
 
-    /// Hears that the leader wants to hand over.
+    /// Handles the leader's request to transfer leadership.
     pub async fn hear_transfer(
         &self,
         request: TransferLeaderRequest<Types>,
@@ -146,21 +150,21 @@ impl Handle {
         self.0.handle_transfer_leader(request).await
     }
 
-    /// Forgets that `gone`, whom this member follows, was heard a moment ago: who stands
-    /// from now on gets its vote without waiting for the end of that leader's lease.
+    /// Ends this member's lease on the leader `gone`, so that it grants votes to candidates without
+    /// waiting for the lease to expire.
     pub async fn release(&self, term: u64, gone: NodeId) -> Result<(), Fatal<Types>> {
-        // What the leader would have said itself. Nobody takes over by this alone.
+        // Imitates a transfer from the leader to itself, which makes no other node campaign.
         let from = Vote::new_committed(term, gone);
         let told = self.0.handle_transfer_leader(TransferLeaderRequest::new(from, gone, None));
         told.await.map(drop)
     }
 
-    /// Stands for election, if a majority would give its vote.
+    /// Campaigns for leadership, starting with a pre-vote.
     pub async fn stand(&self) -> Result<(), Fatal<Types>> {
         self.0.trigger().elect(true).await
     }
 
-    /// Appends what the leader streams; results come in the same order.
+    /// Appends the entries that the leader streams. Results are returned in request order.
     pub fn append<S>(&self, requests: S) -> AppendResults
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
@@ -168,7 +172,7 @@ impl Handle {
         self.0.stream_append(requests).boxed()
     }
 
-    /// Replaces the state by a received snapshot.
+    /// Replaces the state with a received snapshot.
     pub async fn install(
         &self,
         vote: Vote,
@@ -177,12 +181,12 @@ impl Handle {
         self.0.install_full_snapshot(vote, snapshot).await
     }
 
-    /// The newest snapshot on disk.
+    /// Returns the newest snapshot on disk.
     pub async fn snapshot(&self) -> Option<Snapshot> {
         self.0.get_snapshot().await.ok().flatten()
     }
 
-    /// Writes the first membership, unless there is one.
+    /// Writes the group's first membership. Fails if the group is already initialized.
     pub async fn initialize(
         &self,
         members: BTreeMap<NodeId, Member>,
@@ -190,28 +194,28 @@ impl Handle {
         self.0.initialize(members).await
     }
 
-    /// Whether the group has a membership here.
+    /// Whether this replica has a membership.
     pub async fn is_initialized(&self) -> Result<bool, Fatal<Types>> {
         self.0.is_initialized().await
     }
 
-    /// Starts a snapshot.
+    /// Starts building a snapshot.
     pub async fn build_snapshot(&self) -> Result<(), Fatal<Types>> {
         self.0.trigger().snapshot().await
     }
 
-    /// Forgets the log's entries up to `upto` as far as a snapshot has them. A leader does it
-    /// when it is not sending any of them.
+    /// Purges log entries up to `upto`, as far as a snapshot covers them. A leader defers the purge
+    /// while it is replicating any of them.
     pub async fn purge_log(&self, upto: u64) -> Result<(), Fatal<Types>> {
         self.0.trigger().purge_log(upto).await
     }
 
-    /// Hands leadership to another voter.
+    /// Starts transferring leadership to another voter.
     pub async fn transfer_to(&self, node: NodeId) -> Result<(), Fatal<Types>> {
         self.0.trigger().transfer_leader(node).await
     }
 
-    /// All figures, as they stand.
+    /// Returns a copy of openraft's current metrics.
     #[must_use]
     pub fn metrics(&self) -> RaftMetrics<Types> {
         self.0.metrics().borrow_watched().clone()
@@ -232,7 +236,7 @@ fn not_leader(group: GroupId, forward: &ForwardToLeader<Types>) -> Unavailable {
         (ForwardReason::NotLeader, Some(leader)) => {
             Unavailable::NotLeader { group, leader: Some(leader) }
         }
-        // A leader without a recent quorum, or one that is handing over.
+        // This node leads but has no recent quorum, or is transferring leadership.
         _ => Unavailable::NoLeader { group },
     }
 }

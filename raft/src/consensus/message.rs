@@ -1,7 +1,7 @@
-//! Message: openraft's types to and from the peer messages.
+//! Converts openraft's types to and from peer messages.
 //!
-//! Nothing that comes off the wire is trusted to be whole: every conversion
-//! from a message can fail, and a failure refuses the call.
+//! Incoming messages may be malformed, so every conversion from a message is fallible. The caller
+//! rejects a request that fails to convert.
 
 use openraft::entry::RaftEntry;
 use openraft::raft::{
@@ -23,14 +23,14 @@ fn missing(field: &'static str) -> BadMessage {
     BadMessage { field }
 }
 
-/// A vote as a message.
+/// Encodes a vote.
 #[must_use]
 pub fn vote(vote: &Vote) -> peer::Vote {
     let leader = &vote.leader_id;
     peer::Vote { term: leader.term, node: leader.node_id.0, committed: vote.committed }
 }
 
-/// A vote from a message.
+/// Decodes a vote.
 pub fn read_vote(vote: Option<peer::Vote>) -> Result<Vote, BadMessage> {
     let message = vote.ok_or(missing("vote"))?;
     let mut vote = Vote::new(message.term, NodeId(message.node));
@@ -38,7 +38,7 @@ pub fn read_vote(vote: Option<peer::Vote>) -> Result<Vote, BadMessage> {
     Ok(vote)
 }
 
-/// A log entry as a message.
+/// Encodes a log entry.
 #[must_use]
 pub fn entry(entry: &Entry) -> peer::Entry {
     let content = match &entry.payload {
@@ -51,7 +51,7 @@ pub fn entry(entry: &Entry) -> peer::Entry {
     peer::Entry { id: Some(log_id(&entry.log_id)), content: Some(content) }
 }
 
-/// A log entry from a message.
+/// Decodes a log entry.
 pub fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
     let id = message.id.map(read_log_id).ok_or(missing("entry id"))?;
     let content = match message.content.ok_or(missing("entry content"))? {
@@ -64,7 +64,7 @@ pub fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
     Ok(Entry::new(id, content))
 }
 
-/// An append request as a message.
+/// Encodes an append request.
 #[must_use]
 pub fn append(route: peer::Route, request: &AppendEntriesRequest<Types>) -> peer::AppendRequest {
     peer::AppendRequest {
@@ -76,7 +76,7 @@ pub fn append(route: peer::Route, request: &AppendEntriesRequest<Types>) -> peer
     }
 }
 
-/// An append request from a message.
+/// Decodes an append request.
 pub fn read_append(
     message: peer::AppendRequest,
 ) -> Result<AppendEntriesRequest<Types>, BadMessage> {
@@ -88,7 +88,7 @@ pub fn read_append(
     })
 }
 
-/// An append result as a message.
+/// Encodes an append result.
 #[must_use]
 pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Kind;
@@ -100,7 +100,7 @@ pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
     peer::AppendResponse { result: kind.into(), log_id: id, vote: higher }
 }
 
-/// An append result from a message.
+/// Decodes an append result.
 pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult, BadMessage> {
     use peer::append_response::Result as Kind;
     Ok(match message.result() {
@@ -114,7 +114,7 @@ pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult,
     })
 }
 
-/// A vote request as a message.
+/// Encodes a vote or pre-vote request.
 #[must_use]
 pub fn vote_request(
     route: peer::Route,
@@ -130,7 +130,7 @@ pub fn vote_request(
     }
 }
 
-/// A vote request from a message.
+/// Decodes a vote or pre-vote request.
 pub fn read_vote_request(message: peer::VoteRequest) -> Result<VoteRequest<Types>, BadMessage> {
     let last = message.last.map(read_log_id);
     let mut request = VoteRequest::new(read_vote(message.vote)?, last);
@@ -138,7 +138,7 @@ pub fn read_vote_request(message: peer::VoteRequest) -> Result<VoteRequest<Types
     Ok(request)
 }
 
-/// A vote response as a message.
+/// Encodes a vote response.
 #[must_use]
 pub fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
     peer::VoteResponse {
@@ -148,13 +148,13 @@ pub fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
     }
 }
 
-/// A vote response from a message.
+/// Decodes a vote response.
 pub fn read_vote_response(message: peer::VoteResponse) -> Result<VoteResponse<Types>, BadMessage> {
     let last = message.last.map(read_log_id);
     Ok(VoteResponse::new(read_vote(message.vote)?, last, message.granted))
 }
 
-/// A leadership transfer as a message.
+/// Encodes a leadership transfer request.
 #[must_use]
 pub fn transfer(
     route: peer::Route,
@@ -168,7 +168,7 @@ pub fn transfer(
     }
 }
 
-/// A leadership transfer from a message.
+/// Decodes a leadership transfer request.
 pub fn read_transfer(
     message: peer::TransferRequest,
 ) -> Result<TransferLeaderRequest<Types>, BadMessage> {
@@ -176,7 +176,7 @@ pub fn read_transfer(
     Ok(TransferLeaderRequest::new(read_vote(message.leader_vote)?, NodeId(message.to), last))
 }
 
-/// Why a member does not take over, as a message; empty if it does.
+/// Encodes the response to a leadership transfer. It is empty if the member accepted.
 #[must_use]
 pub fn transfer_refusal(refusal: Option<&TransferLeaderError<Types>>) -> peer::TransferResponse {
     use peer::transfer_response::{LogNotFlushed, Refusal, VoteChanged};
@@ -197,7 +197,7 @@ pub fn transfer_refusal(refusal: Option<&TransferLeaderError<Types>>) -> peer::T
     peer::TransferResponse { refusal }
 }
 
-/// Why a member does not take over, from a message.
+/// Decodes the response to a leadership transfer. Returns `None` if the member accepted.
 pub fn read_transfer_refusal(
     message: peer::TransferResponse,
 ) -> Result<Option<TransferLeaderError<Types>>, BadMessage> {

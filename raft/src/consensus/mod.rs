@@ -1,7 +1,7 @@
-//! Binding: openraft's type parameters, chosen once.
+//! Binds openraft's type parameters.
 //!
-//! Everything generic over `RaftTypeConfig` elsewhere becomes concrete here;
-//! no other file of this crate spells openraft's generics.
+//! [`Types`] is the `RaftTypeConfig` of every group. The aliases here make openraft's generic types
+//! concrete for the rest of the crate.
 
 pub mod codec;
 pub mod handle;
@@ -19,25 +19,25 @@ use api::{CommandResults, Member, NodeId, Payload};
 
 use crate::consensus::runtime::Runtime;
 
-/// openraft's view of this system.
+/// The types that openraft is instantiated with.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types;
 
 pub use state::membership::{LeaderId, LogId, Membership, StoredMembership};
 
-/// A ballot.
+/// A vote: a term, a candidate, and whether a majority has granted it.
 pub type Vote = VoteOf<Types>;
 /// A log entry.
 pub type Entry = EntryOf<Types>;
 /// The content of a log entry.
 pub type EntryContent = EntryPayload<Payload, NodeId, Member>;
-/// What a snapshot covers.
+/// The last log id and the membership that a snapshot covers.
 pub type SnapshotMeta = SnapshotMetaOf<Types>;
-/// A snapshot file and what it covers.
+/// A snapshot file with its metadata.
 pub type Snapshot = SnapshotOf<Types, state::SnapshotFile>;
-/// The outcome of a proposal.
+/// The result of a proposal.
 pub type ProposalResult = ClientWriteResult<Types>;
-/// The outcome of one append message.
+/// The result of one append request.
 pub type AppendResult = StreamAppendResult<Types>;
 
 // Written out because `openraft::declare_raft_types!` cannot set `Responder<T>`.
@@ -66,7 +66,7 @@ impl openraft::RaftTypeConfig for Types {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// Runs closures when a proposal is committed, and with its outcome. They run on
+/// Runs one closure when a proposal is committed, and another with its result. Both run on
 /// openraft's own tasks, so they must not block.
 pub struct Callback<T> {
     committed: Box<dyn Fn() + Send>,
@@ -93,13 +93,13 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Callback<T> {
     }
 }
 
-/// Timers of elections and heartbeats.
+/// The heartbeat interval and the election timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timers {
-    /// A leader is heard at least this often.
+    /// The longest interval between two messages from a leader to a follower.
     pub heartbeat: Duration,
-    /// The shortest silence before a follower stands.
+    /// The minimum election timeout: how long a follower waits for its leader before it campaigns.
     pub election_min: Duration,
-    /// The longest.
+    /// The maximum election timeout.
     pub election_max: Duration,
 }

@@ -1,8 +1,8 @@
-//! Runtime: where openraft runs, and where it gets its randomness.
+//! The async runtime and the random number generator that openraft uses.
 //!
-//! openraft asks its runtime for random numbers, to choose when to stand for
-//! election. It is tokio's runtime here, with a generator that the simulation of a whole
-//! cluster, which is one thread, can seed, and with a lower bound on timeouts.
+//! This is tokio's runtime with two changes. Timeouts have a lower bound. The generator, which
+//! randomizes election timeouts, can be seeded per thread, so that the single-threaded simulation
+//! of a cluster is deterministic.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -18,19 +18,19 @@ type Tokio = TokioRuntime;
 
 /// openraft cancels a heartbeat after one heartbeat interval, which may be less than a round trip,
 /// and has no setting for that. So its timeouts are only a backstop, and each request to a peer
-/// enforces its own (`transport::network`). The one other timeout that it asks for is this long.
+/// enforces its own (`supervisor::network`). openraft's only other timeout already has this length.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// From now on, the random numbers of this thread follow from `seed`.
+/// Makes this thread's random numbers deterministic from now on.
 pub fn seed_this_thread(seed: u64) {
     SEEDED.set(Some(SmallRng::seed_from_u64(seed)));
 }
 
-/// Random numbers: the operating system's, or this thread's seeded ones.
+/// A random number generator that uses this thread's seed, or system entropy if there is none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Random;
 
@@ -60,7 +60,7 @@ impl TryRng for Random {
     }
 }
 
-/// tokio's runtime with our random numbers.
+/// tokio's runtime, with [`Random`] as its generator and a lower bound on timeouts.
 #[derive(Debug)]
 pub struct Runtime(Tokio);
 

@@ -1,4 +1,4 @@
-//! Access: the way from this node to a group, whether it has a replica or not.
+//! Gives requests access to a group, whether or not this node has a replica of it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,12 +11,12 @@ use crate::group::time::GroupTime;
 use crate::group::writer::Writer;
 use crate::group::{Group, Leadership};
 
-/// The way to one group. Take it anew for each attempt: replicas move.
+/// The route to one group. Get a new one for each attempt, because replicas move.
 #[derive(Clone)]
 pub enum Access {
-    /// Through this node's replica.
+    /// The group is reached through this node's replica.
     Local(Arc<Group>),
-    /// Through those of others.
+    /// The group is reached through replicas on other nodes.
     Remote(Arc<Remote>),
 }
 
@@ -42,7 +42,7 @@ impl Access {
         }
     }
 
-    /// Who leads the group, now and later.
+    /// Returns a watch on the group's leadership.
     pub fn leadership(&self) -> &watch::Receiver<Leadership> {
         match self {
             Self::Local(group) => &group.leadership,
@@ -50,12 +50,13 @@ impl Access {
         }
     }
 
-    /// Who leads the group, as far as this node knows.
+    /// Returns the group's leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.leadership().borrow().leader
     }
 
-    /// Whether the replica has left this node, or the group has ended. The node goes on.
+    /// Whether the replica was removed from this node or the group has ended, while the node keeps
+    /// running.
     pub(crate) fn is_closed(&self) -> bool {
         match self {
             Self::Local(group) => group.is_closed(),
@@ -64,7 +65,7 @@ impl Access {
     }
 }
 
-/// A group elsewhere.
+/// A group that is reached through other nodes.
 pub struct Remote {
     pub(crate) gid: GroupId,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -79,7 +80,7 @@ impl Remote {
         self.ended.load(Ordering::SeqCst)
     }
 
-    /// The size of its state, as a voter told it last.
+    /// Returns the size of the group's state, as last reported by a voter.
     pub fn state_bytes(&self) -> u64 {
         self.state_bytes.load(Ordering::Relaxed)
     }

@@ -1,21 +1,21 @@
-//! Group commit: how long does a round wait for more requests before it starts?
+//! Group commit: delays a round briefly so that more requests can share it.
 //!
-//! Clients ask again soon after they were answered. If the next round started at once, it
-//! would take some of them, and the others would wait for two rounds. So after a round with
-//! many requests, the next one lingers until as many are queued again. The writer and the
-//! reader of each group apply this rule by themselves; no group waits for another.
+//! Clients send their next request soon after they get a response. If the next round started at
+//! once, it would catch only some of them, and the others would wait for two rounds. So after a
+//! round with many requests, the next one lingers until as many are queued again. Each group's
+//! writer and reader apply this rule independently, and no group waits for another.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A round lingers for at most half the time that the last one took, within these bounds.
-/// Clients behind a proxy need two milliseconds to come back.
+/// A round lingers for at most half the duration of the previous one, within these bounds. Clients
+/// behind a proxy need two milliseconds to send their next request.
 pub(crate) const LINGER_MIN: Duration = Duration::from_millis(2);
 const LINGER_MAX: Duration = Duration::from_millis(5);
 
-/// The rule, for one queue.
+/// The group commit state of one queue.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     /// After a round with fewer requests, lingering costs more than it saves.
@@ -27,7 +27,7 @@ pub(super) struct GroupCommit {
 #[derive(Debug, Default)]
 struct Counts {
     queued: usize,
-    /// What a lingering round waits for.
+    /// The queue length that a lingering round waits for.
     wanted: Option<usize>,
 }
 
@@ -36,7 +36,7 @@ impl GroupCommit {
         Self { requests_min, ..Self::default() }
     }
 
-    /// The queue holds so many requests.
+    /// Records the current queue length, and wakes a lingering round if it is long enough.
     pub(crate) fn set_queued(&self, queued: usize) {
         let mut counts = self.counts.lock();
         counts.queued = queued;
@@ -45,10 +45,11 @@ impl GroupCommit {
         }
     }
 
-    /// Waits between a round that answered so many requests in so much time, and the next.
+    /// Waits before the next round, given how many requests the last one completed and how long it
+    /// took.
     pub(super) async fn linger(&self, answered: usize, took: Duration) {
         if answered < self.requests_min {
-            // Lets the answered run, or every second round would hold a single request.
+            // Let the completed callers run, or every second round would hold a single request.
             return tokio::task::yield_now().await;
         }
         let filled = self.filled.notified();
@@ -80,7 +81,7 @@ mod tests {
         rule.set_queued(4);
         rule.linger(4, LONG).await;
         rule.set_queued(0);
-        assert_eq!(start.elapsed(), Duration::ZERO, "no crowd, and one that is back");
+        assert_eq!(start.elapsed(), Duration::ZERO, "a small round, and a queue that is full");
         rule.linger(4, LONG).await;
         assert_eq!(start.elapsed(), LINGER_MAX);
         rule.linger(4, 6 * MS).await;

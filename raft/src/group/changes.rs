@@ -1,4 +1,4 @@
-//! Counts a group's leader changes, in total and lately.
+//! Counts a group's leader changes, in total and within a recent window.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use api::meter::Counter;
 use api::status::ELECTIONS_WINDOW;
 
-/// The leaders that a replica has seen take office.
+/// The leader changes that a replica has observed.
 #[derive(Default)]
 pub(crate) struct LeaderChanges {
     total: Counter,
@@ -18,7 +18,7 @@ pub(crate) struct LeaderChanges {
 }
 
 impl LeaderChanges {
-    /// Records that a leader took office now.
+    /// Records a leader change at the current time.
     pub(crate) fn add(&self) {
         self.total.add();
         let mut times = self.times.lock();

@@ -11,25 +11,26 @@ use super::changes::LeaderChanges;
 use super::view::Cluster;
 use crate::consensus::handle::Handle;
 
-/// Who leads a group, as this node knows.
+/// A group's term and leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The current term.
     pub term: u64,
-    /// Who leads in it.
+    /// The leader of that term, if it is known.
     pub leader: Option<NodeId>,
 }
 
 impl Leadership {
-    /// openraft's figures have the last vote that is on disk beside the leader that is
-    /// followed already. Until that leader's own vote is there, its term is not known,
-    /// and on a slow disk that of the leader before would be taken for it.
+    /// Combines the last persisted vote with the current leader from openraft's metrics.
+    ///
+    /// The metrics may name a new leader before the vote for it is on disk. The leader is reported
+    /// only once the two agree, or a slow disk would pair it with the previous leader's term.
     fn paired((term, voted): (u64, NodeId), followed: Option<NodeId>) -> Self {
         Self { term, leader: followed.filter(|leader| *leader == voted) }
     }
 }
 
-/// Follows openraft's metrics until the group stops, and feeds its membership to the view.
+/// Watches openraft's metrics until the group stops, and publishes its membership to the view.
 pub(crate) fn watch_leadership(
     group: GroupId,
     handle: &Handle,
@@ -39,7 +40,7 @@ pub(crate) fn watch_leadership(
     let mut metrics = handle.0.server_metrics();
     let (sender, receiver) = watch::channel(Leadership::default());
     tokio::spawn(async move {
-        // The same leader, lost from sight and seen again, did not change.
+        // Losing contact with a leader and regaining it does not count as a change.
         let mut in_office = Leadership::default();
         loop {
             let (now, membership) = {
@@ -66,7 +67,7 @@ pub(crate) fn watch_leadership(
                     tracing::info!(%group, term = now.term, leader, "new leader");
                 }
                 None if before.leader.is_some() => {
-                    tracing::info!(%group, term = now.term, "the leader is lost");
+                    tracing::info!(%group, term = now.term, "lost the leader");
                 }
                 None => {}
             }

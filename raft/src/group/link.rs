@@ -14,7 +14,7 @@ use crate::host::space::Space;
 use crate::transport::exchange::Exchange;
 use crate::transport::peers::Peer;
 
-/// Makes the links of one group.
+/// Creates the links of one group.
 #[derive(Clone)]
 pub struct Network {
     pub(crate) group: GroupId,
@@ -24,19 +24,20 @@ pub struct Network {
     pub(crate) timers: Timers,
 }
 
-/// The way to one member for one group.
+/// The route to one other member of one group.
 pub struct Link {
     pub(crate) network: Network,
     pub(crate) to: NodeId,
     pub(crate) heartbeat: bool,
-    /// How the last heartbeat went, for the next one.
+    /// The stream of the last heartbeat, which the next one reuses.
     pub(crate) heartbeats: Option<Exchange<peer::AppendRequest, peer::AppendResponse>>,
 }
 
 impl Link {
-    /// The member, if the view knows it and it can read what the cluster writes.
+    /// Returns the member's connections. Fails if the view does not have the member, or if it does
+    /// not support the cluster version.
     pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
-        let unknown = || Unreachable::from_string(format!("node {} is no member", self.to));
+        let unknown = || Unreachable::from_string(format!("node {} is not a member", self.to));
         let cluster = &self.network.cluster;
         let peer = cluster.peer(self.to).ok_or_else(unknown)?;
         if peer
@@ -50,8 +51,8 @@ impl Link {
         Ok(peer)
     }
 
-    /// Whether a leader of this node's that leads by `vote` still does, as far as its log
-    /// knows.
+    /// Returns a check of whether this node is still the leader of `vote`, according to the last
+    /// vote in its log.
     pub fn leads_by(&self, vote: &Vote) -> impl Fn() -> bool + Send + use<> {
         let (log, leader) = (self.network.log.clone(), vote.leader_id);
         move || log.vote().is_some_and(|vote| vote.leader_id == leader)
@@ -70,7 +71,7 @@ impl Link {
     }
 }
 
-/// The member cannot be reached now; openraft backs off before it tries again.
+/// Builds the error for an unreachable member, after which openraft backs off before it retries.
 pub fn unreachable(why: impl ToString) -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::from_string(why))
 }

@@ -46,62 +46,63 @@ use crate::host::space::Space;
 
 pub use leadership::Leadership;
 
-/// How long a stale read waits for this replica to apply what it has: several times what
-/// the longest backlog takes.
+/// How long a stale read waits for this replica to apply its committed entries. It is several times
+/// what the longest backlog takes.
 const FRESH_MAX: Duration = Duration::from_secs(1);
 
 /// A reader of one group's log.
 pub type LogReader = wal::LogReader<Types, Codec>;
 
-/// One group's copy on this node.
+/// One group's replica on this node.
 pub struct Group {
-    /// The group.
+    /// The group's id.
     pub gid: GroupId,
-    /// Its consensus.
+    /// The replica's openraft instance.
     pub handle: Handle,
-    /// Its state.
+    /// The replica's state machine.
     pub store: Store,
-    /// Who leads it; changes are seen at once.
+    /// The group's term and leader. Changes are published at once.
     pub leadership: watch::Receiver<Leadership>,
-    /// How far its state is.
+    /// The position up to which the state has applied the log.
     pub applied: watch::Receiver<Applied>,
-    /// Its write path.
+    /// Batches the group's writes.
     pub writer: Arc<Writer>,
-    /// Its read gate.
+    /// Runs the group's read rounds.
     pub reader: Arc<Reader>,
-    /// Its time, as this replica knows it.
+    /// The group's time, as this replica knows it.
     pub time: Arc<GroupTime>,
-    /// Held while a snapshot from a peer arrives and is installed.
+    /// Held while a snapshot from a peer is received and installed.
     pub arrival: Arc<Semaphore>,
     /// The last candidate whose log was shorter than this member's.
     pub(crate) outdone: watch::Sender<Option<NodeId>>,
-    /// Leaders seen to take office.
+    /// The leader changes that this replica has observed.
     pub(crate) leader_changes: Arc<LeaderChanges>,
-    /// Snapshots from a peer that broke off or were refused.
+    /// The number of incoming snapshots that were interrupted or rejected.
     pub(crate) arrivals_failed: Counter,
-    /// How long entries of this node took until a majority had them.
+    /// The commit latency of the entries that this node proposed.
     pub(crate) commits: Arc<DurationHistogram>,
-    /// When it last took entries or a heartbeat from a leader.
+    /// When the replica last accepted entries or a heartbeat from a leader.
     pub(crate) heard: Arc<Mutex<Option<Instant>>>,
-    /// What its leader knows of the shards that it sends away.
+    /// The leader's in-memory state for shards that are moving out of the group.
     pub outbound: Arc<Outbound>,
-    /// Each proposal holds it for reading until it is applied; the cut of a backup, for writing.
+    /// Each proposal holds this for reading until it is applied. A backup's cut holds it for
+    /// writing.
     pub proposals: Arc<RwLock<()>>,
     shared: Arc<Shared>,
-    /// Its log, for figures.
+    /// A reader of the replica's log.
     pub(crate) log: LogReader,
-    /// Its log had entries beyond the first membership when it was opened.
+    /// Whether the log had entries beyond the first membership when it was opened.
     pub(crate) opened_with_entries: bool,
-    /// What the log had taken in when the last snapshot was started.
+    /// The log's appended bytes when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
-    /// Set before it is closed on a node that goes on.
+    /// Set before the replica is closed while its node keeps running.
     pub(crate) closed: AtomicBool,
     caught_up: AtomicBool,
 }
 
 impl Group {
-    /// Assembles a running group. `proposer` builds what takes its batches and read rounds to the
-    /// leader.
+    /// Assembles a running group. `proposer` builds the component that takes its write batches and
+    /// read rounds to the leader.
     pub(crate) fn new<P: Propose + Confirm + 'static>(
         network: Network,
         handle: Handle,
@@ -161,25 +162,28 @@ impl Group {
         })
     }
 
-    /// Whether it has all that its group committed before this stay, and so may vote (C5).
+    /// Whether the replica has everything that its group committed before the replica was added,
+    /// and so may vote (C5).
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::SeqCst)
     }
 
-    /// From here on it votes, stands, and serves this node's requests.
+    /// Marks the replica as caught up. From now on it votes, campaigns, and serves this node's
+    /// requests.
     pub fn set_caught_up(&self) {
         self.caught_up.store(true, Ordering::SeqCst);
         self.handle.0.runtime_config().elect(true);
     }
 
-    /// Whether it has left the view while the node goes on: its requests are routed anew.
+    /// Whether the replica was removed from the view while its node keeps running. Requests must
+    /// then be routed again.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Its state, to read; `None` if it is closed.
+    /// Returns a read view of the state, or `None` if the replica is closed.
     pub fn state(&self) -> Result<Option<state::View>, disk::Fault> {
         let state = self.store.view();
         if self.is_closed() { Ok(None) } else { state.map(Some) }
@@ -191,30 +195,30 @@ impl Group {
         follows(self.log.vote().as_ref(), leader)
     }
 
-    /// Bytes of log since the last snapshot, or since the start of the process.
+    /// Returns the bytes appended to the log since the last snapshot, or since the process started.
     #[must_use]
     pub fn log_bytes_behind_snapshot(&self) -> u64 {
         self.appended_bytes().saturating_sub(self.snapshot_at_bytes.load(Ordering::Relaxed))
     }
 
-    /// Bytes that the log has taken in since the start of the process.
+    /// Returns the bytes appended to the log since the process started.
     #[must_use]
     pub fn appended_bytes(&self) -> u64 {
         self.log.appended_bytes()
     }
 
-    /// There is a snapshot from when the log had taken in so many bytes.
+    /// Records that the newest snapshot was started when the log had appended `appended_bytes`.
     pub fn count_log_from(&self, appended_bytes: u64) {
         self.snapshot_at_bytes.store(appended_bytes, Ordering::Relaxed);
     }
 
-    /// The last index in the newest snapshot on the disk.
+    /// Returns the last index in the newest snapshot on disk.
     #[must_use]
     pub fn newest_snapshot(&self) -> Option<u64> {
         self.store.listed_snapshot()?.header().last_index()
     }
 
-    /// Waits until this replica may answer a read.
+    /// Waits until this replica has applied enough to serve `read`.
     pub async fn wait_applied(
         &self,
         read: ReadIndex,
@@ -235,22 +239,22 @@ impl Group {
         }
     }
 
-    /// Has the committed entries applied at once, without waiting for that.
+    /// Starts applying the committed entries at once, and does not wait for them.
     pub fn freshen(&self) {
         if let Some(committed) = self.committed() {
             self.store.want(committed.index);
         }
     }
 
-    /// The same, and waits for it, but not for long: a stale read is answered whatever is
-    /// broken.
+    /// Applies the committed entries and waits for them, for a limited time. It never fails,
+    /// because a stale read must be served even if the group is unhealthy.
     pub async fn fresh(&self) {
         let Some(committed) = self.committed() else { return };
         let _late = self.wait_applied(committed.into(), Instant::now() + FRESH_MAX).await;
     }
 
-    /// Waits until the group has stopped here: it applies nothing and follows nobody any
-    /// more, and whoever waits for either would wait in vain.
+    /// Waits until the replica has stopped. After that, its applied index and leadership never
+    /// change, so tasks that wait for either must also wait for this.
     pub async fn stopped(&self) {
         let mut leadership = self.leadership.clone();
         while leadership.changed().await.is_ok() {}
@@ -262,31 +266,32 @@ impl Group {
         self.applied.borrow().index().unwrap_or(0)
     }
 
-    /// The last entry that the log knows to be committed. openraft's own figure may be
-    /// older: it is published when openraft is done with what else there was to do.
+    /// Returns the last entry that the log knows to be committed. openraft's metrics may be older,
+    /// because it publishes them only after its other pending work.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         self.log.committed()
     }
 
-    /// The time for an entry that this node proposes as the leader.
+    /// Returns the timestamp for an entry that this node proposes as the leader. It is at least
+    /// `earliest_ms`.
     #[must_use]
     pub fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         self.shared.stamp_ms(earliest_ms)
     }
 
-    /// Refuses what takes so many bytes if the group has no room for them. Its leader judges.
+    /// Rejects a write of `bytes` if the group lacks the space for it. Call this on the leader.
     pub fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
         self.shared.admit_bytes(bytes)
     }
 
-    /// Commands of clients of this node that were sent on to the leader.
+    /// Returns the number of commands that this node has forwarded to the leader.
     #[must_use]
     pub fn forwarded(&self) -> u64 {
         self.shared.forwarded.get()
     }
 
-    /// Who leads now, as far as this node knows.
+    /// Returns the current leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.leadership.borrow().leader
@@ -313,7 +318,8 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         let term = self.leadership.borrow().term;
-        // Time travels with shards, so a small group must not go by its own few clocks.
+        // Group time moves with shards to other groups, so a small group must not rely on its own
+        // few clocks.
         let view = self.cluster.view();
         let (own, meta) = (view.voters(self.gid), view.voters(GroupId::META));
         let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|it| it.len()));
@@ -326,7 +332,7 @@ impl Shared {
     }
 }
 
-/// Whether a member whose last vote is `last` has heard of nobody newer than `leader`.
+/// Whether a member whose last vote is `last` still follows `leader`, and has seen no newer one.
 #[must_use]
 pub fn follows(last: Option<&Vote>, leader: &Vote) -> bool {
     last.is_some_and(|last| last.leader_id == leader.leader_id)

@@ -1,7 +1,8 @@
-//! Outbound: what the leader of a move's source keeps in memory. Safety depends on none of it.
+//! The in-memory state that the leader of a move's source group keeps. Safety depends on none of
+//! it.
 //!
-//! It refuses commands for frozen shards before they are proposed, because each retry would be
-//! a log entry. The check when they are applied stays the one that counts.
+//! The leader rejects commands for frozen shards before they are proposed, because each retry would
+//! otherwise become a log entry. The check at apply time remains authoritative.
 
 use std::time::Duration;
 
@@ -12,69 +13,74 @@ use tokio::time::Instant;
 use api::codec::Reader;
 use api::{ApplyError, CommandResult, Epoch, Header, MoveId, ShardSet};
 
-/// The round trips of one part of a move: the pull, and the entry that imports it.
+/// The round trips that one part of a move takes: the pull, and the entry that imports it.
 pub const PART_TRIPS: u32 = 2;
 
-/// A refusal ends by itself, so that a node that leads again does not go by an old one.
+/// How long commands for frozen shards are rejected. The rejection expires, so that a node that
+/// becomes leader again does not act on an outdated freeze.
 pub const FROZEN_FOR: Duration = Duration::from_secs(1);
 
-/// Writers that outrun a copy are served for so long plus a round trip, which a batch takes.
+/// While writers outrun a copy, each throttle cycle serves them for this long plus the round trip
+/// that a batch takes.
 const SERVED_FOR: Duration = Duration::from_millis(10);
 
-/// And then refused for so many times as long.
+/// Each throttle cycle then rejects writers for this multiple of the time that it served them.
 const REFUSED_TIMES: u32 = 4;
 
-/// For so long after each pull that asks for it, which is longer than a slow target takes.
+/// How long the throttle lasts after each pull that requests it. This is longer than a slow target
+/// takes between pulls.
 const THROTTLED_FOR: Duration = Duration::from_secs(2);
 
-/// The policy has a group send one move at a time.
+/// The state of a group's outgoing move. The sharding policy gives a group one at a time.
 #[derive(Default)]
 pub struct Outbound {
     refused: Mutex<Option<(ShardSet, Instant)>>,
-    /// Until when the refusal is repeated, and for how long writers are served in between.
+    /// When the throttle ends, and for how long each of its cycles serves writers.
     throttled: Mutex<Option<(Instant, Duration)>>,
-    /// The move, the parts that its target has, and since when.
+    /// The move, the number of parts that its target has, and when that number last grew.
     progress: Mutex<Option<(MoveId, u64, Instant)>>,
 }
 
-/// The places in a batch of the commands that were taken out.
+/// The positions of the commands that were removed from a batch.
 pub(crate) struct Refused(Vec<usize>);
 
 impl Outbound {
-    /// These shards are frozen, and no others.
+    /// Rejects commands for exactly these shards, for the next [`FROZEN_FOR`].
     pub fn set_frozen(&self, shards: ShardSet) {
         *self.refused.lock() = Some((shards, Instant::now() + FROZEN_FOR));
     }
 
-    /// Slows the writers of these shards down, for as long as it is called.
+    /// Throttles writes to these shards. The throttle expires unless the call is repeated.
     pub fn throttle(&self, shards: ShardSet, round_trip: Duration) {
         self.refused.lock().get_or_insert((shards, Instant::now())).0 = shards;
         let end = Instant::now() + THROTTLED_FOR + PART_TRIPS * round_trip;
         *self.throttled.lock() = Some((end, SERVED_FOR + round_trip));
     }
 
-    /// Notes that the target has at least so many parts. Returns for how long it has had no more.
+    /// Records that the target has at least `parts` parts. Returns the time since it last made
+    /// progress.
     pub fn progress(&self, id: MoveId, parts: u64) -> Duration {
         let mut progress = self.progress.lock();
         progress.take_if(|(known, had, _)| (id, parts) > (*known, *had));
         progress.get_or_insert((id, parts, Instant::now())).2.elapsed()
     }
 
-    /// The group has heard the decision of a move, which need not be the one that it sends.
+    /// Records that a move was decided, and resets the state if it is the group's outgoing move.
     pub fn concluded(&self, id: MoveId) {
         if self.progress.lock().take_if(|(sent, ..)| *sent == id).is_some() {
             self.reset();
         }
     }
 
-    /// Forgets everything.
+    /// Clears the frozen shards, the throttle and the progress.
     pub fn reset(&self) {
         self.refused.lock().take();
         self.throttled.lock().take();
         self.progress.lock().take();
     }
 
-    /// The batch that begins a throttle's next refusal passes, so that a lone writer gets through.
+    /// Returns the shards whose commands are rejected now. The batch that starts a throttle's next
+    /// rejection period is let through, so that a lone writer makes progress.
     fn refused_now(&self) -> Option<ShardSet> {
         let mut refused = self.refused.lock();
         let ((shards, until), now) = (refused.as_mut()?, Instant::now());
@@ -88,7 +94,7 @@ impl Outbound {
         None
     }
 
-    /// Takes the refused commands out of a batch.
+    /// Removes the rejected commands from a batch, and returns their positions.
     pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Refused {
         let mut places = Vec::new();
         if let Some(shards) = self.refused_now() {
@@ -104,10 +110,11 @@ impl Outbound {
 }
 
 impl Refused {
-    /// The answers to the whole batch, from those to what was proposed.
+    /// Returns the results of the whole batch, by inserting the rejections among the results of the
+    /// proposed commands.
     pub(crate) fn among(self, mut answers: Vec<CommandResult>) -> Vec<CommandResult> {
         for place in self.0 {
-            // With too few answers, the writer calls the rest unknown.
+            // If results are missing, the writer reports the remaining commands as unknown.
             if place <= answers.len() {
                 answers.insert(
                     place,

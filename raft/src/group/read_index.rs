@@ -1,15 +1,15 @@
-//! Read index: which entry must a replica have applied to answer a read?
+//! The read index: the entry that a replica must apply before it serves a linearizable read.
 //!
-//! A leader names the last entry that it knows to be committed, and at least the first one
-//! of its own: before that stands everything that earlier leaders had committed (Raft
-//! thesis, 6.4). It need not be committed itself yet. If its leader is lost, so may be the
-//! entry, and the next leader's log may not get that far for long.
+//! The leader picks the last entry that it knows to be committed, but no earlier than the first
+//! entry of its own term, which follows everything that earlier leaders committed (Raft thesis,
+//! 6.4). That first entry may not be committed yet. It can be lost with its leader, and the next
+//! leader's log may take a long time to reach the same index.
 //!
 //! # Invariants
 //!
-//! * R5: the entry was named by the leader that the round confirmed, in the same term.
-//! * R6: a read waits for its entry, or for any entry of a later leader: that one's log had
-//!   everything that was acknowledged before the read came.
+//! * R5: the entry was picked by the leader that the round confirmed, in the same term.
+//! * R6: a read waits for its entry, or for any entry of a later leader, because that leader's log
+//!   holds everything that was acknowledged before the read arrived.
 
 use state::Applied;
 
@@ -18,9 +18,10 @@ use crate::consensus::{LeaderId, LogId};
 /// The entry that a read waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadIndex {
-    /// Where it stands in the log.
+    /// The entry's index in the log.
     pub index: u64,
-    /// Who put it there. `None`: a leader of an older release, which does not say that.
+    /// The leader that appended the entry. `None` if that leader runs an older release, which does
+    /// not report it.
     pub leader: Option<LeaderId>,
 }
 
@@ -31,19 +32,19 @@ impl From<LogId> for ReadIndex {
 }
 
 impl ReadIndex {
-    /// What a leader `named`, if it is the one that a majority `confirmed` (R5).
+    /// Returns the entry that a leader `named`, if a majority `confirmed` that same leader (R5).
     #[must_use]
     pub fn vouched(named: LogId, confirmed: LeaderId) -> Option<Self> {
         (named.leader_id == confirmed).then(|| named.into())
     }
 
-    /// The entry, if it is known whose it is.
+    /// Returns the entry's log id, if its leader is known.
     #[must_use]
     pub fn entry(&self) -> Option<LogId> {
         self.leader.map(|leader_id| LogId { leader_id, index: self.index })
     }
 
-    /// Whether a replica that has applied so much may answer (R6).
+    /// Whether a replica at position `applied` may serve the read (R6).
     #[must_use]
     pub fn is_covered_by(&self, applied: &Applied) -> bool {
         let led_later = |last: LogId| self.leader.is_some_and(|leader| last.leader_id > leader);
@@ -65,7 +66,7 @@ mod tests {
         Applied { last: Some(last), group_time_ms: 0 }
     }
 
-    /// This node led in term 3, lost the group to another one, which wrote, and leads again.
+    /// This node led in term 3, lost leadership to a node that accepted writes, and leads again.
     #[test]
     fn r5_an_entry_named_in_an_earlier_term_is_not_vouched_for() {
         let named = log_id(3, LEADER, 7);

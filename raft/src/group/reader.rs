@@ -1,20 +1,19 @@
-//! Reader: from which log index on is a read linearizable?
+//! Batches linearizable reads into rounds that obtain a read index.
 //!
-//! ReadIndex (Raft thesis 6.4): the leader notes its commit index, makes sure
-//! with one round of questions that it still leads, and any replica that has
-//! applied that index may answer. Rounds are single-flight: one at a time, and
-//! a reader that arrives during a round waits for the *next* one, because a
-//! round may only vouch for what was asked before it began.
+//! This is ReadIndex (Raft thesis, 6.4). The leader records its commit index and confirms with a
+//! majority that it still leads. Any replica that has applied that index may then serve the read.
+//! One round runs at a time. A reader that arrives during a round waits for the *next* one, because
+//! the round in flight may miss a write that was acknowledged after it began.
 //!
 //! # Invariants
 //!
-//! * R1: a reader is answered by a round that started after the reader arrived.
-//! * R2: a round runs in its own task and has its own bound: one reader's deadline
-//!   does not end it for the others.
+//! * R1: a reader gets its index from a round that started after the reader arrived.
+//! * R2: a round runs in its own task and has its own timeout, so one reader's deadline does not
+//!   end it for the others.
 //!
 //! # Limits
 //!
-//! [`READERS_MAX`] readers wait. Beyond: busy.
+//! At most [`READERS_MAX`] readers wait. Further ones are rejected as busy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,23 +31,23 @@ use super::batching::GroupCommit;
 use super::read_index::ReadIndex;
 use crate::transport::BoxFuture;
 
-/// Readers that a round must have answered for the next one to wait for them.
+/// The next round lingers only if the last one served at least this many readers.
 const LINGER_FROM: usize = 4;
 
-/// How long a round may take: longer than any part of it does. Its readers then try again.
+/// The timeout of a round, which is longer than that of any of its steps. Its readers then retry.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// The round trips that a follower's round may take: one to the leader, and two each for the
 /// leader's round in flight and its next, which may wait for a heartbeat in flight.
 pub const ROUND_TRIPS: u32 = 5;
 
-/// What a round asks.
+/// Obtains the read index for a round.
 pub trait Confirm: Send + Sync + 'static {
-    /// The read index: asked of openraft here, or of the leader. `may_forward`
-    /// is false if another node asks.
+    /// Gets the read index from the local openraft instance, or from the leader. `may_forward` is
+    /// false if the round includes a request from another node.
     fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>>;
 
-    /// What a timeout must allow for each round trip.
+    /// Returns how much a timeout must add per round trip.
     fn round_trip(&self) -> Duration;
 }
 
@@ -65,13 +64,14 @@ pub struct Reader {
 #[derive(Default)]
 struct Queue {
     waiting: Vec<oneshot::Sender<Result<ReadIndex, Unavailable>>>,
-    /// A reader for another node waits: the round must not be forwarded.
+    /// Whether a waiting reader came from another node, in which case the round must not be
+    /// forwarded.
     for_peer: bool,
     round_runs: bool,
 }
 
 impl Reader {
-    /// A reader without waiters.
+    /// Creates a reader with an empty queue.
     #[must_use]
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
         let (queue, waits) = (Mutex::default(), DurationHistogram::default());
@@ -84,7 +84,7 @@ impl Reader {
         })
     }
 
-    /// What covers every write acknowledged before this call.
+    /// Returns a read index that covers every write acknowledged before this call.
     pub async fn read_index(
         self: &Arc<Self>,
         for_peer: bool,
@@ -113,7 +113,7 @@ impl Reader {
         }
     }
 
-    /// Runs rounds until nobody waits.
+    /// Runs rounds until the queue is empty.
     async fn run(self: Arc<Self>) {
         loop {
             let (mut readers, for_peer) = {

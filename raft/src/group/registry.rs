@@ -1,7 +1,7 @@
-//! Switchboard: finds the group a peer's message is for, once there is one.
+//! Finds the group that a peer's message is for, and checks the sender.
 //!
-//! The peer door opens before the node belongs to a cluster, so that nodes can
-//! find each other. Until then every message but hello, adopt and join is refused.
+//! The peer listener starts before the node belongs to a cluster, so that nodes can find each
+//! other. Until the groups are open, every request except hello, adopt and join is rejected.
 
 use std::sync::Arc;
 
@@ -15,19 +15,20 @@ use crate::group::Group;
 use crate::group::view::Cluster;
 use crate::transport::PeerName;
 
-/// Finds groups for incoming messages. It has the cluster from when the node's groups are open
+/// Finds groups for incoming messages. It holds the cluster from when the node's groups are open
 /// until the node stops.
 #[derive(Default)]
 pub struct GroupRegistry(pub(crate) ArcSwapOption<Cluster>);
 
 impl GroupRegistry {
-    /// The cluster, while its messages are taken.
+    /// Returns the cluster, while this node accepts messages for its groups.
     #[must_use]
     pub fn cluster(&self) -> Option<Arc<Cluster>> {
         self.0.load_full()
     }
 
-    /// The group a message is for, if it comes from who it says and is for us.
+    /// Returns the group that a request is for. Fails unless the request is addressed to this node
+    /// and its sender matches the connection's certificate.
     pub fn group<T>(
         &self,
         request: &Request<T>,
@@ -37,7 +38,7 @@ impl GroupRegistry {
         self.group_of(route(request.get_ref()), &name)
     }
 
-    /// The same for one message of a stream whose connection showed `name`.
+    /// Like [`group`](Self::group), for one message of a stream whose certificate has `name`.
     pub fn group_of(
         &self,
         route: Option<&peer::Route>,
@@ -46,12 +47,13 @@ impl GroupRegistry {
         let no_cluster = || Status::failed_precondition("node has no cluster yet");
         let cluster = self.cluster().ok_or_else(no_cluster)?;
         let gid = check(&cluster, route, &name.0).map_err(Status::permission_denied)?;
-        let not_here = |_| Status::failed_precondition(format!("group {gid} is not here"));
+        let not_here = |_| Status::failed_precondition(format!("group {gid} is not on this node"));
         cluster.group(gid).map_err(not_here)
     }
 }
 
-/// The group of a message that is for this node, and from the member that the certificate names.
+/// Checks that a message is for this node and from the member that the certificate names. Returns
+/// the message's group.
 fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<GroupId, String> {
     let route = route.ok_or("message has no route")?;
     if route.cluster != cluster.id.0.as_slice() {
@@ -61,9 +63,9 @@ fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<
         return Err(format!("message is for node {}", route.to));
     }
     let (view, gid, from) = (cluster.view(), GroupId(route.group), NodeId(route.from));
-    // openraft would give its vote to a node that was removed.
+    // openraft would grant its vote to a node that was removed.
     match view.nodes.get(&from) {
-        None => Err(format!("message is from node {from}, which is no member")),
+        None => Err(format!("message is from node {from}, which is not a member")),
         Some(Member { name, .. }) if name != shown => {
             Err(format!("message says it is from {name}, but the certificate says {shown}"))
         }
@@ -71,13 +73,13 @@ fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<
     }
 }
 
-/// The name that the connection of this request showed.
+/// Returns the node name in the certificate of the request's connection.
 pub fn peer_name<T>(request: &Request<T>) -> Result<PeerName, Status> {
     let name = request.extensions().get::<PeerName>();
-    name.cloned().ok_or(Status::permission_denied("connection showed no certificate"))
+    name.cloned().ok_or(Status::permission_denied("connection has no client certificate"))
 }
 
-/// A message that is not whole is refused before it reaches Raft.
+/// Builds the status that rejects a malformed message before it reaches Raft.
 #[must_use]
 pub fn refuse(bad: &BadMessage) -> Status {
     Status::invalid_argument(bad.to_string())

@@ -11,7 +11,8 @@ use disk::Fault;
 use crate::group::Group;
 
 impl Group {
-    /// Reads the state. After a fault the step ends; the scrubber or a reader ends the process.
+    /// Reads the state. A fault only fails this call: the scrubber or a client's read will hit it
+    /// too, and end the process.
     pub fn read<T>(
         &self,
         read: impl FnOnce(&state::View) -> Result<T, Fault>,
@@ -19,7 +20,7 @@ impl Group {
         self.store.view().and_then(|state| read(&state)).map_err(|fault| self.broken(&fault))
     }
 
-    /// Puts a step into the log, and waits until it is applied.
+    /// Proposes an entry and waits until it is applied.
     pub async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let _under_way = self.proposals.read().await;
         let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
@@ -27,14 +28,15 @@ impl Group {
         self.handle.propose(self.gid, payload, Arc::clone(&self.commits)).await
     }
 
-    /// The same, and until the next look finds what it came to.
+    /// Proposes an entry and waits until its effect is visible to [`read`](Self::read).
     pub async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let answers = self.propose(content).await?;
         self.store.settle().await.map_err(|fault| self.broken(&fault))?;
         Ok(answers)
     }
 
-    /// Waits until a look finds all that the group committed before the call.
+    /// Waits until everything that the group committed before the call is visible to
+    /// [`read`](Self::read).
     pub async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
         let read = self.reader.read_index(false, patience).await?;
         self.wait_applied(read, Instant::now() + patience).await

@@ -1,21 +1,20 @@
-//! Group time: what a replica knows of its group's time, for the issue times of requests
-//! and for the stamps that it makes when it leads.
+//! Tracks a group's time, for the issue times of requests and for a leader's timestamps.
 //!
-//! A group's time is what its leaders stamp on entries. A stamp is made before
-//! anybody sees the entry, so a stamp and the time passed since it was seen are
-//! never ahead of the group's time, but may be far behind it: an entry may be
-//! applied long after it was stamped. So the highest estimate counts, and a
-//! replica that has heard no fresh stamp since its process started has none.
+//! A group's time is the timestamp that its leaders put on entries. A timestamp is made before any
+//! replica sees it, so the timestamp plus the time since it was seen is never ahead of the group's
+//! time. It may be far behind, because an entry may be applied long after it was stamped. So a
+//! replica keeps its highest estimate, and has none until it receives a fresh timestamp after
+//! startup.
 //!
-//! Stamps go on from the last entry instead. If they stood still while clocks are
-//! behind, they would jump when those are right again, and the group would forget
-//! requests that ran a moment ago.
+//! A leader's timestamps continue from the last entry instead, and advance with elapsed time. If
+//! they paused while the wall clocks are behind, they would jump when the clocks are corrected, and
+//! the group would expire the dedup records of requests that had only just run.
 //!
 //! # Invariants
 //!
-//! * X2: the estimate never goes back, whatever is applied late.
-//! * X3: there is none before a stamp was heard that was made after the start.
-//! * X4: a leader's stamps go on as time does, whatever the clocks say.
+//! * X2: the estimate never goes back, however late an entry is applied.
+//! * X3: there is no estimate until a timestamp made after startup is received.
+//! * X4: a leader's timestamps advance with real time, whatever the wall clocks say.
 
 use std::sync::Arc;
 
@@ -26,39 +25,40 @@ use tokio::time::Instant;
 use api::limits::GROUP_TIME_MIN_MS;
 use state::Applied;
 
-/// An issue time that every replica takes for too old: whoever does not know the
-/// group's time asks with it, and is told the time instead of being carried out.
+/// An issue time that every replica rejects as too old. A node that does not know the group's time
+/// sends it: the command is not executed, and the rejection carries the group's time.
 pub const UNKNOWN_MS: u64 = 0;
 
 /// What one replica knows of its group's time.
 #[derive(Debug, Default)]
 pub struct GroupTime {
-    /// The highest estimate. Held for a comparison only.
+    /// The highest estimate. The lock is held only for a comparison.
     heard: Mutex<Option<Mark>>,
-    /// Held to read or to replace it.
+    /// The lock is held only to read or replace a mark.
     last: Mutex<Last>,
 }
 
-/// A stamp, and when it was heard, applied or made.
+/// A timestamp, and the instant at which it was received, applied or made.
 type Mark = (u64, Instant);
 
-/// From where stamps go on.
+/// The marks from which a leader's timestamps continue.
 #[derive(Debug, Default)]
 struct Last {
-    /// Of the last entry applied here.
+    /// The timestamp of the last entry applied here.
     applied: Option<Mark>,
-    /// The last that was made here, and in which term.
+    /// The last timestamp that this node made, and its term.
     made: Option<(u64, Mark)>,
 }
 
 impl GroupTime {
-    /// The group's time by now; [`UNKNOWN_MS`] before it was told (X3).
+    /// Returns the estimate of the group's current time, or [`UNKNOWN_MS`] if there is none yet
+    /// (X3).
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         (*self.heard.lock()).map_or(UNKNOWN_MS, since)
     }
 
-    /// The group answered just now that its time is `stamp_ms`.
+    /// Records that the group has just reported its time as `stamp_ms`.
     pub fn told(&self, stamp_ms: u64) {
         let mut heard = self.heard.lock();
         if heard.is_none_or(|heard| stamp_ms > since(heard)) {
@@ -66,11 +66,12 @@ impl GroupTime {
         }
     }
 
-    /// What the leader of `term` stamps on an entry when it is `clock_ms` by the clocks (X4).
+    /// Returns the timestamp that the leader of `term` puts on an entry when the wall clocks say
+    /// `clock_ms` (X4).
     #[must_use]
     pub fn stamp(&self, term: u64, clock_ms: u64) -> u64 {
         let mut last = self.last.lock();
-        // Others may have led since a stamp of an earlier term.
+        // Ignore this node's timestamps from earlier terms, because others may have led since.
         let own = last.made.filter(|(made_in, _)| *made_in == term).map(|(_, mark)| mark);
         let goes_on_ms = own.or(last.applied).map_or(GROUP_TIME_MIN_MS, since);
         let stamp_ms = clock_ms.max(goes_on_ms).max(GROUP_TIME_MIN_MS);
@@ -78,7 +79,7 @@ impl GroupTime {
         stamp_ms
     }
 
-    /// An entry stamped `stamp_ms`, some time ago, is applied.
+    /// Records that an entry was applied. Its timestamp `stamp_ms` may be old.
     pub(crate) fn applied(&self, stamp_ms: u64) {
         self.last.lock().applied = Some((stamp_ms, Instant::now()));
         let mut heard = self.heard.lock();
@@ -87,8 +88,8 @@ impl GroupTime {
         }
     }
 
-    /// Follows what is applied, as it is: a stamp that is looked at late is an
-    /// estimate that is behind. Ends with the store.
+    /// Records each applied timestamp as soon as it is published, because reading it later would
+    /// make the estimate lag. Returns when the store closes.
     pub async fn follow(self: Arc<Self>, mut applied: watch::Receiver<Applied>) {
         loop {
             let stamp_ms = applied.borrow_and_update().group_time_ms;
@@ -100,7 +101,7 @@ impl GroupTime {
     }
 }
 
-/// A stamp, and the time passed since it was heard.
+/// Returns the mark's timestamp plus the time that has elapsed since its instant.
 fn since((stamp_ms, at): Mark) -> u64 {
     let passed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
     stamp_ms.saturating_add(passed_ms)
@@ -156,7 +157,7 @@ mod tests {
         assert_eq!(time.stamp(1, 4_000_000), 6_060_000);
     }
 
-    /// Its stamps of an earlier term may be in no log, and others have led since.
+    /// This node's timestamps from an earlier term may be in no log, and others have led since.
     #[tokio::test(start_paused = true)]
     async fn x4_a_new_leader_goes_on_from_the_last_entry() {
         let time = GroupTime::default();
@@ -168,14 +169,14 @@ mod tests {
         assert_eq!(time.stamp(3, 4_000_000), 5_120_000);
     }
 
-    /// Whoever does not know the time asks with it.
+    /// A node that does not know the group's time sends `UNKNOWN_MS`, which must always be too old.
     #[test]
     fn a_clock_that_begins_in_1970_makes_no_time_at_which_the_unknown_one_counts() {
         let first = Duration::from_millis(GroupTime::default().stamp(1, 1_000) - UNKNOWN_MS);
         assert!(first > api::limits::CLIENT_ID_TTL);
     }
 
-    /// A group that is rarely written to, as the meta group is.
+    /// This matters for a group that is rarely written to, such as the meta group.
     #[tokio::test(start_paused = true)]
     async fn an_entry_counts_from_when_it_was_applied_not_from_when_somebody_asks() {
         let (sender, receiver) = watch::channel(entry(0));

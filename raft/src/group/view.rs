@@ -1,11 +1,11 @@
-//! View: which nodes and groups does the cluster have, as far as this node knows?
+//! This node's view of the cluster's nodes and groups.
 //!
-//! The topology says which nodes there are: the newest that this node has on its disk, from
-//! the meta group or a hello. Each open group says who its members are.
-//! Every change publishes a new [`View`]. Take one for a step or an attempt, and let go of it:
-//! it keeps its groups' files from being opened again.
+//! The nodes come from the newest topology that this node has persisted, which it got from the meta
+//! group or from a hello. Each open group contributes its own membership. Every change publishes a
+//! new [`View`]. Hold one only for a single step or attempt, because a view keeps its groups' files
+//! from being reopened.
 //!
-//! A view may lag, so read quorums do not use it: they ask openraft's core.
+//! A view may lag, so read quorums get the membership from openraft's core instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use crate::identity::registry::is_same_life;
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
 
-/// This node's place in its cluster, and the newest view.
+/// This node's cluster, and its newest view of it.
 pub struct Cluster {
     /// The cluster's id.
     pub id: ClusterId,
-    /// This node.
+    /// This node's id.
     pub me: NodeId,
     /// Why the node must stop, once a replica has found that it lost acknowledged entries.
     pub(crate) lost_entries: watch::Sender<Option<String>>,
@@ -44,23 +44,23 @@ pub struct Cluster {
 /// The cluster at one moment.
 #[derive(Clone, Default)]
 pub struct View {
-    /// What the meta group has decided of nodes and replicas.
+    /// The nodes and replicas, as decided by the meta group.
     pub topology: Arc<Topology>,
-    /// The ways to data groups that do not depend on a replica here.
+    /// The routes to data groups that work without a local replica.
     pub remotes: BTreeMap<GroupId, Arc<Remote>>,
     /// The groups that are open here.
     pub groups: BTreeMap<GroupId, Arc<Group>>,
-    /// Their effective memberships.
+    /// The effective memberships of the open groups.
     pub memberships: BTreeMap<GroupId, Arc<StoredMembership>>,
-    /// Derived: the nodes of the topology and of the memberships, but removed ones. A group
-    /// may have a new member before this node's topology has.
+    /// Derived: the nodes in the topology and in the memberships, except removed ones. A group may
+    /// have a new member before this node's topology does.
     pub nodes: BTreeMap<NodeId, Member>,
-    /// Derived: the connections to all of them that have another name than this one.
+    /// Derived: the connections to all of those nodes whose name differs from this node's.
     pub peers: BTreeMap<NodeId, Arc<Peer>>,
 }
 
 impl Cluster {
-    /// The cluster as the identity knows it, with no group open.
+    /// Creates the cluster from the stored identity, with no group open.
     #[must_use]
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
         let (id, me) = (adopted.cluster_id, adopted.node_id);
@@ -76,13 +76,13 @@ impl Cluster {
         Arc::clone(&self.view.borrow())
     }
 
-    /// The newest view, and those that follow.
+    /// Returns a watch on the view.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Arc<View>> {
         self.view.subscribe()
     }
 
-    /// Publishes a changed view.
+    /// Applies `change` to the view, recomputes the derived fields, and publishes the result.
     pub(crate) fn update(&self, change: impl FnOnce(&mut View)) {
         self.view.send_modify(|view| {
             let view = Arc::make_mut(view);
@@ -94,7 +94,7 @@ impl Cluster {
             let others = view.nodes.iter().filter(|(_, node)| node.name != self.peers.own_name());
             let peers = others.map(|(id, node)| {
                 let peer = self.peers.register(&node.name);
-                // Never from a membership, where an address cannot change safely.
+                // Never take the address from a membership, where it cannot be changed safely.
                 if let Some((_, newest)) = view.topology.named(&node.name) {
                     peer.set_registered(&newest.member.peer);
                 }
@@ -123,7 +123,7 @@ impl Cluster {
         Arc::clone(&self.view.borrow().topology)
     }
 
-    /// Whether that is this node, or one that answered its last hello.
+    /// Whether `id` is this node, or a node that responded to the most recent hello.
     #[must_use]
     pub fn is_reachable(&self, id: NodeId) -> bool {
         id == self.me || self.view().answer(id).is_some()
@@ -142,8 +142,8 @@ impl Cluster {
         self.peers.round_trips().cluster
     }
 
-    /// The nodes that keep the cluster below this level: whoever answers under their names has not
-    /// said that it reads it.
+    /// Returns the names of the nodes that keep the cluster below this cluster version, because
+    /// they are unreachable or do not report support for it.
     pub fn outdated(&self, level: u32) -> Vec<String> {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
@@ -165,7 +165,7 @@ impl Cluster {
         !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
     }
 
-    /// The way to a group for one attempt of a request.
+    /// Returns the route to a group, for one attempt of a request.
     pub fn access(&self, group: GroupId) -> Result<Access, Unavailable> {
         let view = self.view.borrow();
         let remote = || view.remotes.get(&group).cloned().map(Access::Remote);
@@ -187,7 +187,7 @@ impl Cluster {
         self.view().groups.keys().copied().collect()
     }
 
-    /// The catalogue and the shard map, as far as they are applied here and as they change.
+    /// Returns a watch on the catalogue and the shard map, as applied on this node.
     pub fn watch_meta(&self) -> Result<watch::Receiver<MetaView>, Unavailable> {
         self.group(GroupId::META)?
             .store
@@ -195,12 +195,13 @@ impl Cluster {
             .ok_or(Unavailable::NoLeader { group: GroupId::META })
     }
 
-    /// The same at this moment.
+    /// Returns the catalogue and the shard map, as currently applied on this node.
     pub fn meta(&self) -> Result<MetaView, Unavailable> {
         Ok(self.watch_meta()?.borrow().clone())
     }
 
-    /// The same as soon as it has reached this config.
+    /// Returns the catalogue and the shard map once this node has applied `config`. Fails after
+    /// `waited`.
     pub async fn meta_from(&self, config: u64, waited: Duration) -> Result<MetaView, Unavailable> {
         let mut views = self.watch_meta()?;
         let reached = tokio::time::timeout(waited, views.wait_for(|meta| meta.config.0 >= config));
@@ -209,7 +210,7 @@ impl Cluster {
         reached.map(|meta| Arc::clone(&meta)).map_err(|_| Unavailable::Stopping)
     }
 
-    /// Who leads a group, as far as this node knows.
+    /// Returns a group's leader, as far as this node knows.
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.access(group).ok()?.leader()
     }
@@ -220,7 +221,7 @@ impl Cluster {
         self.view.borrow().peers.get(&id).cloned()
     }
 
-    /// A node's name, or its number if it is not known.
+    /// Returns a node's name, or `node <id>` if it is not known.
     #[must_use]
     pub fn name(&self, id: NodeId) -> String {
         let view = self.view.borrow();
@@ -228,7 +229,7 @@ impl Cluster {
         node.map_or_else(|| format!("node {id}"), |node| node.name.clone())
     }
 
-    /// The names of several, for people.
+    /// Returns the names of these nodes, separated by commas, for messages.
     pub fn names(&self, ids: &BTreeSet<NodeId>) -> String {
         ids.iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(", ")
     }
@@ -247,20 +248,21 @@ impl View {
         self.groups.values().cloned().collect()
     }
 
-    /// A group's voters; none before it has a membership here.
+    /// Returns a group's voter sets, which are empty until the group has a membership here.
     #[must_use]
     pub fn voters(&self, group: GroupId) -> &Voters {
         self.memberships.get(&group).map_or(&[], |membership| membership.get_joint_config())
     }
 
-    /// What another node answered to its last hello, if that came from its own directory.
+    /// Returns a node's response to the most recent hello, if it came from the incarnation that has
+    /// this id.
     pub fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
         let hello = self.peers.get(&id)?.contact.answer()?;
         let life = Incarnation::try_from(&*hello.incarnation).ok()?;
         is_same_life(life, self.nodes.get(&id)?.incarnation).then_some(hello)
     }
 
-    /// The group's replica here, if requests go through it.
+    /// Returns the group's local replica, if it is ready to serve requests.
     pub(crate) fn serving(&self, group: GroupId) -> Option<&Arc<Group>> {
         self.groups.get(&group).filter(|it| group == GroupId::META || it.has_caught_up())
     }
@@ -271,7 +273,7 @@ impl View {
         placement.flat_map(|it| it.nodes(|phase| phase == Phase::Ready)).collect()
     }
 
-    /// The open groups that this node takes `leader` to lead.
+    /// Returns the open groups that `leader` leads, as far as this node knows.
     #[must_use]
     pub fn led_by(&self, leader: NodeId) -> Vec<Arc<Group>> {
         self.groups.values().filter(|group| group.leader() == Some(leader)).cloned().collect()
@@ -289,7 +291,7 @@ mod tests {
     use crate::consensus::Membership;
     use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 
-    /// Notes the address that was dialled last.
+    /// A transport that records the address that was dialed last.
     #[derive(Default)]
     struct Dialled(Mutex<Option<String>>);
 

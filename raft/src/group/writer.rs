@@ -1,23 +1,24 @@
-//! Writer: gathers commands into log entries, by flat combining.
+//! Batches commands into log entries, by flat combining.
 //!
-//! There is no batching task. Whoever finds the slot free takes what waits and
-//! submits it; whoever completes a batch submits the next. While a batch is on
-//! its way the next one fills. On the leader a batch becomes one log entry; on
-//! another node it travels to the leader as one call.
+//! There is no permanent batching task. A caller that finds the slot free starts a task, which
+//! submits batches until the queue is empty. The next batch fills while one is in flight. On the
+//! leader, a batch becomes one log entry. On any other node, it is forwarded to the leader in one
+//! call.
 //!
 //! # Invariants
 //!
-//! * Q1: a command that is refused with anything but [`Unavailable::Unknown`] was
-//!   not proposed and never will be: it left the queue before it was taken.
-//! * Q2: a slot is held by a spawned task, never by a caller's future, so that
-//!   a caller that goes away leaves nothing hanging.
-//! * Q3: a command that arrived from another node is proposed here or refused;
-//!   it is never forwarded again.
+//! * Q1: a command that fails with anything but [`Unavailable::Unknown`] was not proposed and never
+//!   will be: it left the queue before a batch took it.
+//! * Q2: the slot is held by a spawned task, never by a caller's future, so a cancelled caller
+//!   cannot block the queue.
+//! * Q3: a command that arrived from another node is proposed here or rejected. It is never
+//!   forwarded again.
 //!
 //! # Limits
 //!
-//! [`QUEUE_COMMANDS_MAX`] commands and [`QUEUE_BYTES_MAX`] bytes wait; one
-//! batch holds [`BATCH_COMMANDS_MAX`] and [`BATCH_BYTES_MAX`]. Beyond: busy.
+//! The queue holds at most [`QUEUE_COMMANDS_MAX`] commands and [`QUEUE_BYTES_MAX`] bytes, and
+//! further commands are rejected as busy. A batch holds at most [`BATCH_COMMANDS_MAX`] commands and
+//! [`BATCH_BYTES_MAX`] bytes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,13 +38,13 @@ use api::{CommandResult, GroupId, Unavailable};
 use super::batching::GroupCommit;
 use crate::transport::BoxFuture;
 
-/// How long a batch without an answer keeps the next one waiting. Long enough
-/// for any healthy round; after it a group that lost its quorum refuses new
-/// commands quickly instead of letting each wait out its deadline.
+/// How long a batch without a result blocks the next one. This is long enough for any healthy
+/// round. After it, a group that lost its quorum rejects new commands quickly, instead of letting
+/// each wait out its deadline.
 const SLOT_HELD_MAX: Duration = Duration::from_secs(2);
 
-/// Commands that a batch must have had for the next one to wait for their clients: one
-/// alone would only wait for itself.
+/// The next batch lingers only if the last one had at least this many commands. A single client
+/// would only be waiting for itself.
 const LINGER_FROM: usize = 2;
 
 /// Where a unit of commands came from.
@@ -51,15 +52,14 @@ const LINGER_FROM: usize = 2;
 pub enum Origin {
     /// A client of this node.
     Here,
-    /// Another node, which believed this one leads.
+    /// Another node, which believed that this one is the leader.
     Peer,
 }
 
-/// What a batch needs to reach the log.
+/// Takes a batch to the group's log.
 pub trait Propose: Send + Sync + 'static {
-    /// Puts the commands into the log as one entry, here or on the leader, and
-    /// returns one result per command. `may_forward` is false if any of them
-    /// came from another node.
+    /// Appends the commands to the log as one entry, here or on the leader, and returns one result
+    /// per command. `may_forward` is false if any of them came from another node.
     fn propose(
         &self,
         commands: Vec<Bytes>,
@@ -70,7 +70,7 @@ pub trait Propose: Send + Sync + 'static {
     /// Whether this node leads the group, as far as it knows.
     fn leads(&self) -> bool;
 
-    /// Whether any of them may be refused for want of room on a disk.
+    /// Whether any of the commands can grow the state, and so may be rejected for lack of space.
     fn grows_state(&self, commands: &[Bytes]) -> bool;
 }
 
@@ -80,11 +80,11 @@ pub struct Writer {
     proposer: Arc<dyn Propose>,
     queue: Mutex<Queue>,
     group_commit: GroupCommit,
-    /// Commands whose batch was refused or got no answer.
+    /// The number of commands whose batch was rejected or got no response.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
     pub(crate) waits: DurationHistogram,
-    /// How long batches took, from the queue to their answers.
+    /// How long batches took from leaving the queue to their results.
     pub(crate) batches: DurationHistogram,
 }
 
@@ -108,15 +108,15 @@ struct Unit {
     done: oneshot::Sender<Result<Vec<CommandResult>, Unavailable>>,
 }
 
-/// The unit waits; its caller may still give up.
+/// The unit is queued, and its caller may still withdraw it.
 const WAITING: u8 = 0;
-/// A batch has it; its outcome is open.
+/// A batch has taken the unit, so it may be applied.
 const TAKEN: u8 = 1;
-/// Its caller gave up first; no batch may take it.
+/// The caller timed out first, so no batch may take the unit.
 const GIVEN_UP: u8 = 2;
 
 impl Writer {
-    /// A writer with an empty queue.
+    /// Creates a writer with an empty queue.
     #[must_use]
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
         let (queue, failed) = (Mutex::default(), Counter::default());
@@ -125,7 +125,7 @@ impl Writer {
         Arc::new(Self { group, proposer, queue, group_commit, failed, waits, batches })
     }
 
-    /// Has the commands applied and returns their answers in order.
+    /// Proposes the commands, waits until they are applied, and returns their results in order.
     pub async fn write(
         self: &Arc<Self>,
         commands: Vec<Bytes>,
@@ -146,13 +146,13 @@ impl Writer {
         let group = self.group;
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(result)) => result,
-            // The task that held it is gone: the process is stopping.
+            // The task that held the unit is gone, so the process is stopping.
             Ok(Err(_)) => Err(Unavailable::Unknown { group, waited: timeout }),
             Err(_) => Err(give_up(&stage, group, timeout)),
         }
     }
 
-    /// Commands that wait to be proposed.
+    /// Returns the number of commands that wait to be proposed.
     #[must_use]
     pub fn pending(&self) -> usize {
         self.queue.lock().commands
@@ -173,7 +173,7 @@ impl Writer {
         Ok(if queue.slot_taken { None } else { self.next_batch(&mut queue) })
     }
 
-    /// Takes the next batch, and the slot for it if there is one.
+    /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.
     fn next_batch(&self, queue: &mut Queue) -> Option<Vec<Unit>> {
         let batch = queue.take();
         self.group_commit.set_queued(queue.commands);
@@ -181,14 +181,14 @@ impl Writer {
         queue.slot_taken.then_some(batch)
     }
 
-    /// Submits one batch after the other until nothing waits.
+    /// Submits batches one after the other until the queue is empty.
     async fn run(self: Arc<Self>, mut batch: Vec<Unit>) {
         loop {
             let started = Instant::now();
             let commands = batch.iter().map(|unit| unit.commands.len()).sum();
             batch.iter().for_each(|unit| self.waits.record(started - unit.since));
             let running = tokio::spawn(Arc::clone(&self).submit(batch));
-            // A batch that takes too long is left to end by itself.
+            // A batch that takes too long keeps running, but no longer holds the slot.
             let _held = tokio::time::timeout(SLOT_HELD_MAX, running).await;
             self.group_commit.linger(commands, started.elapsed()).await;
             let Some(next) = self.next_batch(&mut self.queue.lock()) else { return };
@@ -213,7 +213,8 @@ impl Writer {
         }
     }
 
-    /// Submits the deletes of a batch that was refused for lack of space: they make space.
+    /// Resubmits only the deletes of a batch that was rejected for lack of space, because they free
+    /// space.
     async fn submit_frugal(&self, units: Vec<Unit>, refusal: &Unavailable) {
         let (greedy, frugal): (_, Vec<_>) =
             units.into_iter().partition(|unit| self.proposer.grows_state(&unit.commands));
@@ -241,14 +242,14 @@ impl Writer {
         }
     }
 
-    /// Gives each unit its share of the answers.
+    /// Sends each unit its share of the results.
     fn hand_out(&self, units: Vec<Unit>, answers: Vec<CommandResult>) {
         let mut answers = answers.into_iter();
         for unit in units {
             let share: Vec<CommandResult> = answers.by_ref().take(unit.commands.len()).collect();
             let whole = share.len() == unit.commands.len();
-            // Too few answers would mean a state machine of another release:
-            // the commands may have run.
+            // Too few results would mean that the state machine is of another release. The commands
+            // may have run.
             let waited = Duration::ZERO;
             let result =
                 whole.then_some(share).ok_or(Unavailable::Unknown { group: self.group, waited });
@@ -268,7 +269,7 @@ impl Writer {
 }
 
 impl Queue {
-    /// Takes the next batch; units whose caller gave up are dropped.
+    /// Takes the next batch, and drops the units whose callers have timed out.
     fn take(&mut self) -> Vec<Unit> {
         let mut batch: Vec<Unit> = Vec::new();
         let (mut commands, mut bytes) = (0, 0);
@@ -294,8 +295,8 @@ impl Queue {
     }
 }
 
-/// What a caller may say when its time is up: certainly nothing happened if it
-/// is the one that takes the unit out of the queue.
+/// Returns the error for a caller that timed out. The commands were certainly not applied only if
+/// the caller withdraws its unit before a batch takes it.
 fn give_up(stage: &AtomicU8, group: GroupId, waited: Duration) -> Unavailable {
     match stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire) {
         Ok(_) => Unavailable::Expired { group, waited },

@@ -1,5 +1,7 @@
-//! Clock and entropy: the only places where a node asks what time it is or
-//! draws random numbers. Both are traits, so that a simulation can own them.
+//! A node's only sources of wall-clock time and randomness.
+//!
+//! Both are traits, so that the simulation can replace them. [`ClusterClock`] bounds this node's
+//! clock by those of its peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,23 +16,23 @@ use api::majority::{self, Voters};
 
 /// Wall-clock time. Timers use tokio's monotonic clock instead.
 pub trait Clock: Send + Sync + 'static {
-    /// Milliseconds since 1970, as this machine believes.
+    /// Returns the milliseconds since the Unix epoch, by this machine's clock.
     fn wall_ms(&self) -> u64;
 }
 
-/// Random numbers.
+/// A source of random numbers.
 pub trait Entropy: Send + Sync + 'static {
     /// Fills `bytes` with random bytes.
     fn fill(&self, bytes: &mut [u8]);
 
-    /// Sixteen random bytes, enough for an id that nobody else has.
+    /// Returns sixteen random bytes, which is enough for a unique id.
     fn id(&self) -> [u8; 16] {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);
         bytes
     }
 
-    /// A random number.
+    /// Returns a random number.
     fn number(&self) -> u64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
@@ -59,36 +61,36 @@ impl Entropy for SystemEntropy {
     }
 }
 
-/// What time the cluster has: the median of its nodes' clocks bounds how far one
-/// leader may push group time forward, and how far it may leave it behind.
+/// Tracks the peers' clocks. Their median bounds how far a leader may advance group time, and how
+/// far it may let it lag.
 pub struct ClusterClock {
     own: Arc<dyn Clock>,
-    /// What each peer's clock said, and when, by a clock that does not jump: our own
-    /// wall clock may jump right before a stamp, and is judged by the others' all the
-    /// same.
+    /// Each peer's last reported wall time, with the monotonic instant of the report. This node's
+    /// wall clock may jump just before a timestamp is made, and must still be checked against the
+    /// others.
     heard: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
 }
 
 impl ClusterClock {
-    /// Knows nobody's clock but its own yet.
+    /// Creates a cluster clock that knows no peer's time yet.
     #[must_use]
     pub fn new(own: Arc<dyn Clock>) -> Self {
         Self { own, heard: Mutex::default() }
     }
 
-    /// A peer said its wall clock just now.
+    /// Records the wall time that a peer has just reported.
     pub fn heard(&self, peer: NodeId, wall_ms: u64) {
         self.heard.lock().insert(peer, (Instant::now(), wall_ms));
     }
 
-    /// This node's own wall clock, for telling peers.
+    /// Returns this node's own wall time, to send to peers.
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.own.wall_ms()
     }
 
-    /// The time for an entry of a group with these voters: ours, unless that is far
-    /// ahead of the median, or behind it.
+    /// Returns the timestamp for an entry of a group with these voters. It is this node's wall
+    /// time, unless that is behind the median or far ahead of it.
     #[must_use]
     pub fn stamp_ms(&self, me: NodeId, voters: &Voters) -> u64 {
         let own = self.own.wall_ms();
@@ -102,10 +104,11 @@ impl ClusterClock {
     }
 }
 
-/// `own`, between what a majority of the voters' clocks have reached and
-/// [`CLOCK_LEAD_MAX`] after it, where `offsets_ms` are those of the clocks that are known.
-/// Voters that were not heard count as behind: right after a start the wrong clocks may
-/// be the most of those that are known.
+/// Clamps `own_ms` between the time that a majority of the voters' clocks have reached and
+/// [`CLOCK_LEAD_MAX`] after it. `offsets_ms` holds the offsets of the known clocks.
+///
+/// Voters with unknown clocks count as behind, because just after startup most of the known clocks
+/// may be wrong ones.
 fn bounded(own_ms: u64, offsets_ms: &BTreeMap<NodeId, i64>, voters: &Voters) -> u64 {
     let is_reached = |ms: &&i64| majority::agrees(voters, |id| offsets_ms.get(&id) >= Some(ms));
     let reached = offsets_ms.values().filter(is_reached).max();
@@ -123,7 +126,7 @@ mod tests {
 
     const DAY_MS: i64 = 86_400_000;
 
-    /// A wall clock that somebody sets.
+    /// A wall clock that the test sets.
     #[derive(Default)]
     struct Set(AtomicU64);
 
@@ -173,7 +176,7 @@ mod tests {
         assert_eq!(stamp(own, &[DAY_MS; 2], 3), right);
     }
 
-    /// Right after a start, and as long as the others are down.
+    /// This is the situation just after startup, and for as long as the other nodes are down.
     #[test]
     fn wrong_clocks_put_nothing_forward_before_a_majority_of_all_is_with_them() {
         let own = 10 * DAY_MS.unsigned_abs();
@@ -195,7 +198,8 @@ mod tests {
         assert_eq!(stamp(1_000, &[0, DAY_MS, DAY_MS, DAY_MS], 3), 1_000);
     }
 
-    /// At node 0, which has heard the nodes from 1 on; the first `voters` nodes vote.
+    /// Returns the timestamp at node 0, given the offsets of nodes 1 and up. The first `voters`
+    /// nodes vote.
     fn stamp(own_ms: u64, others_ms: &[i64], voters: u64) -> u64 {
         let offsets = (0..).map(NodeId).zip([0].iter().chain(others_ms).copied());
         bounded(own_ms, &offsets.collect(), &[(0..voters).map(NodeId).collect()])

@@ -1,10 +1,10 @@
-//! Disks: do a majority of the voters have room for another write?
+//! Admits writes while a majority of a group's voters has free disk space.
 //!
-//! Every voter stores every write, so the leader's disk counts no more than any other. Nodes
-//! tell each other what their disks have left whenever they say hello, and the leader judges.
-//! Voters without room go on taking entries until they reach their floor and stop. While the
-//! others are a majority, the group does not need them; otherwise new writes are refused,
-//! because the next one to stop would take reads and deletes with it.
+//! Every voter stores every write, so the leader's disk counts no more than any other. Nodes report
+//! their free space in hello responses, and the leader decides. A voter that is low on space keeps
+//! accepting entries until it reaches its floor and stops. The group can do without it while the
+//! others are a majority. Otherwise new writes are rejected, because losing another voter would
+//! make reads and deletes unavailable too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,26 +16,26 @@ use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
 use api::{NodeId, Unavailable};
 
-/// How long a voter's word counts: for a few hellos. One that is silent for longer may
-/// take no entries.
+/// How long a voter's report stays valid, which is a few hellos. A voter that is silent for longer
+/// may not be accepting entries.
 const WORD_KEPT: Duration = Duration::from_secs(5);
 
-/// A disk has plenty if it has its reserve and one part in so many of that on top. So a
-/// leader without room hands over to nobody who is about to do the same.
+/// A disk has headroom if its free space exceeds the reserve by 1/n of it. A leader that is low on
+/// space transfers leadership only to such a node, so that leadership does not bounce.
 const MARGIN_PARTS: u64 = 4;
 
-/// What the other voters said of their disks.
+/// The free space that the other voters have reported.
 #[derive(Default)]
 pub struct Disks {
-    /// Noted by those who say hello, read by those who write.
+    /// Written after each round of hellos, and read on the write path.
     heard: Mutex<BTreeMap<NodeId, Word>>,
 }
 
-/// What one of them said last.
+/// A voter's latest report.
 #[derive(Clone, Copy)]
 struct Word {
     at: Instant,
-    /// Absent if it runs a release that says nothing of its disk.
+    /// `None` if the voter runs a release that does not report its free space.
     disk: Option<DiskSpace>,
 }
 
@@ -45,25 +45,25 @@ impl Word {
     }
 }
 
-/// The same disk with a reserve that only one with plenty has.
+/// Returns `disk` with its reserve raised by the headroom margin.
 pub fn with_margin(disk: DiskSpace) -> DiskSpace {
     let reserve_bytes = disk.reserve_bytes.saturating_add(disk.reserve_bytes / MARGIN_PARTS);
     DiskSpace { reserve_bytes, ..disk }
 }
 
 impl Disks {
-    /// A voter said this of its disk, or nothing.
+    /// Records a voter's free space, or `None` if its hello response did not include it.
     pub fn heard(&self, voter: NodeId, disk: Option<DiskSpace>) {
         self.heard.lock().insert(voter, Word { at: Instant::now(), disk });
     }
 
-    /// Whether that voter has no room for writes, as far as it said.
+    /// Whether the voter last reported free space below its reserve.
     #[must_use]
     pub fn is_short(&self, voter: NodeId) -> bool {
         self.disk_of(voter).is_some_and(|disk| disk.is_short())
     }
 
-    /// Whether that voter said a moment ago that it has room, and more than just enough.
+    /// Whether the voter recently reported enough free space for its reserve and the margin.
     #[must_use]
     pub fn has_plenty(&self, voter: NodeId) -> bool {
         let recent = self.heard.lock().get(&voter).copied().filter(Word::is_recent);
@@ -74,13 +74,14 @@ impl Disks {
         self.heard.lock().get(&voter)?.disk
     }
 
-    /// Refuses writes unless a majority of the voters has room; `own` is the disk of `me`.
-    /// Nothing is refused while no voter's disk is known to be short.
+    /// Rejects writes unless a majority of the voters has free space. `own` is the disk of `me`.
+    /// Writes are never rejected while no voter is known to be low on space.
     pub fn admit(&self, me: NodeId, own: DiskSpace, voters: &Voters) -> Result<(), Unavailable> {
         self.judge(me, own, voters, |disk| disk)
     }
 
-    /// The same for a move, which needs plenty: a file that it fills does not shrink again.
+    /// Like [`admit`](Self::admit), but for a shard move, which also needs the headroom margin: the
+    /// file that a move fills does not shrink again.
     pub fn admit_move(
         &self,
         me: NodeId,
@@ -98,7 +99,7 @@ impl Disks {
         need: fn(DiskSpace) -> DiskSpace,
     ) -> Result<(), Unavailable> {
         let heard = self.heard.lock();
-        // A node of release 0.1.0 does not tell, and counts as the leader does.
+        // A node of release 0.1.0 reports nothing, and is assumed to have the leader's free space.
         let disk =
             |id| Some(need(if id == me { own } else { heard.get(&id)?.disk.unwrap_or(own) }));
         let is_there = |id| id == me || heard.get(&id).is_some_and(Word::is_recent);
@@ -126,7 +127,7 @@ mod tests {
         [(1..=5).map(NodeId).collect()]
     }
 
-    /// The voters 2 to 5, after they said this.
+    /// Returns the state after voters 2 to 5 have sent these reports.
     fn heard(words: [Option<DiskSpace>; VOTERS - 1]) -> Disks {
         let disks = Disks::default();
         (2..).map(NodeId).zip(words).for_each(|(voter, disk)| disks.heard(voter, disk));
@@ -168,11 +169,11 @@ mod tests {
         tokio::time::advance(2 * WORD_KEPT).await;
         disks.heard(NodeId(2), room);
         assert!(!disks.has_plenty(NodeId(3)));
-        // Voters 1 and 2 have room, 4 had none, and nobody knows of the others.
+        // Voters 1 and 2 have free space, 4 had none, and the reports of 3 and 5 have expired.
         assert!(disks.admit(NodeId(1), ROOM, &five()).is_err());
         disks.heard(NodeId(3), room);
         assert_eq!(disks.admit(NodeId(1), ROOM, &five()), Ok(()));
-        // Without any that is short, silence is no matter of disks.
+        // Silent voters do not block writes while no disk is known to be low on space.
         let calm = heard([room; 4]);
         tokio::time::advance(2 * WORD_KEPT).await;
         assert_eq!(calm.admit(NodeId(1), ROOM, &five()), Ok(()));

@@ -1,48 +1,46 @@
-//! Maps: is there room for another write in the environments of log and states?
+//! Admits writes while the LMDB maps of the log and the states have capacity left.
 //!
-//! `storage.map_size` bounds what clients may fill them with. The node
-//! measures them now and then, and the fullest decides, with what was admitted meanwhile on
-//! top.
+//! `storage.map_size` bounds how much clients may store in each environment. The node measures them
+//! periodically. Admission goes by the fullest one, plus the bytes admitted since then.
 //!
-//! A replica cannot refuse what is committed, whatever room it has itself: its free pages
-//! may be too scattered for a long value, and the leader may have a larger bound. So the maps
-//! themselves are several times as large ([`opened_bytes`]), which costs addresses only. An
-//! environment that fills even that has room again when it is opened next ([`disk`]).
+//! A replica cannot reject a committed entry, however full it is: its free pages may be too
+//! fragmented for a long value, and the leader may have a larger bound. So maps are opened several
+//! times larger than the bound ([`opened_bytes`]), which costs only address space. An environment
+//! that fills even that is given a larger map when it is next opened ([`disk`]).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::Unavailable;
 
-/// Room in the maps.
+/// Tracks how full the maps are.
 pub struct Maps {
     map_bytes: u64,
-    /// What the log held when it was measured last.
+    /// The size of the log at the last measurement.
     log_bytes: AtomicU64,
-    /// What the fullest of log and states held when it was measured last.
+    /// The size of the fullest environment, log or state, at the last measurement.
     used_bytes: AtomicU64,
-    /// What was admitted since then, and between the two measurements before: that may
-    /// not have been in the environments yet.
+    /// The bytes admitted since the last measurement, and in the interval before it. The latter may
+    /// not have reached the environments in time to be measured.
     admitted_bytes: [AtomicU64; 2],
 }
 
-/// A map is nearly full if less than one part in so many is left of its bound: for what is
-/// in flight, and for what deletes write.
+/// A map is nearly full if less than 1/n of its bound is left. The remainder is for writes in
+/// flight, and for the pages that deletes write.
 const MAP_PARTS: u64 = 8;
 
-/// How many times its bound a map is opened. While a snapshot of a state is copied, pages
-/// that writes free stay unused, and files have grown to four times their data.
+/// A map is opened at this multiple of its bound. While a snapshot of a state is copied, freed
+/// pages cannot be reused, and files have been seen to grow to four times their data.
 const OPENED_TIMES: usize = 4;
 
-/// The largest pages that machines have; a map consists of whole ones.
+/// The largest page size of any machine. A map's size must be a multiple of the page size.
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
-/// But at least so large: small bounds leave too little for what was admitted since the last
-/// measurement, and for remembered requests.
+/// The minimum size of an opened map. A multiple of a small bound would leave too little for the
+/// writes admitted since the last measurement, and for dedup records.
 const OPENED_BYTES_MIN: usize = 4 << 30;
 
-/// How large maps are opened that clients may fill with `map_bytes` each. All
-/// `environments` together take half of the process's `addresses` at most, unless their
-/// bounds alone are more.
+/// Returns the size at which to open maps whose bound is `map_bytes`. All `environments` together
+/// take at most half of the process's `addresses`, unless their bounds alone exceed that.
 #[must_use]
 pub fn opened_bytes(map_bytes: usize, environments: u32, addresses: u64) -> usize {
     let share = addresses / 2 / u64::from(environments.max(1));
@@ -50,18 +48,18 @@ pub fn opened_bytes(map_bytes: usize, environments: u32, addresses: u64) -> usiz
     map_bytes.saturating_mul(OPENED_TIMES).max(OPENED_BYTES_MIN).min(share).max(map_bytes)
 }
 
-/// Whether so many maps of this bound leave the process a quarter of its `addresses`.
+/// Whether this many maps of `map_bytes` each leave a quarter of the process's `addresses` free.
 #[must_use]
 pub fn fit(map_bytes: usize, environments: usize, addresses: u64) -> bool {
     map_bytes.saturating_mul(environments) as u64 <= addresses / 4 * 3
 }
 
-/// What a command takes of a map, in parts of its own length: its row, the index entries
-/// and pages that are not quite full.
+/// The map space that a command uses, as a multiple of its length. It covers the row, its index
+/// entries, and partly filled pages.
 const MAP_COST: u64 = 2;
 
 impl Maps {
-    /// Maps of so many bytes each, of which nothing is known yet.
+    /// Creates the tracker for maps with a bound of `map_bytes` each, before any measurement.
     #[must_use]
     pub fn of(map_bytes: u64) -> Self {
         Self {
@@ -72,7 +70,7 @@ impl Maps {
         }
     }
 
-    /// Takes in what the log and the fullest state hold now.
+    /// Records the current sizes of the log and of the fullest state.
     pub fn note_used(&self, log_bytes: u64, state_bytes: u64) {
         self.log_bytes.store(log_bytes, Ordering::Relaxed);
         let used_bytes = log_bytes.max(state_bytes);
@@ -82,16 +80,17 @@ impl Maps {
         let map_bytes = self.map_bytes;
         match (self.fills_map(before), self.fills_map(used_bytes)) {
             (false, true) => {
-                tracing::error!(used_bytes, map_bytes, "map nearly full: no writes");
+                tracing::error!(used_bytes, map_bytes, "map nearly full: rejecting writes");
             }
             (true, false) => {
-                tracing::info!(used_bytes, map_bytes, "the maps have room again: writes go on");
+                tracing::info!(used_bytes, map_bytes, "maps have capacity again: accepting writes");
             }
             _ => {}
         }
     }
 
-    /// Whether the log is so long that it must become shorter before writes are refused.
+    /// Whether the log fills half of its map, and must be shortened before writes start to be
+    /// rejected.
     #[must_use]
     pub fn log_is_long(&self) -> bool {
         self.log_bytes.load(Ordering::Relaxed) >= self.map_bytes / 2
@@ -101,7 +100,7 @@ impl Maps {
         self.map_bytes.saturating_sub(used_bytes) < self.map_bytes / MAP_PARTS
     }
 
-    /// Refuses what would take room when there is none.
+    /// Rejects a growing write if a map is nearly full.
     pub fn admit(&self) -> Result<(), Unavailable> {
         let admitted = self.admitted_bytes.iter().map(|bytes| bytes.load(Ordering::Relaxed));
         let used_bytes = self.used_bytes.load(Ordering::Relaxed) + MAP_COST * admitted.sum::<u64>();
@@ -111,7 +110,8 @@ impl Maps {
         Ok(())
     }
 
-    /// Refuses a move that leaves less than twice the usual room in its state or in the log.
+    /// Rejects a move that would leave less than twice the usual free capacity in its target state
+    /// or in the log.
     pub fn admit_move(&self, state_bytes: u64) -> Result<(), Unavailable> {
         let used_bytes = state_bytes.max(self.log_bytes.load(Ordering::Relaxed));
         if self.fills_map(used_bytes + self.map_bytes / MAP_PARTS) {
@@ -120,7 +120,7 @@ impl Maps {
         Ok(())
     }
 
-    /// Commands of so many bytes were admitted.
+    /// Records that commands of this total size were admitted.
     pub fn count(&self, bytes: u64) {
         let [now, _] = &self.admitted_bytes;
         now.fetch_add(bytes, Ordering::Relaxed);

@@ -1,12 +1,11 @@
-//! Space: is there room for another write?
+//! Decides whether there is enough free space for a write.
 //!
-//! On the disk, three bands, measured once a second. Above the reserve there is room.
-//! Between floor and reserve the node leads no group if it can help it, and new writes go on
-//! while a majority of the voters has room: see [`disks`](crate::host::disks).
-//! Below the floor the process stops before LMDB meets the end of the disk,
-//! because a storage error in the middle of a commit is a fault.
+//! Free disk space is measured once a second, and compared with two thresholds. Below the reserve,
+//! the node avoids leading groups, and new writes continue only while a majority of the voters has
+//! free space (see [`disks`](crate::host::disks)). Below the floor, the process stops before LMDB
+//! fills the disk, because a storage error during a commit is a fault.
 //!
-//! In the maps, see [`maps`](crate::host::maps).
+//! [`maps`](crate::host::maps) tracks the capacity of the LMDB maps.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::host::disks::Disks;
 use crate::host::maps::Maps;
 use crate::host::storage::Storage;
 
-/// Free space where the data lies.
+/// The free space on this node's disk, on its peers' disks, and in its maps.
 pub struct Space {
     disk: Arc<dyn Storage>,
     data: PathBuf,
@@ -30,12 +29,12 @@ pub struct Space {
     free_bytes: AtomicU64,
     /// The disks of the other voters.
     pub disks: Disks,
-    /// Room in the maps of log and states.
+    /// The capacity left in the maps of the log and the states.
     pub maps: Maps,
 }
 
 impl Space {
-    /// Measures the disks of `data` for the first time.
+    /// Takes the first measurement of the file systems under `data`.
     pub fn measure(
         disk: Arc<dyn Storage>,
         data: PathBuf,
@@ -47,7 +46,7 @@ impl Space {
         Ok(Self { disk, data, reserve_bytes, floor_bytes, free_bytes, disks, maps })
     }
 
-    /// Measures again. `Err` holds what is free, below the floor.
+    /// Measures again. The inner result is `Err` with the free bytes if they are below the floor.
     pub fn refresh(&self) -> Result<Result<(), u64>, Fault> {
         let free = self.disk.space(&self.data)?.free_bytes;
         let before = self.free_bytes.swap(free, Ordering::Relaxed);
@@ -55,13 +54,13 @@ impl Space {
             if free < self.reserve_bytes {
                 tracing::error!(free, reserve = self.reserve_bytes, "disk nearly full");
             } else {
-                tracing::info!(free, "disk has room again");
+                tracing::info!(free, "disk has enough free space again");
             }
         }
         Ok(if free < self.floor_bytes { Err(free) } else { Ok(()) })
     }
 
-    /// Whether this node itself has room, or what it has none in.
+    /// Fails if this node's own disk or one of its maps is nearly full.
     pub fn own(&self) -> Result<(), Unavailable> {
         let disk = self.metrics();
         if disk.is_short() {
@@ -71,8 +70,8 @@ impl Space {
         self.maps.admit()
     }
 
-    /// Refuses commands of so many bytes if a group of these `voters`, which this node
-    /// leads, has no room for them. They count from here on.
+    /// Admits commands of `bytes` in total to a group that this node leads, or rejects them if its
+    /// `voters` lack the space. Admitted bytes count against the maps at once.
     pub fn admit(&self, bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Unavailable> {
         self.disks.admit(me, self.metrics(), voters)?;
         self.maps.admit()?;
@@ -80,8 +79,9 @@ impl Space {
         Ok(())
     }
 
-    /// Refuses shards that would make the state of such a group so large. They must leave room
-    /// for clients. Other states do not count: a full one is relieved by moving its shards.
+    /// Admits a move that would grow a group's state to `state_bytes`, if it leaves enough space
+    /// for clients' writes. Other states are ignored, because moving shards is how a full one is
+    /// relieved.
     pub fn admit_move(
         &self,
         state_bytes: u64,
@@ -92,7 +92,7 @@ impl Space {
         self.maps.admit_move(state_bytes)
     }
 
-    /// What was measured last.
+    /// Returns the last measurement.
     #[must_use]
     pub fn metrics(&self) -> DiskSpace {
         let free_bytes = self.free_bytes.load(Ordering::Relaxed);

@@ -1,7 +1,7 @@
-//! Storage: the disk under a node, and who works on it.
+//! The disk interface of a node, and the storage settings.
 //!
-//! The seam that a simulation replaces; [`MachineStorage`] is LMDB on the machine's
-//! own disk, changed by threads of the log's and the states' own.
+//! The simulation replaces [`Storage`]. In production, [`MachineStorage`] uses LMDB on the local
+//! disk, and the log and each state have their own writer thread.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,74 +10,77 @@ use std::time::Duration;
 use disk::Fault;
 use disk::machine::{self, Space};
 
-/// Where a data directory has its log.
+/// The folder of the log, within the data directory.
 pub const LOG_FOLDER: &str = "replication";
 
-/// Where it has its states and their snapshots.
+/// The folder of the states and their snapshots, within the data directory.
 pub const STATE_FOLDER: &str = "state";
 
-/// What log and states stand on.
+/// The storage underneath the log and the states.
 pub trait Storage: Send + Sync + 'static {
-    /// Opens the node's log, in `directory`.
+    /// Opens the node's log in `directory`.
     fn open_log(&self, directory: &Path, map_bytes: usize) -> Result<LogStore, wal::OpenError>;
 
-    /// How the states' changes get to the disk.
+    /// Returns the implementation that syncs the states to disk.
     fn flush(&self) -> Arc<dyn state::Flush>;
 
-    /// This boot of the machine. Another id later means that what was not synced is lost.
+    /// Returns the machine's boot id. If it has changed, writes that were not synced may be lost.
     fn boot_id(&self) -> Result<String, Fault>;
 
-    /// The fullest of the file systems that `data` lies on: folders in it may be mounts.
+    /// Returns the space of the fullest file system under `data`, whose folders may be mount
+    /// points.
     fn space(&self, data: &Path) -> Result<Space, Fault>;
 
-    /// Who changes the log.
+    /// Returns what runs the log's writes.
     fn log_driver(&self) -> wal::Driver {
         wal::Driver::Thread
     }
 
-    /// Who changes the states.
+    /// Returns what runs the states' writes.
     fn state_driver(&self) -> state::Driver {
         state::Driver::Thread
     }
 
-    /// The log is open. Who drives it by hand begins here.
+    /// Called once the log is open. An implementation that drives the log manually starts here.
     fn log_opened(&self, _log: &wal::Wal) {}
 }
 
 /// Sizes and thresholds of log, state and snapshots.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
-    /// What clients may fill the log with, and each group's state.
+    /// How much clients may store in the log, and in each group's state.
     pub map_bytes: usize,
-    /// Entries kept in the log behind a snapshot, for followers a little behind.
+    /// How many entries the log keeps behind a snapshot, for followers that lag slightly.
     pub log_keep_entries: u64,
     /// When a group takes a snapshot.
     pub snapshot: SnapshotTrigger,
-    /// Free disk below which there is no room for writes.
+    /// The free disk space below which this node counts as too full for new writes.
     pub disk_reserve_bytes: u64,
-    /// Free disk below which the process stops.
+    /// The free disk space below which the process stops.
     pub disk_floor_bytes: u64,
-    /// Within it, everything on the disk is read and checked again.
+    /// The period within which all data on disk is read and verified again.
     pub scrub_window: Duration,
 }
 
-/// When a group takes a snapshot.
+/// The thresholds at which a group takes a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotTrigger {
-    /// After this many bytes of log, or as many as the last snapshot has, if it has more.
+    /// A snapshot is due after this many bytes of log, or after the size of the last snapshot if
+    /// that is larger.
     pub log_bytes: u64,
-    /// In any case after its share of this many, which the logs of a node divide evenly, so that
-    /// they fit their map. A log keeps no more than that of what a snapshot has.
+    /// The log budget of a node, divided evenly among its groups so that their logs fit the map. A
+    /// snapshot is due at the latest when a group has used its share. A log also keeps no more than
+    /// that share of the entries that a snapshot covers.
     pub log_bytes_max: u64,
-    /// After an eighth of that already, if log and state together are above
-    /// this many millionths of the free disk.
+    /// If log and state together exceed this many millionths of the free disk space, a snapshot is
+    /// due after an eighth of the usual amount of log.
     pub disk_millionths: u64,
 }
 
-/// A log's bytes on the disk.
+/// The on-disk store of a log.
 pub type LogStore = Arc<dyn wal::Store>;
 
-/// The machine's own disk.
+/// Storage on the machine's local disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MachineStorage;
 
@@ -97,7 +100,7 @@ impl Storage for MachineStorage {
     fn space(&self, data: &Path) -> Result<Space, Fault> {
         let mut fullest = machine::space(data)?;
         for folder in [LOG_FOLDER, STATE_FOLDER].map(|folder| data.join(folder)) {
-            // Before the first start there is neither.
+            // Neither folder exists before the first start.
             if folder.exists() {
                 let space = machine::space(&folder)?;
                 fullest = if space.free_bytes < fullest.free_bytes { space } else { fullest };

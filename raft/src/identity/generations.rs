@@ -1,26 +1,26 @@
-//! Generations: is this the newest copy of a data directory?
+//! Detects a data directory that was restored from an old copy.
 //!
-//! A directory that is put back from an old copy has forgotten votes that it gave
-//! and entries that it acknowledged. Raft rests on storage that never goes back
-//! (Ongaro 2014, section 3.8): with such a member, a majority may lack what clients
-//! were told is durable. So a directory has a generation, which grows with every start
-//! and every [`RAISE_EVERY`] while it is in use, and whoever says hello is told it.
-//! The others remember the newest that they met of each member.
+//! Such a directory has lost votes that it granted and entries that it acknowledged. Raft assumes
+//! that storage never rolls back (Ongaro 2014, section 3.8): with such a member, a majority may
+//! lack writes that were reported as durable. So each directory has a generation, which is raised
+//! at every start and every [`RAISE_INTERVAL`] while the node runs. A node sends its generation in
+//! each hello, and its peers remember the newest that they have seen from each member.
 //!
 //! # Invariants
 //!
-//! * I5: a generation is persisted before anybody is told it, and by whoever is told
-//!   before it answers.
-//! * I6: Raft does not start on a directory before a majority of some group's voters knows
-//!   its generation, and it stops when a member has met a newer copy.
+//! * I5: a node persists its generation before sending it, and a peer persists it before
+//!   responding.
+//! * I6: Raft does not start on a directory before a majority of some group's voters knows its
+//!   generation, and it stops when a member has seen a newer copy.
 //!
-//! Without a majority no group works anyway, so nobody waits longer for it than for a leader.
+//! No group works without a majority, so this wait is no longer than the wait for a leader.
 //!
-//! # Not found
+//! # Limitations
 //!
-//! A copy whose newer generations were met only by members that are all away now, and a
-//! copy of a running directory that is put back within [`RAISE_EVERY`]. A leader's heartbeats
-//! reveal the latter if it lacks entries that it had acknowledged to that leader.
+//! Two cases are not detected: a copy whose newer generations were seen only by members that are
+//! all down now, and a copy of a running directory that is restored within [`RAISE_INTERVAL`]. A
+//! leader's heartbeats reveal the latter if the copy lacks entries that the node had acknowledged
+//! to that leader.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,8 +30,8 @@ use serde::{Deserialize, Serialize};
 use api::Incarnation;
 use disk::{Fault, sealed};
 
-/// How often a directory that is in use gets a new generation: an image of a running
-/// machine that is older than this is found when it comes back.
+/// How often a running node raises its generation. An image of a running machine is detected as an
+/// old copy if it is older than this.
 pub const RAISE_EVERY: Duration = Duration::from_secs(600);
 
 const FORMAT: u32 = 1;
@@ -39,31 +39,32 @@ const FILE: &str = "editions";
 const ADVICE: &str = "put this file back as it was, or move the directory away and start with an \
                       empty one";
 
-/// What a copy of a directory says of itself.
+/// Identifies one copy of a data directory, and how recent it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Generation {
-    /// Which directory.
+    /// The directory's incarnation, which all of its copies share.
     pub incarnation: Incarnation,
-    /// How new the copy is; 0 before the directory belongs to a cluster.
+    /// Higher for newer copies. It is 0 before the directory belongs to a cluster.
     pub number: u64,
-    /// The process that uses it: of two with one number, one has a copy.
+    /// The process that uses the directory. If two processes report the same number, one of them
+    /// runs on a copy.
     pub process: u64,
 }
 
-/// What is known of a generation.
+/// The result of comparing a peer's generation with those seen before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// It is the newest, and remembered.
+    /// No newer copy is known, and the generation has been persisted.
     Newest,
-    /// There is one that is as new or newer.
+    /// Another process has reported the same or a higher generation.
     Old {
-        /// The newest.
+        /// The highest generation number seen.
         newest: u64,
     },
 }
 
-/// The generations that a directory knows: its own, and those of other members.
+/// The generations stored in a data directory: its own, and those seen from other members.
 #[derive(Debug)]
 pub struct Generations {
     path: PathBuf,
@@ -80,10 +81,9 @@ struct Stored {
 }
 
 impl Generations {
-    /// Reads what the directory `data` knows. `process` tells this process from all
-    /// others.
+    /// Loads the generations from the directory `data`. `process` must be unique to this process.
     ///
-    /// A file that is lost makes the directory an old copy in the eyes of all others.
+    /// If the file is lost, the other members treat the directory as an old copy.
     pub fn load(data: &Path, process: u64) -> Result<Self, Fault> {
         let path = data.join(FILE);
         let read = sealed::read(&path).map_err(|fault| fault.advise(ADVICE))?;
@@ -100,19 +100,19 @@ impl Generations {
         Ok(Self { path, process, stored })
     }
 
-    /// What this copy says of itself.
+    /// Returns this directory's generation.
     #[must_use]
     pub fn own(&self, incarnation: Incarnation) -> Generation {
         Generation { incarnation, number: self.stored.own, process: self.process }
     }
 
-    /// The newest that it has met of each other member.
+    /// Returns the newest generation seen from each other member.
     #[must_use]
     pub fn met(&self) -> &[Generation] {
         &self.stored.met
     }
 
-    /// Gives this directory its next generation, durably.
+    /// Raises this directory's generation, durably.
     pub fn raise(&mut self) -> Result<(), Fault> {
         let mut next = self.stored.clone();
         next.own += 1;
@@ -125,7 +125,7 @@ impl Generations {
         self.replace(Stored { own: 0, ..self.stored.clone() })
     }
 
-    /// Judges what another member says, and remembers it, durably, if it is news.
+    /// Checks another member's generation, and persists it if it is the newest so far.
     pub fn meet(&mut self, shown: Generation) -> Result<Judgement, Fault> {
         let is_it = |met: &&Generation| met.incarnation == shown.incarnation;
         match self.stored.met.iter().find(is_it) {
@@ -145,7 +145,7 @@ impl Generations {
     }
 
     fn replace(&mut self, next: Stored) -> Result<(), Fault> {
-        let text = serde_json::to_vec_pretty(&next).expect("editions are plain data");
+        let text = serde_json::to_vec_pretty(&next).expect("generations always serialize to JSON");
         sealed::write(&self.path, &text)?;
         self.stored = next;
         Ok(())
@@ -181,7 +181,7 @@ mod tests {
         assert_eq!(generations.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
         assert_eq!(generations.meet(shown(6, 71)).unwrap(), Judgement::Newest);
         let old = generations.meet(shown(5, 70)).unwrap();
-        assert_eq!(old, Judgement::Old { newest: 6 }, "of two that run, the older copy");
+        assert_eq!(old, Judgement::Old { newest: 6 }, "the older of two running copies");
     }
 
     #[test]

@@ -1,18 +1,17 @@
-//! Identity: who is this data directory?
+//! The identity of a data directory: its node name, incarnation and cluster.
 //!
-//! One small JSON file with a checksum, `<data>/identity`, written by temporary file, rename
-//! and directory sync before any environment exists.
+//! The identity is a small JSON file with a checksum, `<data>/identity`. It is created before any
+//! LMDB environment, and written atomically: temporary file, rename, directory sync.
 //!
 //! # Invariants
 //!
-//! * I1: an incarnation names one life of a data directory. It is made when the
+//! * I1: an incarnation identifies a data directory until it is wiped. It is generated when the
 //!   file is first written and never changes.
-//! * I2: a node id is persisted before the node answers that it adopted it.
-//! * I4: a file that is not what was written is refused whole.
-//! * I3: a directory that has started Raft and lost its log never starts again
-//!   under that identity. Here that is seen of a log without a file or with an empty
-//!   one, before others are asked for anything; of any other that is not there, by
-//!   `wal` when it opens.
+//! * I2: a node persists its id before it responds that it has adopted it.
+//! * I4: a damaged file is rejected as a whole.
+//! * I3: a directory that has started Raft and lost its log never starts again under that identity.
+//!   This module detects a missing or empty log file, before the node contacts any peer. `wal`
+//!   detects the other cases when it opens the log.
 
 pub mod generations;
 pub mod registry;
@@ -32,58 +31,58 @@ use disk::sealed;
 
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
-/// Without a topology, as release 0.1.0 reads it.
+/// The format without a topology, which release 0.1.0 can read.
 const FORMAT: u32 = 1;
 const FORMAT_WITH_TOPOLOGY: u32 = 2;
 const FILE: &str = "identity";
 
-/// What a new file system has in it.
+/// The folder that a newly created file system contains.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// What the operator does about a file that is not what was written.
-const ADVICE: &str = "restore the file, or replace this node: a node must not guess who it is";
+/// The advice to the operator when the file is damaged.
+const ADVICE: &str = "restore the file, or replace this node: it cannot run without its identity";
 
-/// Who a data directory is.
+/// The contents of the identity file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
-    /// Version of this file's form.
+    /// The version of the file format.
     pub format: u32,
     /// The node's name, as in its certificate.
     pub name: String,
-    /// This life of the directory.
+    /// Distinguishes this directory from earlier, wiped directories of the same node.
     pub incarnation: Incarnation,
-    /// The cluster it belongs to, once it does.
+    /// The node's cluster, once it has bootstrapped or joined one.
     pub adopted: Option<Adopted>,
 }
 
-/// A node's place in a cluster.
+/// A node's membership in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Adopted {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: ClusterId,
-    /// This node's id in it.
+    /// This node's id in the cluster.
     pub node_id: NodeId,
-    /// Data groups the cluster was founded with.
+    /// The number of data groups that the cluster was bootstrapped with.
     pub groups: u32,
-    /// The founding members; none if this node joined later.
+    /// The cluster's initial members. Empty if this node joined later.
     pub members: Vec<Founder>,
-    /// Raft has run here: a log must exist from now on.
+    /// Whether Raft has run on this directory. If so, the log must exist.
     pub started: bool,
-    /// The cluster is known to be founded: nobody may initialise it again.
+    /// Whether the bootstrap is known to be complete. If so, it must not be repeated.
     pub founded: bool,
-    /// The newest topology that this node has heard of, from level 1 on.
+    /// The newest topology that this node has received. Stored from cluster version 1 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topology: Option<Topology>,
 }
 
-/// One founding member.
+/// One of the members that a cluster was bootstrapped with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founder {
-    /// Its id.
+    /// The member's node id.
     pub node_id: NodeId,
-    /// Its name, address and incarnation.
+    /// The member's name, address and incarnation.
     #[serde(flatten)]
     pub member: Member,
 }
@@ -91,17 +90,17 @@ pub struct Founder {
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// Files, but nothing that says whose; the operator names another directory.
+    /// The directory has files but no identity. The operator must choose another one.
     #[error(
         "data directory {} has files but no identity: it is not an rdb data directory; \
-         name an empty one, or restore its `identity` file",
+         use an empty one, or restore its `identity` file",
         path.display()
     )]
     Foreign {
         /// The directory.
         path: PathBuf,
     },
-    /// Another node's directory; the operator fixes the configuration.
+    /// The directory belongs to another node. The operator must fix the configuration.
     #[error(
         "data directory {} belongs to node {found}, but this node is configured as {configured}",
         path.display()
@@ -109,12 +108,12 @@ pub enum IdentityError {
     OtherNode {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The node name in the identity file.
         found: String,
-        /// Who we are.
+        /// The configured node name.
         configured: String,
     },
-    /// The log is gone; the operator starts over with an empty directory.
+    /// The log is missing. The operator must start over with an empty directory.
     #[error(
         "data directory {} has lost its log (replication/): this node must not vote again \
          under id {node_id}; move the directory away and start with an empty one",
@@ -132,7 +131,7 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// Reads the directory's identity, or gives an empty directory one.
+    /// Loads the directory's identity, or creates one if the directory is empty.
     ///
     /// `new_incarnation` is only called for an empty directory.
     pub fn load_or_create(
@@ -162,8 +161,8 @@ impl Identity {
         let entries = fs::read_dir(data).or_fault("list data directory", data)?;
         for entry in entries {
             let entry = entry.or_fault("list data directory", data)?;
-            // The lock is ours, `lost+found` the file system's, and the two folders
-            // may be mounts: empty, they hold nothing of anyone.
+            // This process created the lock file, and the file system created `lost+found`. The log
+            // and state folders may be mount points, which are fine if they are empty.
             let name = entry.file_name();
             let known = ["lock", LOST_AND_FOUND, "identity.tmp"].iter().any(|known| name == *known);
             let empty_mount = [LOG_FOLDER, STATE_FOLDER].iter().any(|known| name == *known)
@@ -181,11 +180,11 @@ impl Identity {
 
     /// Writes the identity durably.
     pub fn store(&self, data: &Path) -> Result<(), Fault> {
-        let text = serde_json::to_vec_pretty(self).expect("an identity is plain data");
+        let text = serde_json::to_vec_pretty(self).expect("an identity always serializes to JSON");
         sealed::write(&data.join(FILE), &text)
     }
 
-    /// The lowest format that can hold it.
+    /// Returns the lowest file format that can represent this identity.
     pub(super) fn form(&self) -> u32 {
         let has_topology = self.adopted.as_ref().is_some_and(|adopted| adopted.topology.is_some());
         if has_topology { FORMAT_WITH_TOPOLOGY } else { FORMAT }
@@ -198,7 +197,7 @@ impl Identity {
         let log = data.join(LOG_FOLDER).join(disk::environment::DATA_FILE);
         let bytes = match fs::metadata(&log) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            found => found.or_fault("look for log", &log)?.len(),
+            found => found.or_fault("stat log", &log)?.len(),
         };
         if bytes == 0 {
             let node_id = adopted.node_id;
@@ -209,26 +208,26 @@ impl Identity {
 }
 
 impl Adopted {
-    /// Whether there must be a log. Before Raft runs for the first time there may be the
-    /// beginnings of one, which nobody was told of.
+    /// Whether the log must exist. Before Raft first runs there may be a partly created log, but no
+    /// peer depends on it.
     #[must_use]
     pub fn has_log(&self) -> bool {
         self.started && !InjectedBug::LostLogStarts.is_active()
     }
 
-    /// The newest topology that this node has heard of, or the founders'.
+    /// Returns the newest topology that this node has received, or else the initial one.
     #[must_use]
     pub fn topology(&self) -> Topology {
         let founded = || Topology::default().founded(self.founders(), self.groups);
         self.topology.clone().unwrap_or_else(founded)
     }
 
-    /// The founding members by id.
+    /// Iterates over the initial members and their ids.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.members.iter().map(|founder| (founder.node_id, &founder.member))
     }
 
-    /// The same as a map.
+    /// Returns the initial members by id.
     #[must_use]
     pub fn founders(&self) -> std::collections::BTreeMap<NodeId, Member> {
         self.members().map(|(id, member)| (id, member.clone())).collect()
@@ -315,7 +314,7 @@ mod tests {
         load(data.path(), "n0").unwrap();
     }
 
-    /// LMDB makes its file empty, and writes to it then.
+    /// LMDB creates its file empty, and writes to it afterwards.
     #[test]
     fn a_directory_whose_first_start_was_cut_short_starts_again() {
         let data = tempfile::tempdir().unwrap();

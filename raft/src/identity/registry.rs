@@ -1,7 +1,7 @@
-//! Registry: who this node is, shared by all that ask and change it.
+//! Shares this node's identity and generations between tasks.
 //!
-//! Whatever changes is on the disk before anybody hears of it. A disk that fails
-//! here is a fault of the node; one that stands still blocks writers, never readers.
+//! Every change is persisted before it becomes visible. A disk error here is a fault that stops the
+//! node. A stalled disk blocks writers, but never readers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ pub struct Registry {
     data: PathBuf,
     /// Held while the identity is written.
     writing: Mutex<()>,
-    /// As it was written last. Never held for longer than a copy takes.
+    /// The identity as last written. Held only to copy or replace it.
     identity: Mutex<Identity>,
     /// Held while generations are written.
     generations: Mutex<Generations>,
-    /// This directory's, as it was written last; held like the identity.
+    /// This directory's generation as last written. Held only to copy or replace it.
     generation: Mutex<Generation>,
     pub(crate) adopted: watch::Sender<Option<Adopted>>,
     on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 
 impl Registry {
-    /// The identity and the generations that were read from `data`.
+    /// Creates a registry from the identity and the generations that were loaded from `data`.
     pub fn new(
         data: PathBuf,
         identity: Identity,
@@ -54,7 +54,7 @@ impl Registry {
         })
     }
 
-    /// The identity as it stands.
+    /// Returns the current identity.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
@@ -64,17 +64,18 @@ impl Registry {
     pub async fn adopted(&self) -> Adopted {
         let mut adopted = self.adopted.subscribe();
         let found = adopted.wait_for(Option::is_some).await.map(|adopted| adopted.clone());
-        found.ok().flatten().expect("the sender lives in self")
+        found.ok().flatten().expect("`self` owns the sender")
     }
 
-    /// Becomes a member, durably, unless it is one of another cluster (F3).
+    /// Joins a cluster, durably. Fails if this node belongs to another cluster, or if the
+    /// invitation is for another incarnation (F3).
     pub(crate) fn adopt(&self, new: Adopted) -> Result<(), String> {
         let _alone = self.writing.lock();
         let mut identity = self.identity();
         let me = new.topology().nodes.remove(&new.node_id).map(|node| node.member);
         let me = me.filter(|me| me.name == identity.name);
         if !me.is_some_and(|me| is_same_life(me.incarnation, identity.incarnation)) {
-            return Err("the invitation is for another life of this node".to_owned());
+            return Err("the invitation is for another incarnation of this node".to_owned());
         }
         match &identity.adopted {
             Some(old) if old.cluster_id == new.cluster_id && old.node_id == new.node_id => Ok(()),
@@ -92,7 +93,8 @@ impl Registry {
         }
     }
 
-    /// Notes durably that Raft runs here (I3), that the cluster is founded, or a topology.
+    /// Changes the membership record durably, to store that Raft has run here (I3), that the
+    /// bootstrap is complete, or a new topology. Does nothing if the node has no cluster.
     pub fn note(&self, change: impl FnOnce(&mut Adopted)) -> Result<(), String> {
         let _alone = self.writing.lock();
         let mut identity = self.identity();
@@ -105,13 +107,13 @@ impl Registry {
         self.replace(identity)
     }
 
-    /// What this copy of the directory says of itself.
+    /// Returns this directory's generation.
     #[must_use]
     pub fn generation(&self) -> Generation {
         *self.generation.lock()
     }
 
-    /// Gives this directory its next generation, durably.
+    /// Raises this directory's generation, durably.
     pub fn raise_generation(&self) -> Result<(), String> {
         let mut generations = self.generations.lock();
         self.or_report(generations.raise())?;
@@ -120,22 +122,22 @@ impl Registry {
         Ok(())
     }
 
-    /// Makes sure that this directory is refused at its later starts too.
+    /// Marks this directory as an old copy, so that peers also reject it at later starts.
     pub(crate) fn mark_as_old(&self) -> Result<(), String> {
         self.or_report(self.generations.lock().reset())
     }
 
-    /// Judges the generation that another member shows, and remembers it durably.
+    /// Checks another member's generation, and persists it if it is the newest so far.
     pub(crate) fn judge(&self, shown: Generation) -> Result<Judgement, String> {
         self.or_report(self.generations.lock().meet(shown))
     }
 
-    /// The generations of all members that it knows, its own included.
+    /// Returns the known generations of all members, including this node.
     pub(crate) fn generations(&self) -> Vec<Generation> {
         [self.generations.lock().met(), &[self.generation()]].concat()
     }
 
-    /// Does what may wait for the disk, on a thread for that.
+    /// Runs `work` on the blocking pool, because it may wait for the disk.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, String> + Send + 'static,
@@ -159,7 +161,7 @@ impl Registry {
     }
 }
 
-/// False if the node's disk was wiped in between (F4).
+/// Returns false if the node's disk was wiped between the two observations (F4).
 pub(crate) fn is_same_life(one: Incarnation, other: Incarnation) -> bool {
     one == other || InjectedBug::WipedNodeRejoins.is_active()
 }

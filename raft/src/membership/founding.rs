@@ -1,23 +1,21 @@
-//! Founding: how empty nodes become a cluster, once, and never a second one.
+//! Bootstraps a cluster from empty nodes, exactly once.
 //!
-//! A node that belongs nowhere says hello to every expected node, again and
-//! again. When *all* of them answer and *all* are empty, the one whose name
-//! comes first makes up a cluster id and node ids and has every node adopt
-//! them. Each persists its identity before it answers. Whoever has adopted goes
-//! on inviting the members that have not: so a founding that was interrupted
-//! anywhere is finished by whoever is left.
+//! A node without a cluster repeatedly sends hellos to all of its seeds. When *all* of them respond
+//! and *all* are empty, the node whose name sorts first generates a cluster id and node ids, and
+//! invites the others to adopt them. Each node persists its identity before it responds. Every node
+//! that has adopted the cluster keeps inviting those that have not, so any of them can finish an
+//! interrupted bootstrap.
 //!
 //! # Invariants
 //!
-//! * F1: a cluster is founded only when every expected node answered and was
-//!   empty. A majority is not enough: with three of five volumes lost it would
-//!   found a second cluster over the survivors' data.
-//! * F2: only the first by name makes up a cluster, and only once per life of
-//!   its directory.
-//! * F3: a node adopts at most one cluster in one life of its directory, and
-//!   only as the incarnation that the cluster knows.
-//! * F5: nobody founds a cluster while one of the empty nodes knows of a member, or before
-//!   members had `cluster.founding_delay` to greet them: seeds may name only wiped nodes.
+//! * F1: a cluster is bootstrapped only when every expected node has responded and is empty. A
+//!   majority is not enough: with three of five volumes lost, it would bootstrap a second cluster
+//!   beside the survivors' data.
+//! * F2: only the first node by name generates a cluster, and only once per incarnation.
+//! * F3: a node adopts at most one cluster per incarnation, and only as the incarnation that the
+//!   cluster knows.
+//! * F5: no node bootstraps while an empty node knows of a member, or before members have had
+//!   `cluster.founding_delay` to send a hello. The seeds may list only wiped nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +37,7 @@ use crate::membership::joining;
 use crate::node::Node;
 use crate::transport::peers::Peer;
 
-/// How often a node without a cluster looks for one.
+/// How often a node without a cluster polls its seeds.
 pub(super) const SEARCH_EVERY: Duration = Duration::from_millis(200);
 
 pub(crate) fn read_adopt(message: peer::AdoptRequest) -> Result<Adopted, Status> {
@@ -61,12 +59,13 @@ pub(crate) fn read_adopt(message: peer::AdoptRequest) -> Result<Adopted, Status>
     Ok(restoring(adopted, BackupId::try_from(&*message.restoring).ok()))
 }
 
-/// A backup's id in a message.
+/// Encodes a backup id for a message. The result is empty if there is no backup.
 pub(super) fn named(backup: Option<BackupId>) -> Bytes {
     backup.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()
 }
 
-/// Every founder knows of a restore from its first moment (Y3).
+/// Records a pending restore in the topology, so that every initial member knows of it from the
+/// start (Y3).
 fn restoring(adopted: Adopted, restoring: Option<BackupId>) -> Adopted {
     let topology = restoring.map(|_| Topology { restoring, ..adopted.topology() });
     Adopted { topology, ..adopted }
@@ -75,15 +74,15 @@ fn restoring(adopted: Adopted, restoring: Option<BackupId>) -> Adopted {
 /// What a node without a cluster does next.
 #[derive(Debug, PartialEq)]
 pub enum Next {
-    /// Makes up a cluster of these members.
+    /// Bootstrap a cluster with these members.
     Found(Vec<(NodeId, Member)>),
-    /// Asks one of these members for an id.
+    /// Request a node id from one of these members.
     Join(Vec<peer::HelloResponse>),
-    /// Waits, for this reason.
+    /// Wait, for this reason.
     Wait(String),
 }
 
-/// Decides what an empty node does, from what it heard. Pure.
+/// Decides what an empty node does next, given the hello responses. Has no side effects.
 #[must_use]
 pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answers) -> Next {
     let members: Vec<_> =
@@ -98,7 +97,7 @@ pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answe
         .collect();
     if !silent.is_empty() {
         return Next::Wait(format!(
-            "a cluster is founded when all {} expected nodes answer; no answer yet from {}",
+            "a cluster is bootstrapped when all {} expected nodes respond; no response yet from {}",
             addresses.len(),
             silent.join(", ")
         ));
@@ -107,20 +106,22 @@ pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answe
         heard.iter().find(|(_, it)| it.as_ref().is_none_or(|it| it.knows_member))
     {
         return Next::Wait(format!(
-            "{name} belongs to a cluster or knows of one, so no second one is founded; waiting \
-             for a member to answer. If that cluster is gone for good, restart the empty nodes"
+            "{name} belongs to a cluster or knows of one, so no second one is bootstrapped; \
+             waiting for a member to respond. If that cluster is permanently gone, restart the \
+             empty nodes"
         ));
     }
     match addresses.keys().next() {
         Some(first) if *first == me.name => Next::Found(founders(me, addresses, heard)),
         first => {
             let first = first.map_or("", String::as_str);
-            Next::Wait(format!("all nodes are empty; {first} founds the cluster"))
+            Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster"))
         }
     }
 }
 
-/// What to do about nodes that have a cluster. One of them may have a stray directory.
+/// Decides what to do when some seeds belong to a cluster. Follows the majority of them, because
+/// one may run on a stray directory.
 fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
     for hello in members {
         let is_me = |it: &peer::Member| it.name == me.name && *it.incarnation == me.incarnation.0;
@@ -133,7 +134,7 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
         let same = members.iter().filter(|other| other.cluster == hello.cluster);
         let mut same: Vec<_> = same.copied().cloned().collect();
         if same.len() >= majority::of(members.len()) {
-            // Release 0.1.0 lets nobody in, and cannot say who else runs it.
+            // Prefer the newest release: 0.1.0 cannot admit nodes, or report which others run it.
             let level = same.iter().map(|other| other.level).max();
             same.retain(|other| Some(other.level) == level);
             return Next::Join(same);
@@ -163,7 +164,7 @@ fn founders(
     (1..).map(NodeId).zip(named).collect()
 }
 
-/// Joins a cluster, or founds one, unless this node belongs to one.
+/// Joins or bootstraps a cluster. Returns as soon as this node belongs to one.
 pub(crate) async fn search(node: &Node) {
     let mut adopted = node.registry.adopted.subscribe();
     let mut empty_since = None;
@@ -183,16 +184,16 @@ pub(crate) async fn search(node: &Node) {
                 found(node, members, node.options.restoring.or(asked.find_map(Result::ok))).await
             }
             Next::Found(_) => Err(format!(
-                "all nodes are empty; this one founds a cluster unless a member of one greets them \
-                 within {delay:?}"
+                "all nodes are empty; this node bootstraps a cluster unless a member of an \
+                 existing one contacts them within {delay:?}"
             )),
             Next::Join(_) if node.options.restoring.is_some() => {
-                Err("the seeds belong to a cluster, and a restore founds a new one: start all its \
-                 nodes on empty directories"
+                Err("the seeds already belong to a cluster, but a restore bootstraps a new one: \
+                 start all of its nodes on empty directories"
                     .to_owned())
             }
             Next::Join(members) => {
-                // In turn, because any of them may be cut off from the others.
+                // Rotate through the members, because any one may be partitioned from the others.
                 let Some(member) = members.get(round % members.len()) else { continue };
                 let cluster = hex::encode(&member.cluster);
                 let joined = joining::join(node, member).await;
@@ -213,7 +214,7 @@ async fn found(
     backup: Option<BackupId>,
 ) -> Result<(), String> {
     let (cluster_id, groups) = (ClusterId(node.world.entropy.id()), node.options.groups);
-    tracing::info!(%cluster_id, members = members.len(), groups, "founding a cluster");
+    tracing::info!(%cluster_id, members = members.len(), groups, "bootstrapping a cluster");
     let me = members.iter().find(|(_, member)| member.name == node.options.name);
     let new = Adopted {
         cluster_id,
@@ -227,7 +228,7 @@ async fn found(
     node.registry.write(move |registry| registry.adopt(restoring(new, backup))).await
 }
 
-/// Has a founder that is still empty adopt the cluster.
+/// Invites an initial member that is still empty to adopt the cluster.
 pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
     let request = peer::AdoptRequest {
         cluster: Bytes::copy_from_slice(&adopted.cluster_id.0),
@@ -241,7 +242,7 @@ pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
     match answer {
         Ok(Ok(answer)) if answer.get_ref().adopted => {}
         Ok(Ok(answer)) => {
-            tracing::warn!(peer = peer.name, why = answer.get_ref().why_not, "invitation refused");
+            tracing::warn!(peer = peer.name, why = answer.get_ref().why_not, "invitation rejected");
         }
         Ok(Err(_)) | Err(_) => {}
     }

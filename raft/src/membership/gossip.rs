@@ -1,8 +1,8 @@
-//! Gossip: a member greets every member that it knows, once a second, and takes in the answers.
+//! Sends a hello to every known member once a second, and processes the responses.
 //!
-//! They show who is reachable, whether this directory may be used, and newer topologies. A
-//! topology is on the disk before it is in the view, so that a restart never takes back what
-//! the node did about it.
+//! The responses show which members are reachable and whether this data directory may be used, and
+//! they carry newer topologies. A topology is persisted before it enters the view, so that a
+//! restart never reverts to one older than the node has acted on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -25,12 +25,13 @@ use crate::membership::founding::{self, SEARCH_EVERY};
 use crate::membership::hello::Answers;
 use crate::node::Node;
 
-/// How often members greet each other.
+/// How often members send hellos to each other.
 const HELLO_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps in touch with the members, and tells `may_start` when Raft may (I6). Ends, with the
-/// reason, only if this directory must not be used: it turns out to belong to another cluster
-/// than the one that runs here, or to be an old copy.
+/// Exchanges hellos with the members, and sets `may_start` once Raft may start (I6).
+///
+/// Returns only if this directory must not be used, because it belongs to another cluster than its
+/// peers or is an old copy. The result is the message for the operator.
 pub(crate) async fn run(
     node: &Node,
     cluster: &Cluster,
@@ -45,7 +46,7 @@ pub(crate) async fn run(
         if begun >= raise_at {
             raise_at = begun + RAISE_EVERY;
             if let Err(why) = node.registry.write(Registry::raise_generation).await {
-                tracing::error!(why, "cannot note a new generation of the data directory");
+                tracing::error!(why, "cannot raise the generation of the data directory");
             }
         }
         let heard = node.greet_all().await;
@@ -73,7 +74,7 @@ pub(crate) async fn run(
         if !std::mem::replace(&mut had_lone_seeds, cluster.has_lone_seeds()) && had_lone_seeds {
             tracing::warn!("peer.seeds names no other node of the cluster; add some");
         }
-        // Last, so that the groups start with the clocks of a majority known.
+        // This comes last, so that the groups start with the clocks of a majority known.
         if !*may_start.borrow() {
             match doubt(&cluster.topology(), cluster.me, &heard, begun >= alone_from) {
                 Some(why) => node.waits_for(why),
@@ -86,7 +87,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Takes in what a member answered.
+/// Processes one member's hello response, or the lack of one.
 async fn meet(
     node: &Node,
     cluster: &Cluster,
@@ -106,7 +107,7 @@ async fn meet(
         tracing::info!(peer = name, "{name} is reachable");
     }
     let HelloResponse { free_bytes, reserve_bytes, wall_ms, .. } = *hello;
-    // Release 0.1.0 says nothing of its disk.
+    // Release 0.1.0 does not report its free space.
     let disk = (reserve_bytes > 0).then_some(DiskSpace { free_bytes, reserve_bytes });
     node.clock.heard(id, wall_ms);
     node.space.disks.heard(id, disk);
@@ -118,10 +119,11 @@ async fn meet(
     }
 }
 
-/// Why this directory may be an old copy, if it may (I6). Pure.
+/// Returns the reason to wait, if this directory could still be an old copy (I6).
 ///
-/// One that is a majority by itself may be from before the cluster grew. Unless a member vouches
-/// for it, it must have `listened` for members, and heard the nodes that its topology lacks.
+/// A directory that is a majority by itself may date from before the cluster grew. Unless a member
+/// has confirmed its generation, the node must have `listened` for members, and must have a
+/// response from every peer that its topology lacks.
 pub(super) fn doubt(
     topology: &Topology,
     me: NodeId,
@@ -130,11 +132,11 @@ pub(super) fn doubt(
 ) -> Option<String> {
     let vouched = || heard.values().flatten().filter(|hello| hello.remembered);
     let knows = |id: NodeId| id == me || vouched().any(|hello| hello.node == id.0);
-    // A group that was made smaller than the others must not speak for them.
+    // A group that was given a smaller size must not count as a majority for the others.
     let groups = topology.groups.values().filter(|it| it.size.is_none());
     let mut voters = groups.flat_map(|it| [&it.voters, &it.settled_voters]);
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
-        return Some("waiting for a majority of the voters to note its start".to_owned());
+        return Some("waiting for a majority of the voters to record this start".to_owned());
     }
     if vouched().next().is_some() {
         return None;
@@ -142,27 +144,27 @@ pub(super) fn doubt(
     match heard.iter().find(|(name, hello)| hello.is_none() && topology.named(name).is_none()) {
         Some((name, _)) => Some(format!(
             "waiting for {name}, which this directory does not know: it may be a copy from before \
-             the cluster grew. Start {name}, or take it out of peer.seeds"
+             the cluster grew. Start {name}, or remove it from peer.seeds"
         )),
         None => (!listened).then(|| "listening for members that know a newer copy".to_owned()),
     }
 }
 
-/// Whether somebody has met a newer copy of this directory. Pure.
+/// Returns an error message if a peer has seen a newer copy of this directory.
 fn outlived(own: u64, heard: &Answers) -> Option<String> {
     let newer = heard.values().flatten().max_by_key(|hello| hello.newest);
     let newer = newer.filter(|hello| hello.newest > 0)?;
     Some(format!(
-        "this data directory is an old copy: it is generation {own}, and {} has met another copy \
-         of it with generation {}. This one may lack what this node acknowledged since, so it \
-         must not vote; put the newest copy back, or move this one away and start with an empty \
-         one",
+        "this data directory is an old copy: it is generation {own}, and {} has seen another copy \
+         of it with generation {}. It may lack writes that this node has acknowledged since, so \
+         it must not vote; put the newest copy back, or move this one away and start with an \
+         empty one",
         newer.name, newer.newest,
     ))
 }
 
-/// Whether more than half of the expected nodes belong to one other cluster:
-/// then this node's directory is the stray one. Pure.
+/// Returns an error message if a majority of the expected nodes belongs to one other cluster, which
+/// makes this node's directory the stray one.
 pub(super) fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Option<String> {
     let mut others = BTreeMap::<&[u8], Vec<&str>>::new();
     for hello in heard.values().flatten() {
@@ -173,8 +175,8 @@ pub(super) fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Opti
     let (cluster, names) =
         others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
     Some(format!(
-        "this data directory belongs to cluster {own}, but {} belong to cluster {}; name the \
-         right directory, or move this one away and start with an empty one",
+        "this data directory belongs to cluster {own}, but {} belong to cluster {}; use the \
+         correct directory, or move this one away and start with an empty one",
         names.join(", "),
         hex::encode(cluster),
     ))

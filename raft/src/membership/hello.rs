@@ -1,9 +1,9 @@
-//! Hello: how nodes ask each other who they are.
+//! The hello exchange, by which nodes identify themselves to each other.
 //!
-//! A hello carries the clock, the free space, the level that a build reads and the generation
-//! of a directory. Its answer carries the topology if the caller's is older, so that a node
-//! learns of new nodes, and of its own removal, without the meta group. Its timing gives the
-//! round trip to the peer.
+//! It carries a node's wall time, free space, supported cluster version and directory generation.
+//! The response includes the topology if the caller's is older, so a node learns of new nodes, and
+//! of its own removal, without the meta group. The timing of the exchange gives the round trip time
+//! to the peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,18 +36,18 @@ use crate::transport::peers::Peer;
 /// How long a hello may take on a local network.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a hello to this peer may take. It may have to connect first.
+/// Returns the timeout of a hello to this peer, which allows for connection setup.
 pub(super) fn hello_timeout(peer: &Peer) -> Duration {
     HELLO_TIMEOUT + 3 * peer.round_trip()
 }
 
-/// What other nodes answered, by name.
+/// The hello responses by node name. A node that did not respond has `None`.
 pub type Answers = BTreeMap<String, Option<peer::HelloResponse>>;
 
-/// Answers hello, adopt and join.
+/// Handles hello, adopt and join requests.
 pub(crate) struct MembershipService {
     pub(crate) router: Arc<Router>,
-    /// Lines about callers that are turned away.
+    /// Rate-limits the log lines about rejected callers.
     pub(crate) log: Throttle,
 }
 
@@ -61,9 +61,9 @@ impl Founding for MembershipService {
         if caller.name != shown {
             if let Some(left_out) = self.log.pass(Instant::now()) {
                 let claimed = &caller.name;
-                tracing::warn!(claimed, shown, left_out, "turned away a node in another's name");
+                tracing::warn!(claimed, shown, left_out, "rejected a hello with the wrong name");
             }
-            return Err(Status::permission_denied("hello names another node than the certificate"));
+            return Err(Status::permission_denied("hello name does not match the certificate"));
         }
         let incarnation = read_incarnation(&caller.incarnation)?;
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
@@ -78,7 +78,7 @@ impl Founding for MembershipService {
         hello.machine.clone_from(&node.machine);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
-        // Only members have a generation. Release 0.1.0 does not name its cluster.
+        // Only members have a generation. Release 0.1.0 does not send its cluster id.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
         let is_member = caller.generation > 0 && shown != hello.name;
         match node.member.get() {
@@ -104,7 +104,7 @@ impl Founding for MembershipService {
     ) -> Result<Response<peer::AdoptResponse>, Status> {
         let (node, shown) = (&self.router.node, peer_name(&request)?.0);
         if !node.peers.seeds().contains_key(&shown) {
-            return Err(Status::permission_denied(format!("{shown} is no node this one expects")));
+            return Err(Status::permission_denied(format!("{shown} is not in peer.seeds")));
         }
         let adopted = founding::read_adopt(request.into_inner())?;
         let done = node.registry.write(move |registry| registry.adopt(adopted)).await;
@@ -126,7 +126,8 @@ impl Founding for MembershipService {
 }
 
 impl MembershipService {
-    /// Tells a caller from this cluster what is known of it. Remembering waits for the disk.
+    /// Handles a hello from a member of this cluster: checks its generation, and adds the topology
+    /// to the response if the caller's is older. Persisting the generation waits for the disk.
     async fn meet(
         &self,
         cluster: &Cluster,
@@ -138,11 +139,7 @@ impl MembershipService {
         if caller.level < view.topology.cluster_version {
             if let Some(left_out) = self.log.pass(Instant::now()) {
                 let peer = &caller.name;
-                tracing::warn!(
-                    peer,
-                    left_out,
-                    "turned away a node of an older release; upgrade it"
-                );
+                tracing::warn!(peer, left_out, "rejected a node of an older release; upgrade it");
             }
             return Ok(());
         }
@@ -160,7 +157,7 @@ impl MembershipService {
                 Judgement::Old { newest } => hello.newest = newest,
             }
         }
-        // One that knows more is greeted in turn, though it may be a stranger here.
+        // A caller with a newer topology is greeted in return, even if this node does not know it.
         if hello.remembered || caller.topology_version > view.topology.version {
             let peer = node.peers.register(&caller.name);
             peer.contact.called(incarnation, caller.topology_version);
@@ -171,7 +168,7 @@ impl MembershipService {
 }
 
 pub(super) fn read_incarnation(bytes: &[u8]) -> Result<Incarnation, Status> {
-    Incarnation::try_from(bytes).map_err(|_| Status::invalid_argument("no valid incarnation"))
+    Incarnation::try_from(bytes).map_err(|_| Status::invalid_argument("invalid incarnation"))
 }
 
 pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse {
@@ -194,7 +191,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
 }
 
 impl Node {
-    /// Says hello to the seeds, the members, and callers that know more, all at once.
+    /// Sends a hello concurrently to the seeds, the members, and callers with a newer topology.
     pub async fn greet_all(&self) -> Answers {
         let (seeds, view) = (self.peers.seeds(), self.member.get().map(|it| it.view()));
         let version = view.as_ref().map(|view| view.topology.version);
@@ -212,7 +209,8 @@ impl Node {
         responses.into_iter().collect()
     }
 
-    /// Says hello to one node, and notes what it answers. An answer in another name is none.
+    /// Sends a hello to one node and records the response. A response under another node name is
+    /// ignored.
     pub async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();

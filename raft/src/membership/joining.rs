@@ -1,7 +1,7 @@
-//! Joining: how an empty node gets an id from a running cluster.
+//! Joins an empty node to a running cluster.
 //!
-//! It asks any member, which has the meta group register it. Asking twice is asking once: an
-//! incarnation has one id.
+//! The node sends a join request to any member, which registers it in the meta group. The request
+//! is idempotent, because an incarnation has only one id.
 //!
 //! # Invariants
 //!
@@ -29,11 +29,12 @@ use crate::node::Node;
 use crate::request::INTERNAL_CALL;
 use crate::request::router::Router;
 
-/// How long a name stays with a directory that is silent. Two processes of one name would
-/// otherwise take it from each other.
+/// How long a silent incarnation keeps its node name. Without this delay, two processes with the
+/// same name would keep replacing each other.
 const NAME_KEPT: Duration = Duration::from_secs(10);
 
-/// Asks the member that answered `hello` for an id, and keeps it. `Err`: why it has none.
+/// Requests a node id from the member that sent `hello`, and persists it. The error says why the
+/// node cannot join yet.
 pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(), String> {
     if hello.level == 0 {
         return Err(RequestError::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
@@ -45,13 +46,13 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
     };
     let mut client = FoundingClient::new(node.peers.register(&hello.name).control.clone());
     let answer = tokio::time::timeout(2 * INTERNAL_CALL.timeout, client.join(request)).await;
-    let answer = answer.map_err(|_| format!("{} does not answer", hello.name))?;
+    let answer = answer.map_err(|_| format!("{} does not respond", hello.name))?;
     let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
-    let unreadable = || format!("the answer of {} cannot be read", hello.name);
+    let unreadable = || format!("the response from {} is malformed", hello.name);
     let (adopted, generations) = read(hello, &answer).ok_or_else(unreadable)?;
     CrashPoint::NodeJoining.reached();
     let adopting = node.registry.write(move |registry| {
-        // It has met nobody, and must still tell old copies of the others (I6).
+        // A new node has seen no generations yet, but must detect old copies of its peers (I6).
         generations.into_iter().try_for_each(|met| registry.judge(met).map(drop))?;
         registry.adopt(adopted)
     });
@@ -78,7 +79,8 @@ fn read(
     Some((adopted, generations.collect::<Option<_>>()?))
 }
 
-/// Gives a node its id in the cluster that it `asked` for. `Err`: why it has to wait.
+/// Handles a join request for the cluster `requested`, and returns the node's id. The error says
+/// why the node has to wait.
 pub(super) async fn admit(
     router: &Router,
     asked: &[u8],
@@ -86,10 +88,10 @@ pub(super) async fn admit(
 ) -> Result<peer::JoinResponse, String> {
     let cluster = router.node.cluster().map_err(no_majority)?;
     if asked != cluster.id.0 {
-        return Err(format!("it asked a node of cluster {}", cluster.id));
+        return Err(format!("the request reached a node of cluster {}", cluster.id));
     }
-    // Before anything is proposed: an entry that waited in a log for a majority would end the
-    // id of the very directory that is put back to make one.
+    // Check for a quorum before proposing anything. Otherwise the entry could wait in the log, and
+    // later retire the id of the very directory that is restored to regain the quorum.
     router.topology(&cluster, INTERNAL_CALL).await.map_err(no_majority)?;
     let id_in = |topology: &Topology| {
         topology.nodes.iter().find(|(_, node)| node.member.is_same(&member)).map(|(id, _)| *id)
@@ -105,7 +107,7 @@ pub(super) async fn admit(
         process,
     });
     Ok(peer::JoinResponse {
-        node: id_in(&topology).ok_or("the cluster changed meanwhile")?.0,
+        node: id_in(&topology).ok_or("the topology changed during the request")?.0,
         topology: topology::encode(&*topology),
         generations: met.collect(),
     })
@@ -120,12 +122,14 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     }
     let known = topology.named(name);
     if let Some((id, old)) = known.filter(|(_, old)| old.state < State::Leaving) {
-        let peer = cluster.peer(id).ok_or_else(|| format!("{name} is the name of node {id}"))?;
+        let peer =
+            cluster.peer(id).ok_or_else(|| format!("the name {name} is in use by node {id}"))?;
         node.greet(&peer).await;
         if peer.contact.absence(old.member.incarnation) < NAME_KEPT {
             return Err(format!(
-                "{name} is node {id}, with other data. If that was wiped, this node replaces it \
-                 once it has been silent for {NAME_KEPT:?}; if it runs, give this node another name"
+                "{name} is node {id}, with another data directory. If that was wiped, this node \
+                 replaces it once it has been silent for {NAME_KEPT:?}; if it is still running, \
+                 give this node another name"
             ));
         }
     }
@@ -155,7 +159,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
 
 fn no_majority(why: impl std::fmt::Display) -> String {
     format!(
-        "that takes a majority of the meta group ({why}). If most nodes were wiped, restore \
+        "joining needs a majority of the meta group ({why}). If most nodes were wiped, restore \
          their data directories and start them again"
     )
 }

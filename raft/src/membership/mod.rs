@@ -1,7 +1,7 @@
-//! How a node gets into a cluster, and keeps in touch with the other nodes.
+//! Brings a node into a cluster, and tracks the other members.
 //!
-//! Empty nodes create a cluster by [`founding`], or enter a running one by `joining`. They find each
-//! other with [`hello`] messages, which members keep exchanging as `gossip`.
+//! Empty nodes create a cluster by [`bootstrap`], or enter a running one by `joining`. They find
+//! each other with [`hello`] messages, which members keep exchanging as `gossip`.
 
 pub mod founding;
 pub(crate) mod gossip;

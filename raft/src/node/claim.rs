@@ -1,4 +1,4 @@
-//! Claim: may this process use its data directory?
+//! Locks a data directory and checks that this node may use it.
 
 use disk::fault::OrFault;
 use disk::lock::LockError;
@@ -9,9 +9,8 @@ use crate::identity::generations::Generations;
 use crate::identity::{Identity, IdentityError};
 use crate::node::Options;
 
-/// A data directory that is ours and that nobody else uses. Taken before
-/// anything else, so that a second process is told about the first one and not
-/// about a port that is in use.
+/// Exclusive ownership of a data directory. It is taken before anything else, so that a second
+/// process reports the first one and not a port that is in use.
 pub struct Claim {
     pub(crate) options: Options,
     pub(crate) identity: Identity,
@@ -20,9 +19,9 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Locks the data directory and reads who it is, or gives it an identity.
+    /// Locks the data directory and loads its identity, or creates one.
     pub fn take(options: Options, entropy: &dyn Entropy) -> Result<Self, StartError> {
-        std::fs::create_dir_all(&options.data).or_fault("make data directory", &options.data)?;
+        std::fs::create_dir_all(&options.data).or_fault("create data directory", &options.data)?;
         let lock = DirectoryLock::take(&options.data)?;
         let identity = Identity::load_or_create(&options.data, &options.name, || {
             api::Incarnation(entropy.id())
@@ -39,20 +38,21 @@ impl Claim {
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another process has the directory.
+    /// Another process has locked the directory.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The directory is not ours.
+    /// The directory's identity does not allow this node to use it.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A backup was to go into a directory that has a cluster.
+    /// A restore was requested, but the directory belongs to a cluster that is not restoring that
+    /// backup.
     #[error(
-        "data directory {} belongs to a cluster that does not wait for this backup; a restore \
-         founds a new one, on empty directories",
+        "data directory {} belongs to a cluster that is not restoring this backup; a restore \
+         bootstraps a new cluster, so use empty directories",
         .0.display()
     )]
     Occupied(std::path::PathBuf),
-    /// The disk does not work.
+    /// A disk operation failed.
     #[error(transparent)]
     Fault(#[from] Fault),
 }

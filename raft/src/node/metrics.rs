@@ -1,4 +1,4 @@
-//! Figures: what the groups of a node measure of themselves.
+//! Collects the metrics of a node and its groups.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::group::view::Cluster;
 use crate::node::Node;
 
 impl Node {
-    /// What this node measures of itself. Blocks on the disk, briefly.
+    /// Returns this node's metrics. Blocks briefly on the disk.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let cluster = self.groups.cluster();
         let others = self.nodes().into_iter().filter(|node| node.name != self.options.name);
-        // Of two ids under one name, the newer one.
+        // If two node ids share a name, the newer one wins.
         let peers: BTreeMap<_, _> = others.map(|node| (node.name, node.reachable)).collect();
         Metrics {
             groups: cluster.as_deref().map(of_groups).unwrap_or_default(),
@@ -41,7 +41,7 @@ fn of_raft(cluster: &Cluster, group: &Group) -> RaftMetrics {
     let committed = metrics.local_committed.map_or(0, |at| at.index);
     let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != cluster.me);
     let lags = others.map(|(id, matched)| {
-        // An index counts entries from 0; a member without any lacks them all.
+        // Indexes start at 0, so a member without entries lags by `committed + 1`.
         let lag = match (metrics.local_committed, matched) {
             (None, _) => 0,
             (Some(_), None) => committed + 1,

@@ -43,28 +43,29 @@ use crate::transport::peers::Peers;
 
 pub use options::{Fatal, Options, World};
 
-/// For so long after that, the node is given no group to lead.
+/// How long a node avoids leading groups after its disk was found to be slow.
 const SLOW_KEPT: Duration = Duration::from_secs(600);
 
 /// One node.
 pub struct Node {
-    /// Its settings.
+    /// The node's settings.
     pub options: Options,
-    /// Its access to the network, the clock and the disk.
+    /// The node's access to the network, the clock and the disk.
     pub world: World,
-    /// The boot id of its machine.
+    /// The boot id of the node's machine.
     pub machine: String,
-    /// Its cluster, from when it has an id. The switchboard has it while the groups are open.
+    /// The node's cluster, set once the node has an id. Unlike [`Node::groups`], it is available
+    /// before the groups are open.
     pub member: SetOnce<Arc<Cluster>>,
     pub(crate) registry: Arc<Registry>,
-    /// Its connections to other nodes.
+    /// The connections to other nodes.
     pub peers: Arc<Peers>,
     pub(crate) clock: Arc<ClusterClock>,
-    /// The free space on its disk and on those of its peers.
+    /// The free space on this node's disk and on those of its peers.
     pub space: Arc<Space>,
-    /// The sizes of its log and states, as measured last.
+    /// The sizes of the log and the states at the last measurement.
     pub sizes: Mutex<sizes::Sizes>,
-    /// When its disk was last found much slower than those of the others.
+    /// When this node's disk was last found to be much slower than its peers' disks.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) asked: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
@@ -74,9 +75,9 @@ pub struct Node {
     /// Groups that have not caught up since the start.
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
     pub(crate) draining: AtomicBool,
-    /// Scans at once: each holds a thread and a page of rows.
+    /// Limits concurrent scans, each of which holds a thread and a page of rows.
     pub scans: Arc<Semaphore>,
-    /// The same for other nodes, which wait for their turn.
+    /// Limits concurrent scans on behalf of other nodes, which wait for a permit.
     pub(crate) scans_for_peers: Arc<Semaphore>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
@@ -85,7 +86,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Puts a node on its claimed directory. Starts nothing yet.
+    /// Creates a node on its claimed directory. Starts no tasks.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
         let Claim { options, identity, generations, lock } = claim;
         let storage = options.storage;
@@ -121,7 +122,7 @@ impl Node {
         }))
     }
 
-    /// The cluster, or why this node serves none.
+    /// Returns the cluster, or the reason why this node cannot serve requests.
     pub fn cluster(&self) -> Result<Arc<Cluster>, Unavailable> {
         if let Some(reason) = self.not_ready_reason() {
             return Err(Unavailable::NotReady { reason });
@@ -133,8 +134,8 @@ impl Node {
         self.groups.cluster().ok_or_else(reason)
     }
 
-    /// Waits until this node knows that it was removed, and says so in words. It is to be
-    /// stopped then.
+    /// Waits until this node learns that it was removed from the cluster, and returns a message for
+    /// the operator. The caller must then stop the node.
     pub async fn removed(&self) -> String {
         let cluster = self.member.wait().await;
         let mut views = cluster.subscribe();
@@ -142,7 +143,8 @@ impl Node {
         self.not_ready_reason().unwrap_or_default()
     }
 
-    /// Why a member does not serve: a backup is going in (Y3), or its id ends.
+    /// Returns why a member does not serve requests: a backup is being restored (Y3), or the node
+    /// is being removed or was removed.
     fn not_ready_reason(&self) -> Option<String> {
         let cluster = self.member.get()?;
         let topology = cluster.topology();
@@ -163,12 +165,12 @@ impl Node {
         ))
     }
 
-    /// Takes other seeds than it started with.
+    /// Replaces the seeds that the node started with.
     pub fn set_seeds(&self, seeds: BTreeMap<String, String>) {
         self.peers.set_seeds(seeds);
     }
 
-    /// Says in its status why it is not ready, and in the log if that is news.
+    /// Sets the reason that the status gives for not being ready, and logs it if it has changed.
     pub(crate) fn waits_for(&self, why: String) {
         if *self.reason.borrow() != why {
             tracing::info!("{why}");
@@ -176,8 +178,9 @@ impl Node {
         }
     }
 
-    /// Storage is broken: ends the process, and returns what the request is told. A node that
-    /// stops closes its states under their readers, and that is no fault.
+    /// Reports a storage fault, which ends the process, and returns the error for the request. The
+    /// fault is ignored if the node is stopping, because it then closes states that are still being
+    /// read.
     pub fn fault(&self, fault: &Fault) -> Unavailable {
         if !self.stop.is_cancelled() {
             self.world.on_fault()(fault);
@@ -185,8 +188,8 @@ impl Node {
         Unavailable::Stopping
     }
 
-    /// The checks behind `/readyz`. Never "has a leader": one election would
-    /// take every node out of the proxy.
+    /// Returns the checks behind `/readyz`. Having a leader is not one of them, because a single
+    /// election would then remove every node from the proxy.
     #[must_use]
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
@@ -207,13 +210,13 @@ impl Node {
         ]
     }
 
-    /// This machine's wall clock.
+    /// Returns this machine's wall time.
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.clock.wall_ms()
     }
 
-    /// Marks every group here for a snapshot of what is applied now.
+    /// Requests a snapshot of every local group, covering everything that is applied now.
     pub fn ask_snapshots(&self) -> Result<SnapshotRequested, Unavailable> {
         let cluster = self.cluster()?;
         if self.draining.load(Ordering::Relaxed) {
@@ -223,22 +226,22 @@ impl Node {
         Ok(SnapshotRequested { node, groups: self.asked.mark_all(&cluster.view()) })
     }
 
-    /// Whether its disk was lately much slower than those of the others.
+    /// Whether this node's disk was recently much slower than its peers' disks.
     pub fn has_slow_disk(&self) -> bool {
         self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
     }
 
-    /// Takes the topology of the meta group's state, once that has nodes.
+    /// Adopts the topology in the meta group's state. Fails until the bootstrap is recorded there.
     pub async fn learn_from(&self, cluster: &Cluster, meta: &MetaView) -> Result<(), Unavailable> {
         if meta.cluster().is_none() {
             return Err(Unavailable::NotReady {
-                reason: "the cluster is being founded".to_owned(),
+                reason: "the cluster is being bootstrapped".to_owned(),
             });
         }
         self.learn(cluster, Arc::clone(&meta.topology)).await
     }
 
-    /// Takes a committed topology, if it is news.
+    /// Persists and publishes a committed topology, if it is newer than the current one.
     pub(crate) async fn learn(
         &self,
         cluster: &Cluster,
@@ -275,18 +278,18 @@ impl Node {
     }
 }
 
-/// The log, and the cluster whose groups are in it.
+/// The open log, and the cluster whose groups it stores.
 pub(crate) struct Opened {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) wal: wal::Wal,
-    /// How large the log's map and each state's are opened.
+    /// The map size of the log, and of the states of groups that existed at startup.
     pub(crate) map_bytes: usize,
-    /// The last group of that time, and the size for those after it.
+    /// The last group that existed at startup, and the map size for groups added after it.
     pub(crate) later: (GroupId, usize),
 }
 
 impl Drop for Opened {
-    /// The view holds the groups, and they hold the cluster.
+    /// Breaks a reference cycle: the view holds the groups, and they hold the cluster.
     fn drop(&mut self) {
         self.cluster.update(|view| {
             view.groups.clear();

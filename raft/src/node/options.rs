@@ -14,32 +14,34 @@ use crate::host::clock::{Clock, Entropy};
 use crate::host::storage::{Storage, StorageOptions};
 use crate::transport::Transport;
 
-/// What a node is told at its start.
+/// The settings that a node starts with.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Its name, as in its certificate.
+    /// The node's name, as in its certificate.
     pub name: String,
-    /// Where its data lies.
+    /// The data directory.
     pub data: PathBuf,
-    /// Names and peer addresses of this node and others: of all founders, or of any member.
+    /// The names and peer addresses of this node and others. To bootstrap a cluster, they must list
+    /// all initial members. To join one, any member is enough.
     pub seeds: BTreeMap<String, String>,
-    /// Data groups, if this node founds the cluster.
+    /// The number of data groups, if this node bootstraps the cluster.
     pub groups: u32,
-    /// The cluster's first settings, if this node founds it.
+    /// The cluster's initial settings, if this node bootstraps it.
     pub settings: Settings,
-    /// How long it listens for members of a cluster before it founds one, or starts alone.
+    /// How long the node listens for members of an existing cluster before it bootstraps one, or
+    /// starts alone.
     pub founding_delay: Duration,
-    /// The backup that the cluster is to be founded from. This node has its file.
+    /// The backup to bootstrap the cluster from. This node has the backup file.
     pub restoring: Option<BackupId>,
-    /// It takes no replicas of data groups.
+    /// Whether the node is a controller, which holds no replicas of data groups.
     pub controller: bool,
-    /// Timers of elections and heartbeats.
+    /// The heartbeat interval and the election timeouts.
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.
     pub storage: StorageOptions,
 }
 
-/// The outside world of a node: what a simulation replaces.
+/// A node's interfaces to the outside world, which the simulation replaces.
 pub struct World {
     /// Connections to the other nodes.
     pub transport: Arc<dyn Transport>,
@@ -49,7 +51,7 @@ pub struct World {
     pub entropy: Arc<dyn Entropy>,
     /// The disk.
     pub disk: Arc<dyn Storage>,
-    /// Called with what breaks the node. It ends the process and does not return.
+    /// Called with a fatal error. It must end the process and not return.
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
 }
 
@@ -67,9 +69,10 @@ pub enum Fatal {
     Fault(String),
     /// The disk is full.
     DiskFull {
-        /// What is left of it.
+        /// The remaining free space.
         free_bytes: u64,
     },
-    /// The data does not belong to what this node is.
+    /// This node must not use the data directory, for example because it is an old copy or belongs
+    /// to another cluster.
     Refused(String),
 }

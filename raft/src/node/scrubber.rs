@@ -1,19 +1,18 @@
-//! Scrubber: is what lies on the disk still what was written, while nobody reads it?
+//! Verifies stored data in the background, to find damage that no read would notice.
 //!
-//! One task per node reads everything again, without end: the log, then each
-//! group's state and snapshots. The steps of a pass ([`wal::scrub`],
-//! [`state::scrub`]) are spread evenly over half of the window, so that a pass ends
-//! within the window although what there is grows meanwhile. What is found stops
-//! the node, as every storage fault does.
+//! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
+//! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over half of the scrub
+//! window, so that a pass finishes within the window even if the data grows. Damage stops the node,
+//! like any storage fault.
 //!
 //! # Invariants
 //!
-//! * S1: what a node holds is read and checked when it opens, and again within
-//!   each window while it runs.
+//! * S1: a node's data is read and verified when it is opened, and again within each window while
+//!   the node runs.
 //!
 //! # Limits
 //!
-//! One step at a time, on a thread of the runtime's pool.
+//! One step runs at a time, on the blocking pool.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +23,13 @@ use tokio::time::{Instant, sleep};
 use crate::group::view::Cluster;
 use crate::node::Node;
 
-/// Between two steps at least, however short the window.
+/// The minimum pause between two steps, however short the window is.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// Steps are counted again after this if a state was closed or being replaced.
+/// The pause before counting the steps again, if a state was closed or being replaced.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Scrubs until damage is found, which the log or the state reports by itself.
+/// Scrubs until damage is found. The log or the state reports the fault itself.
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
@@ -40,11 +39,11 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         metrics.passes += 1;
         let (rows, seconds) = (metrics.rows - before, started.elapsed().as_secs());
         drop(metrics);
-        tracing::info!(rows, seconds, "scrubbed: everything is as it was");
+        tracing::info!(rows, seconds, "scrub pass finished: no damage found");
     }
 }
 
-/// Reads everything once; `None` after a fault.
+/// Verifies everything once. Returns `None` after a fault.
 async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     let pause = pace(node.options.storage.scrub_window, steps(cluster, wal).await?);
     let mut pass = wal::scrub::Pass::default();
@@ -72,7 +71,7 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     Some(())
 }
 
-/// Steps of a whole pass, about.
+/// Estimates the number of steps in a full pass.
 async fn steps(cluster: &Cluster, wal: &wal::Wal) -> Option<u64> {
     loop {
         let (wal, view) = (wal.clone(), cluster.view());
@@ -87,7 +86,7 @@ async fn steps(cluster: &Cluster, wal: &wal::Wal) -> Option<u64> {
     }
 }
 
-/// The pause between two of `steps`, so that they take half of the window.
+/// Returns the pause between steps that makes `steps` of them take half of the window.
 fn pace(window: Duration, steps: u64) -> Duration {
     let steps = u32::try_from(steps.max(1)).unwrap_or(u32::MAX);
     (window / 2 / steps).max(PAUSE_MIN)

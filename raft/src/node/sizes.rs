@@ -1,7 +1,7 @@
-//! Sizes: how many bytes do the log and the states of this node hold?
+//! Measures the sizes of this node's log and states.
 //!
-//! They are measured once a second and kept, so that a request for the status never waits for
-//! the disk: it is asked for most when the disk stands still.
+//! The sizes are measured once a second and cached, so that a status request never waits for the
+//! disk. The status is needed most when the disk has stalled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use api::GroupId;
 use crate::group::view::{Cluster, View};
 use crate::node::Node;
 
-/// One measurement. What could not be measured is absent.
+/// One measurement. Sizes that could not be measured are absent.
 #[derive(Clone, Debug, Default)]
 pub struct Sizes {
     pub(super) log: Option<u64>,
@@ -20,7 +20,7 @@ pub struct Sizes {
     pub states: BTreeMap<GroupId, u64>,
 }
 
-/// Measures again and again.
+/// Measures the sizes once a second.
 pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (view, wal) = (cluster.view(), wal.clone());
@@ -33,7 +33,7 @@ pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
     }
 }
 
-/// Blocks on the disk, and on a state that a snapshot is replacing.
+/// Takes one measurement. Blocks on the disk, and on any state that a snapshot is replacing.
 fn measure(view: &View, wal: &wal::Wal) -> Sizes {
     let states = view.groups.values();
     let states = states.filter_map(|group| Some((group.gid, group.store.used_bytes().ok()?)));

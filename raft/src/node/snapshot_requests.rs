@@ -1,13 +1,12 @@
-//! Asked: which groups shall take a snapshot now, because somebody asked?
+//! Tracks the groups for which a snapshot was requested.
 //!
-//! Whoever asks leaves a mark, and housekeeping does the work: so asking costs
-//! next to nothing however often it is done, and it never starts a second
-//! build. A mark says what the snapshot must hold; one that asks for less than
-//! the last adds nothing.
+//! A request only marks the group, and housekeeping builds the snapshot. So requests are cheap
+//! however often they come, and never start a second build. A mark holds the index that the
+//! snapshot must cover. A request for a lower index changes nothing.
 //!
 //! # Limits
 //!
-//! One mark per group.
+//! Each group has at most one mark.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +18,17 @@ use api::snapshot::Goal;
 
 use crate::group::view::View;
 
-/// The marks.
+/// The pending snapshot requests of a node.
 #[derive(Debug, Default)]
 pub struct SnapshotRequests {
-    /// The index that each marked group's snapshot must hold.
+    /// The index that each marked group's snapshot must cover.
     goals: Mutex<BTreeMap<GroupId, u64>>,
     news: Notify,
 }
 
 impl SnapshotRequests {
-    /// Marks every group for a snapshot of what is applied now, unless there is
-    /// one, and says what that is. A group without anything has nothing to save.
+    /// Marks every group whose newest snapshot is behind its applied index, and returns each
+    /// group's applied index as its goal. Groups that have applied nothing are skipped.
     pub fn mark_all(&self, view: &View) -> Vec<Goal> {
         let goals = view.groups.values().filter_map(|group| {
             let index = group.applied.borrow().index()?;
@@ -41,7 +40,7 @@ impl SnapshotRequests {
         goals.collect()
     }
 
-    /// Marks a group: its snapshot must hold what was applied up to `index`.
+    /// Marks a group as needing a snapshot that covers `index`.
     fn mark(&self, group: GroupId, index: u64) {
         {
             let mut goals = self.goals.lock();
@@ -51,20 +50,20 @@ impl SnapshotRequests {
         self.news.notify_one();
     }
 
-    /// Waits until a group was marked since the last time.
+    /// Waits until a group has been marked since the last call.
     pub async fn news(&self) {
         self.news.notified().await;
     }
 
-    /// What a marked group's snapshot must hold.
+    /// Returns the index that the group's snapshot must cover, if the group is marked.
     #[must_use]
     pub fn goal(&self, group: GroupId) -> Option<u64> {
         self.goals.lock().get(&group).copied()
     }
 
-    /// A snapshot up to `index` is there: takes the mark away if that is enough.
+    /// Records that a snapshot covers `index`, and clears the group's mark if that satisfies it.
     pub fn reached(&self, group: GroupId, index: u64) {
-        // Marked again meanwhile, the group may need another one.
+        // The group may have been marked again meanwhile, with a higher goal.
         self.goals.lock().retain(|gid, goal| *gid != group || *goal > index);
     }
 }
@@ -99,6 +98,6 @@ mod tests {
         asked.mark(GROUP, 2);
         asked.news().await;
         let again = tokio::time::timeout(Duration::from_secs(1), asked.news()).await;
-        assert!(again.is_err(), "it was told already");
+        assert!(again.is_err(), "the notification was already consumed");
     }
 }

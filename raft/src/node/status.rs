@@ -1,6 +1,6 @@
-//! Status: what one node knows, for people and programs.
+//! Builds the status and the diagnostics that a node reports.
 //!
-//! All of it is in memory: a node whose disk stands still says so at once.
+//! Everything comes from memory, so a node responds at once even if its disk has stalled.
 
 use openraft::ServerState;
 
@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::node::sizes::Sizes;
 
 impl Node {
-    /// What this node knows of the cluster, without the overview that the control plane adds.
+    /// Returns this node's view of the cluster, without the overview that the control plane adds.
     #[must_use]
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
@@ -41,7 +41,7 @@ impl Node {
         }
     }
 
-    /// What this node has measured of its peers and groups.
+    /// Returns this node's measurements of its peers and groups.
     #[must_use]
     pub fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = Diagnostics::default();
@@ -61,7 +61,7 @@ impl Node {
         diagnostics
     }
 
-    /// The nodes of its cluster, or its seeds while it has none.
+    /// Returns the nodes of the cluster, or the seeds while this node has no cluster.
     pub(super) fn nodes(&self) -> Vec<NodeStatus> {
         let Some(cluster) = self.member.get() else {
             let seed = |name: String| {
@@ -81,7 +81,7 @@ impl Node {
 }
 
 fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
-    // So that the next status shows everything applied.
+    // Flush the apply backlog, so that the next status shows all committed entries as applied.
     group.freshen();
     let metrics = group.handle.metrics();
     let shards = match group.gid {
@@ -119,7 +119,7 @@ fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
     }
 }
 
-/// A snapshot of a state to which nothing was applied is none to speak of.
+/// Returns `None` for a snapshot of a state that had applied nothing.
 fn of_snapshot(file: &SnapshotFile) -> Option<SnapshotStatus> {
     let index = file.header().last_index()?;
     Some(SnapshotStatus { index, bytes: file.bytes(), file: file.name() })

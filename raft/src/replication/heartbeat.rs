@@ -1,4 +1,4 @@
-//! Heartbeat: tells a follower that its leader is there, and what is committed.
+//! Sends heartbeats, which tell a follower that its leader is alive and what is committed.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::group::link::{Link, unreachable};
 use crate::replication::AppendResults;
 use crate::transport::exchange::Exchange;
 
-/// Sends the one request of a heartbeat.
+/// Sends one heartbeat, the first item of `requests`, and returns its result as a stream.
 pub async fn send<'a, S>(
     link: &'a mut Link,
     mut requests: S,
@@ -32,7 +32,7 @@ where
     let answer = tokio::time::timeout(ttl, answer).await.map_err(unreachable)?;
     let result = message::read_append_result(answer.map_err(unreachable)?).map_err(unreachable)?;
     if result.is_err() {
-        // openraft ends the stream at the other end after such an answer.
+        // The follower's openraft closes the stream after an error response.
         link.heartbeats = None;
     }
     Ok(Box::pin(stream::once(async { Ok(result) })))

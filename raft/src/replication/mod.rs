@@ -1,15 +1,14 @@
-//! Replication: entries from the leader to the others.
+//! Replicates log entries from a leader to its followers.
 //!
-//! One long-lived stream per group and follower, pipelined: the leader sends
-//! without waiting, the follower answers in order once its log is on disk.
-//! Heartbeats travel on another connection, so that bulk never delays them: see
-//! [`crate::replication::heartbeat`].
+//! Each group has one long-lived, pipelined stream per follower. The leader sends without waiting,
+//! and the follower responds in order once the entries are on its disk. Heartbeats use another
+//! connection, so that entries never delay them: see [`heartbeat`].
 //!
 //! # Limits
 //!
-//! A message holds [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of
-//! entries (the log's reader cuts there) and openraft's `max_payload_entries`.
-//! A stream that stays silent is ended by the connection's pings.
+//! A message holds at most [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of entries, which
+//! the log's reader enforces, and at most openraft's `max_payload_entries`. The connection's pings
+//! close a stream whose peer has stopped responding.
 
 pub mod heartbeat;
 mod reversion;
@@ -41,17 +40,17 @@ use crate::group::registry::{GroupRegistry, peer_name};
 use crate::transport::PeerName;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
-/// How long opening a stream may take at least, however short heartbeats are.
+/// The minimum timeout for opening a stream, however short the heartbeat interval is.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// How long a follower may wait to hear that entries it has are committed. The next
-/// entries tell it as well, and so does the heartbeat for a read that a follower serves.
+/// How long a request that only advances the commit index may be held back. The next entries carry
+/// the commit index too, and so does the heartbeat for a read that a follower serves.
 const COMMIT_HELD_MAX: Duration = Duration::from_millis(50);
 
-/// What a follower answers to a stream of entries, in order.
+/// A follower's results for a stream of append requests, in order.
 pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>>;
 
-/// Opens the stream to a follower and feeds it.
+/// Opens a stream to a follower and sends `requests` on it.
 pub async fn send_stream<'a, S>(
     link: &'a Link,
     mut requests: S,
@@ -60,18 +59,19 @@ pub async fn send_stream<'a, S>(
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
-    // After a failure openraft holds the first request back for a while. Who opened the
-    // stream before it asks for one would dial a dead follower without a pause.
+    // After a failure, openraft backs off by delaying the first request. Opening the stream before
+    // that request arrives would redial a dead follower in a tight loop.
     let Some(first) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
     let leads = link.leads_by(&first.vote);
-    // Clients of moving shards wait until every node knows what the meta group has committed.
+    // The meta group's commit index is never held back, because clients of moving shards wait until
+    // every node has it.
     let requests = match link.route().group == GroupId::META.0 {
         true => while_leading(requests, leads).left_stream(),
         false => holding_commits(while_leading(requests, leads)).right_stream(),
     };
     let requests = stream::once(ready(first)).chain(requests);
     let peer = link.peer()?;
-    // It may have to connect first.
+    // Allow for connection setup.
     let ttl = ttl.max(OPEN_TIMEOUT_MIN) + 3 * peer.round_trip();
     let mut client = ReplicationClient::new(peer.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -94,13 +94,13 @@ where
     })))
 }
 
-/// A leader's requests as long as it is the leader.
+/// Passes on a leader's requests, and ends the stream once it is no longer the leader.
 ///
-/// openraft does not look whether it was deposed before it makes the next request of a
-/// stream, and while a stream waits for its connection nobody ends it. It would find out
-/// in time and make no request; but debug builds assert before that that the log they
-/// read is the one they led with ("reversed range"). The vote for another is in the log
-/// before any entry of that one's, so who asks the log first never gets there.
+/// openraft does not check whether it was deposed before it builds the next request of a stream,
+/// and it does not cancel a stream that is waiting for its connection. It would notice in time and
+/// send nothing, but debug builds first assert that the log is still the one that it led with
+/// ("reversed range"). The vote for a new leader reaches the log before any of that leader's
+/// entries, so checking the vote first avoids the assertion.
 fn while_leading<S: Stream + Unpin>(
     requests: S,
     leads: impl Fn() -> bool,
@@ -114,9 +114,9 @@ fn while_leading<S: Stream + Unpin>(
     })
 }
 
-/// Leaves out requests without entries, which only tell what is committed, if another one
-/// follows soon: each tells it. Without this, followers would be sent two requests for
-/// every round of entries.
+/// Drops a request that only advances the commit index if another request follows soon, since every
+/// request carries that index. Otherwise followers would get two requests for each round of
+/// entries.
 fn holding_commits(
     requests: impl Stream<Item = AppendEntriesRequest<Types>>,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> {
@@ -133,7 +133,7 @@ fn holding_commits(
     })
 }
 
-/// Takes entries and heartbeats from leaders.
+/// Receives entries and heartbeats from leaders.
 pub struct ReplicationService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
@@ -175,8 +175,8 @@ impl ReplicationService {
     ) -> Result<Responses, Status> {
         let name = peer_name(&request)?;
         let groups = Arc::clone(&self.0);
-        // The answer's head must not wait for the first message: the leader may
-        // have nothing to send yet, and takes a silent stream for a dead one.
+        // Send the response headers without waiting for the first message. The leader may have
+        // nothing to send yet, and would treat a stream without headers as dead.
         let results = async move {
             match open(groups, &name, request.into_inner(), kind).await {
                 Ok(results) => results,
@@ -187,7 +187,7 @@ impl ReplicationService {
     }
 }
 
-/// Finds the group of the stream's first message and lets it take in all of them.
+/// Looks up the group of the stream's first message, and passes all of the messages to it.
 async fn open(
     groups: Arc<GroupRegistry>,
     name: &PeerName,
@@ -196,16 +196,16 @@ async fn open(
 ) -> Result<Responses, Status> {
     let Some(first) = messages.message().await? else { return Ok(Box::pin(stream::empty())) };
     let group = groups.group_of(first.route.as_ref(), name)?;
-    let cluster = groups.cluster().ok_or_else(|| Status::unavailable("the node stops"))?;
+    let cluster = groups.cluster().ok_or_else(|| Status::unavailable("the node is stopping"))?;
     let route = first.route.clone();
     let messages = stream::once(async { Ok(first) }).chain(messages);
-    // Every frame names its route: one that strays from the stream's ends it,
-    // and so does one that is not whole.
+    // Every message carries its route. A message with a different route ends the stream, and so
+    // does a malformed one.
     let requests = messages.map(move |message| match message {
         Ok(message) if message.route == route => message::read_append(message).ok(),
         Ok(_) | Err(_) => None,
     });
-    // Nor does a group that stops take any more.
+    // The stream also ends when the group is closed.
     let gid = group.gid;
     let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
     use crate::consensus::{Entry, EntryContent, Vote};
 
-    /// As openraft makes them: each tells what is committed by then.
+    /// Builds a request as openraft does, with the commit index at that time.
     fn request(entries: u64, committed: u64) -> AppendEntriesRequest<Types> {
         let id = |index| state::membership::log_id(1, NodeId(1), index);
         let entry = |index| Entry::new(id(index), EntryContent::Blank);

@@ -1,8 +1,8 @@
 //! Detects a follower whose log has lost entries that it had acknowledged.
 //!
 //! That happens when a node starts from a copy of its running directory, such as a VM snapshot,
-//! that is too new for [generations](crate::identity::generations) to tell. The node may have
-//! forgotten votes as well, so it must stop.
+//! that is too recent for [generations](crate::identity::generations) to detect. The node may have
+//! lost votes as well, so it must stop.
 //!
 //! A heartbeat names the last entry that its receiver has acknowledged to this leader. A follower
 //! that accepts the leader and lacks that entry has lost it.
@@ -15,10 +15,11 @@ use crate::group::Group;
 use crate::group::link::{Link, unreachable};
 use crate::group::view::Cluster;
 
-/// On a follower: checks its response to a heartbeat. Returns false, and has the node stopped,
-/// if the response shows that entries were lost.
+/// On a follower: checks its response to a heartbeat. If the response shows that entries were lost,
+/// this makes the node stop and returns false.
 pub(super) fn check_heartbeat(cluster: &Cluster, group: &Group, response: &AppendResult) -> bool {
-    // A replica that began empty may be the successor of one that a deposed leader still knows.
+    // A replica that was opened empty may replace an earlier one that a deposed leader still
+    // tracks.
     let Some(lost) = conflict(response).filter(|_| group.opened_with_entries) else { return true };
     cluster.lost_entries.send_replace(Some(format!(
         "this data directory is an old copy, or its disk has lost synced writes: it lacks entry {} \

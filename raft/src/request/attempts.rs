@@ -1,15 +1,14 @@
-//! Attempts: one request, tried until it has an answer or its time is up.
+//! Tracks the attempts of one request, until it has a result or its deadline passes.
 //!
-//! Every attempt carries the same request id. What may have happened so far is
-//! remembered here, so that a failure says the truth about it.
+//! Every attempt carries the same request id. This module remembers whether any of them may have
+//! taken effect, so that an error correctly reports `not applied` or `unknown`.
 //!
 //! # Invariants
 //!
-//! * U5: once an attempt may have run, or may run yet, all that follow carry its issue
-//!   time. A younger one would outlive the replicas' memory of the first, and a group's
-//!   time may pass in a moment: a leader with a slow clock dies, this machine stands still.
-//!   An id from outside may have run at another node meanwhile, and is not made younger
-//!   either.
+//! * U5: once an attempt may have run, or may still run, every retry keeps its issue time. A newer
+//!   one could be accepted after the dedup record has expired, and apply twice. Group time can
+//!   jump, for example when a leader with a slow clock dies or this machine is paused. A request
+//!   whose id came from outside may have run through another node, so it keeps its issue time too.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,15 +37,16 @@ use crate::group::time::UNKNOWN_MS;
 use crate::group::writer::Origin;
 use crate::transport::upgrade::Upgrade;
 
-/// Pauses between attempts: long enough not to burn the CPU during an
-/// election, short enough not to add to it.
+/// The pause between attempts. It is long enough not to burn CPU during an election, and short
+/// enough to add little to the outage.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Between attempts on a shard that is frozen, or whose writers are slowed down. It outlasts one
-/// refusal of those, and varies, or they might always miss the moments in which they are served.
+/// The pause between attempts on a shard that is frozen or throttled. It outlasts one rejection
+/// period of the throttle, and is randomized so that retries do not always miss the periods in
+/// which writes are served.
 const FROZEN_PAUSE_MS: Range<u64> = 41..70;
 
-/// Makes request ids for requests that bring none.
+/// Generates ids for requests that have none.
 pub(super) struct RequestIds {
     nonce: u64,
     counter: AtomicU64,
@@ -54,7 +54,7 @@ pub(super) struct RequestIds {
 }
 
 impl RequestIds {
-    /// `nonce` is random per process start.
+    /// Creates the generator. `nonce` must be random for each process start.
     pub(super) fn new(nonce: u64, upgrade: Arc<Upgrade>) -> Self {
         Self { nonce, counter: AtomicU64::new(0), upgrade }
     }
@@ -64,31 +64,32 @@ impl RequestIds {
     }
 }
 
-/// One request on its way: its id, its deadline, and what may have happened.
+/// A request in progress: its id, its deadline, and whether it may have taken effect.
 #[derive(Clone)]
 pub(super) struct Attempts {
     id: RequestId,
-    /// Another id that it may have run under. Attempts only look that up, until it is known.
+    /// Another id that the request may have run under. While this is set, attempts only look it up
+    /// and cannot run.
     alias: Option<RequestId>,
-    /// Other clients may have used that id for requests of their own.
+    /// Whether other clients may have used the alias for requests of their own.
     is_alias_shared: bool,
     pub(super) actor: Option<Arc<Actor>>,
     class: RequestClass,
-    /// Its id came with it, so that other nodes may have had it before.
+    /// Whether the id came with the request, in which case other nodes may have tried it before.
     is_from_outside: bool,
     /// When the proxy or a stream's client first sent it, by the sender's clock.
     sent_at_ms: Option<u64>,
     started: Instant,
     /// When the client stops waiting.
     pub(super) deadline: Instant,
-    /// Some attempt may have taken effect.
+    /// Whether some attempt may have taken effect.
     pub(super) ambiguous: bool,
-    /// What the last attempt was refused with.
+    /// The error of the last attempt.
     last: Option<Unavailable>,
 }
 
 impl Attempts {
-    /// A request that begins now.
+    /// Starts tracking a request that begins now.
     pub(super) fn new(call: Call, ids: &RequestIds) -> Self {
         let is_from_outside = call.request_id.is_some();
         let mut alias = None;
@@ -127,17 +128,17 @@ impl Attempts {
         }
     }
 
-    /// The time that is left.
+    /// Returns the time left until the deadline.
     pub(super) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// The end of a request that may have taken effect.
+    /// Returns the error for a request that may have taken effect.
     pub(super) fn unknown(&self, group: GroupId) -> RequestError {
         Unavailable::Unknown { group, waited: self.started.elapsed() }.into()
     }
 
-    /// The end of a request whose time is up (U3).
+    /// Returns the error for a request whose deadline has passed (U3).
     fn out_of_time(&self, group: GroupId) -> RequestError {
         if self.ambiguous {
             return self.unknown(group);
@@ -148,22 +149,24 @@ impl Attempts {
         }
     }
 
-    /// The issue time of a request at a group's time: when it reached the cluster
-    /// first, so that a request that the proxy passes on twice is as old here as
-    /// at the node that had it before, and never outlives that one's memory of it.
+    /// Returns the request's issue time: the group time at which it first reached the cluster.
+    ///
+    /// A request that the proxy sends twice therefore has the same age on both nodes, and is never
+    /// accepted after the dedup record of its first attempt has expired.
     pub(super) fn issue_time(&self, group_time_ms: u64, wall_ms: u64) -> u64 {
         let age_ms = self.age_ms(wall_ms).unwrap_or(0).max(0);
         group_time_ms.saturating_sub(age_ms.unsigned_abs())
     }
 
-    /// How long ago the request left the proxy, by its clock and ours.
+    /// Returns how long ago the proxy sent the request, comparing its clock with this node's.
     fn age_ms(&self, wall_ms: u64) -> Option<i64> {
         Some(wall_ms.cast_signed().wrapping_sub(self.sent_at_ms?.cast_signed()))
     }
 
-    /// Whether another attempt may still begin. To be asked *after* the attempt
-    /// got its issue time: a node may stand still at any moment, for minutes. If
-    /// it does so before this question, the answer is no; if after it, the issue
+    /// Checks that another attempt may still begin.
+    ///
+    /// Call this *after* the attempt got its issue time, because a node may be paused at any
+    /// moment, for minutes. A pause before this check makes it fail. After a later pause, the issue
     /// time tells the replicas how old the attempt is (U4).
     fn in_time(&self, group: GroupId, wall_ms: u64) -> Result<(), RequestError> {
         if self.left().is_zero() {
@@ -179,7 +182,8 @@ impl Attempts {
         }
     }
 
-    /// Takes in a refusal of `group`'s: `Ok` to try again after a pause, or the end (U3).
+    /// Handles an error from `group`. Returns `Ok` if the request should be retried after a pause,
+    /// and otherwise its final error (U3).
     pub(super) fn refused(
         &mut self,
         group: GroupId,
@@ -190,8 +194,8 @@ impl Attempts {
             Unavailable::NoLeader { .. }
             | Unavailable::NotLeader { .. }
             | Unavailable::Unknown { .. } => true,
-            // Full queues, disks and maps are the client's to wait for, unless an
-            // earlier attempt is still open.
+            // The client should back off from full queues, disks and maps. Retry only if an earlier
+            // attempt is still unresolved.
             Unavailable::Busy { .. }
             | Unavailable::DiskFull { .. }
             | Unavailable::MapFull { .. } => self.ambiguous,
@@ -209,13 +213,14 @@ impl Attempts {
         Err(self.give_up(group, refusal.into()))
     }
 
-    /// The end of a request that cannot go on, for this reason (U3).
+    /// Returns the final error of a request: `failure`, or unknown if an attempt may have taken
+    /// effect (U3).
     pub(super) fn give_up(&self, group: GroupId, failure: RequestError) -> RequestError {
         if self.ambiguous { self.unknown(group) } else { failure }
     }
 
-    /// Waits after `group` did not serve the shard: until its move is decided, or for the moment
-    /// that its new owner takes to activate it.
+    /// Waits after `group` did not serve the shard: until the shard's move is decided, or briefly
+    /// while its new owner activates it.
     pub(super) async fn wait_for_shard(
         &self,
         mut maps: watch::Receiver<MetaView>,
@@ -243,8 +248,8 @@ impl Attempts {
         Ok(())
     }
 
-    /// Waits before the next attempt: for a change of leader, or a moment. Fails if the
-    /// group has stopped with its node.
+    /// Waits for a leader change or a short pause before the next attempt. Fails if the deadline is
+    /// too close, or if the group has stopped with its node.
     pub(super) async fn pause(&self, group: &Access) -> Result<(), RequestError> {
         if self.left() <= RETRY_PAUSE {
             return Err(self.out_of_time(group.gid()));
@@ -258,7 +263,7 @@ impl Attempts {
     }
 }
 
-/// Returns whether the group goes on: of one that has stopped nothing changes any more.
+/// Waits for a leadership change or a short pause. Returns false if the group has stopped.
 async fn change_or_pause(leadership: &mut watch::Receiver<Leadership>) -> bool {
     tokio::select! {
         biased;
@@ -267,26 +272,27 @@ async fn change_or_pause(leadership: &mut watch::Receiver<Leadership>) -> bool {
     }
 }
 
-/// What became of one attempt.
+/// The result of one attempt.
 pub(super) enum AttemptResult {
     Executed {
         outcome: Outcome,
         replay: bool,
     },
-    /// It has not run under its alias: try it under its id, at once.
+    /// The request has not run under its alias. Retry at once under its own id.
     New,
-    /// Certainly or possibly not executed: try again with the same id.
+    /// The command was not executed, or its outcome is unknown. Retry with the same id.
     Again,
-    /// Not executed by this attempt: the group does not serve the shard.
+    /// This attempt was not executed, because the group does not serve the shard.
     Elsewhere,
-    /// Certainly not executed, because the issue time was out of bounds.
+    /// The command was certainly not executed, because its issue time was out of bounds. Holds the
+    /// group's time.
     Restamp(u64),
-    /// Certainly not executed by this attempt: the collection is going.
+    /// This attempt was not executed, because the collection is being dropped.
     Dropping,
 }
 
-/// Tries once a command that was issued at `issued_at_ms` by the group's time;
-/// `wall_ms` was read after that.
+/// Makes one attempt with a command that was issued at group time `issued_at_ms`. `wall_ms` must
+/// have been read after the issue time was chosen.
 pub(super) async fn attempt(
     group: &Access,
     command: Bytes,
@@ -294,7 +300,8 @@ pub(super) async fn attempt(
     attempts: &mut Attempts,
 ) -> Result<AttemptResult, RequestError> {
     attempts.in_time(group.gid(), wall_ms)?;
-    // One without an issue time is too old everywhere: it asks for the time, and runs nowhere.
+    // A command without an issue time is too old for every replica. It only fetches the group's
+    // time, and never runs.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
     let result = group.writer().write(vec![command], Origin::Here, attempts.left()).await;
     let answer = match result {
@@ -334,7 +341,7 @@ pub(super) async fn attempt(
     }
 }
 
-/// What comes after a rejection. `may_run`: the attempt had an issue time.
+/// Decides how to continue after a rejection. `may_run` says whether the attempt had an issue time.
 fn rejected(
     rejection: ApplyError,
     may_run: bool,
@@ -344,14 +351,14 @@ fn rejected(
         ApplyError::NotOwner { .. } => Ok(AttemptResult::Elsewhere),
         ApplyError::Dropping => Ok(AttemptResult::Dropping),
         ApplyError::IdReused => Err(RequestError::IdReused),
-        // It is forgotten whether an earlier attempt ran (U5): of this node, or of another
-        // that had the request before.
+        // The group no longer remembers whether an earlier attempt ran, from this node or from
+        // another that had the request before (U5).
         ApplyError::Stale { .. } if may_run && (attempts.ambiguous || attempts.is_from_outside) => {
             Err(RequestError::IdExpired)
         }
-        // An earlier attempt may be on its way still, and its time may come (U5).
+        // An earlier attempt may still be in flight, and run once group time reaches it (U5).
         ApplyError::FromFuture { .. } if attempts.ambiguous => Ok(AttemptResult::Again),
-        // Our estimate of the group's time was off.
+        // This node's estimate of the group's time was wrong.
         ApplyError::Stale { group_time_ms } | ApplyError::FromFuture { group_time_ms } => {
             Ok(AttemptResult::Restamp(group_time_ms))
         }
@@ -381,7 +388,7 @@ mod tests {
         Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
     }
 
-    /// One of which an earlier attempt may have run.
+    /// Returns a request with an earlier attempt that may have run.
     fn open() -> Attempts {
         let mut attempts = begun();
         let waited = Duration::ZERO;
@@ -425,16 +432,16 @@ mod tests {
         }
     }
 
-    /// A group's time may pass in a moment, and then nobody knows the first attempt any
-    /// more: a leader whose clock was slow is followed by one whose clock is right, or this
-    /// machine stood still, and its timers with it.
+    /// Group time can jump, which expires the dedup record of the first attempt. That happens when
+    /// a leader with a slow clock is replaced by one with a correct clock, or when this machine and
+    /// its timers were paused.
     #[test]
     fn u5_an_attempt_that_may_have_run_is_not_repeated_with_a_younger_issue_time() {
         for group_time_ms in [60_002, 95_002, 3_600_000, u64::MAX] {
             let end = rejected(ApplyError::Stale { group_time_ms }, true, &open());
             assert_eq!(end.err().map(|end| end.applied()), Some(Applied::Unknown));
         }
-        // It may be on its way still, and run when its time has come.
+        // The first attempt may still be in flight, and run once group time reaches it.
         let early = rejected(ApplyError::FromFuture { group_time_ms: 1 }, true, &open());
         assert!(matches!(early, Ok(AttemptResult::Again)));
     }
@@ -485,7 +492,8 @@ mod tests {
         assert_eq!(attempts.issue_time(UNKNOWN_MS, 1_000), UNKNOWN_MS);
     }
 
-    /// This node stood still with it, and another one may have carried it out meanwhile.
+    /// This node was paused while it had the request, and another node may have executed it
+    /// meanwhile.
     #[test]
     fn u5_an_id_from_outside_that_is_too_old_is_not_made_younger() {
         let dated = OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 };
@@ -494,7 +502,7 @@ mod tests {
             let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
             let stale = || ApplyError::Stale { group_time_ms: 3_600_000 };
             assert!(matches!(rejected(stale(), true, &attempts), Err(RequestError::IdExpired)));
-            // It had no issue time: this node has only asked for the group's time.
+            // The attempt had no issue time, so this node has only fetched the group's time.
             assert!(matches!(
                 rejected(stale(), false, &attempts),
                 Ok(AttemptResult::Restamp(3_600_000))

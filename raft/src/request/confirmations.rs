@@ -1,17 +1,17 @@
-//! Confirmations: does a majority still take this node for the group's leader?
+//! Confirms with a majority that this node is still the group's leader.
 //!
-//! Half of ReadIndex (Raft thesis, 6.4). openraft would find out by heartbeats, but a
-//! follower answers those only when all entries that it took are on its disk, so that reads
-//! would wait for the writes of others. Here it answers by its last vote alone: a follower
-//! that has not voted for a newer leader cannot have elected one before the read.
+//! This is one half of ReadIndex (Raft thesis, 6.4). openraft would use heartbeats, but a follower
+//! responds to those only once all entries that it has accepted are on disk, so reads would wait
+//! for unrelated writes. Here a follower responds from its last vote alone: if it has not voted for
+//! a newer leader, it cannot have helped to elect one before the read.
 //!
-//! Each round takes the effective membership from openraft's core. One sample is enough: the
-//! majorities of neighbouring memberships share a member, which would say no.
+//! Each round gets the effective membership from openraft's core. One sample is enough, because the
+//! majorities of consecutive memberships share a member, which would reject a deposed leader.
 //!
 //! # Invariants
 //!
-//! * R3: a leader is confirmed by a majority of each voter set of its effective membership,
-//!   each asked after the reader came.
+//! * R3: a leader is confirmed by a majority of each voter set of its effective membership, each
+//!   queried after the read arrived.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,24 +37,26 @@ use crate::transport::exchange::Exchange;
 
 type Questions = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
 
-/// What one group's other members say.
+/// Runs the leadership checks of one group.
 pub struct Confirmations {
     group: GroupId,
     cluster: Arc<Cluster>,
     log: LogReader,
     quorum: Quorum,
-    /// Held to take one out or to put it back, never across an await.
+    /// The idle stream to each member. The lock is held to take one out or to put it back, never
+    /// across an await.
     questions: Mutex<BTreeMap<NodeId, Questions>>,
 }
 
 impl Confirmations {
-    /// Nobody was asked yet. `log` is this node's log of the group.
+    /// Creates the checker, with no stream open. `log` is this node's log of the group.
     #[must_use]
     pub fn new(group: GroupId, cluster: Arc<Cluster>, log: LogReader) -> Self {
         Self { group, cluster, log, quorum: Quorum::default(), questions: Mutex::default() }
     }
 
-    /// As whom this node led the group at some moment after the call, if it did.
+    /// Returns this node's leader id, if a majority confirms that it led the group at some moment
+    /// after the call began.
     pub async fn confirm(&self, handle: &Handle) -> Option<LeaderId> {
         let mine = self.log.vote().filter(|vote| vote.leader_id.node_id == self.cluster.me)?;
         let vote = message::vote(&mine);
@@ -75,7 +77,7 @@ impl Confirmations {
     }
 
     async fn ask(&self, member: NodeId, vote: peer::Vote) -> Result<peer::ConfirmResponse, Status> {
-        let stranger = || Status::not_found("no member");
+        let stranger = || Status::not_found("not a member");
         let peer = self.cluster.peer(member).ok_or_else(stranger)?;
         let route = Some(self.cluster.route(self.group, member));
         let question = peer::ConfirmRequest { route, vote: Some(vote) };

@@ -1,12 +1,11 @@
-//! Cursor: where a scan's next page begins, as text that means nothing to a client.
+//! Encodes the position at which a scan's next page begins, as text that is opaque to clients.
 //!
-//! A cursor belongs to one scan: it carries a hash of collection and range, so
-//! that one of another scan is refused instead of giving odd pages.
+//! A cursor carries a hash of its collection and range, so that a cursor from another scan is
+//! rejected instead of returning wrong pages.
 //!
-//! The place is that of the last row of a page, as the row was then. Where the
-//! order is by value and the value is long, the cursor holds the beginning of the
-//! value and the row's version: as long as the row has it, its value is the rest
-//! of the place.
+//! The position is that of the page's last row when the page was read. If the scan is ordered by
+//! value and the value is long, the cursor holds only a prefix of the value, and the row's version.
+//! As long as the row has that version, the rest of the value can be read from it.
 
 use api::CollectionId;
 use api::codec::{Malformed, Reader, put_bytes};
@@ -16,23 +15,23 @@ use state::scan::Position;
 
 const VERSION: u8 = 1;
 const WHOLE: u8 = 0;
-/// 1 stands for the key of a long row alone, which does not tell whether the row has
-/// changed. Nodes of an older release give out such cursors; they are refused.
+/// Tag 1 held only the key of a row with a long value, which cannot show whether the row has
+/// changed. Nodes of an older release issue such cursors, and they are rejected.
 const CUT: u8 = 2;
 
-/// The longest value that stands in a cursor itself, and what stands there of a longer one.
+/// The most bytes of a value that a cursor holds. Longer values are truncated to this.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// The place a cursor names: that of a row, when its page was read.
+/// A decoded cursor: the position of a row when its page was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Where the row stood; of a long value only the beginning.
+    /// The row's position. A long value is truncated.
     pub position: Position,
-    /// Of a row with a long value, its version. As long as it has that, its value is the same.
+    /// The row's version, if its value was truncated. The value is unchanged while the version is.
     pub version: Option<u64>,
 }
 
-/// The cursor behind `last` in the scan of `range`.
+/// Encodes the cursor that continues the scan of `range` after the row `last`.
 #[must_use]
 pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
     let Position { mut value, key } = Position::of(range, last);
@@ -51,12 +50,13 @@ pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
     hex::encode(form)
 }
 
-/// The place a cursor names; `None` if it is not a cursor of this scan.
+/// Decodes a cursor. Returns `None` if it is not a cursor of this scan.
 #[must_use]
 pub fn read(text: &str, collection: CollectionId, range: &Range) -> Option<Place> {
     let form = Bytes::from(hex::decode(text).ok()?);
     let place = parse(form, scan_hash(collection, range)).ok()?;
-    // Anybody can make one up. With a version it has the named row read, whatever the range.
+    // Clients can forge cursors, and one with a version causes its row to be read whatever the
+    // range is. So a version is accepted only in scans by value.
     (range.is_by_value() || place.version.is_none()).then_some(place)
 }
 
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(read(&text, CID, &by_value("a")), place(longest, Some(7)));
     }
 
-    /// Both in the form of an older release.
+    /// Both cursors use the encoding of an older release.
     #[test]
     fn a_cursor_with_the_key_of_a_long_row_alone_is_refused_and_others_still_work() {
         let hash = hex::encode(scan_hash(CID, &by_value("a")).to_be_bytes());

@@ -1,8 +1,8 @@
-//! Forward: a call that belongs to the leader, sent there once.
+//! Forwards a call to the group's leader, in one hop.
 //!
-//! An attempt ends when the leader answers, when the connection breaks, or as
-//! soon as this node learns of another leader: waiting for a deposed or paused
-//! one would waste the client's time. What was sent and not answered is unknown.
+//! An attempt ends when the leader responds, when the connection breaks, or as soon as this node
+//! learns of another leader: waiting for a deposed or paused one would waste the client's time. The
+//! outcome of a call that was sent but got no response is unknown.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::group::view::Cluster;
 use crate::request::query::{self, Query, Reply};
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
-/// How long one read round may take on the leader before a reader asks again, plus its round trips.
+/// How long a read round may take on the leader before the reader retries, plus its round trips.
 const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has the leader propose the commands.
+/// Sends the commands to the leader to be proposed.
 pub async fn propose(
     cluster: Arc<Cluster>,
     group: GroupId,
@@ -61,7 +61,7 @@ pub async fn propose(
     }
 }
 
-/// Asks the leader for a read index. A read that fails was never applied.
+/// Requests a read index from the leader. A read has no effect, so its errors are never unknown.
 pub async fn read_index(
     cluster: Arc<Cluster>,
     group: GroupId,
@@ -95,7 +95,7 @@ pub async fn read_index(
     }
 }
 
-/// Has another node read its replica.
+/// Runs a query on another node's replica.
 pub(super) async fn read(
     cluster: &Cluster,
     group: GroupId,
@@ -113,8 +113,8 @@ pub(super) async fn read(
     reply.ok_or_else(no_leader)?.map_err(|refusal| refused_there(group, refusal))
 }
 
-/// What a refusal of the leader's means here: that *it* stops, or is not ready, is
-/// no reason to send our client away. Another one will lead.
+/// Translates an error from the leader. That the *leader* is stopping or not ready is no reason to
+/// fail this node's client, because another node will take over.
 fn refused_there(group: GroupId, refusal: Unavailable) -> Unavailable {
     match refusal {
         Unavailable::Stopping | Unavailable::NotReady { .. } => Unavailable::NoLeader { group },
@@ -122,7 +122,7 @@ fn refused_there(group: GroupId, refusal: Unavailable) -> Unavailable {
     }
 }
 
-/// Runs one call until it answers, its time is up, or another node leads.
+/// Runs one call until it returns, times out, or another node becomes leader.
 async fn attempt<T>(
     group: GroupId,
     leader: NodeId,
@@ -138,7 +138,7 @@ async fn attempt<T>(
             Ok(response) => Ok(response.into_inner()),
             Err(status) if was_not_sent(&status) => Err(Unavailable::NoLeader { group }),
             Err(status) => {
-                tracing::debug!(%group, %leader, %status, "a forwarded call got no answer");
+                tracing::debug!(%group, %leader, %status, "a forwarded call got no response");
                 Err(unknown)
             }
         },
@@ -147,8 +147,8 @@ async fn attempt<T>(
     }
 }
 
-/// Whether a failed call certainly did not reach the leader's log: there was no
-/// connection to send it on, or the leader's door turned it away.
+/// Whether a failed call certainly did not reach the leader's log: there was no connection to send
+/// it on, or the leader rejected it before proposing.
 fn was_not_sent(status: &Status) -> bool {
     if matches!(status.code(), Code::PermissionDenied | Code::FailedPrecondition) {
         return true;

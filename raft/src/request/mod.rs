@@ -3,8 +3,8 @@
 //! * [`router`] finds a request's collection, shard and group, and retries it until its deadline.
 //! * `proposer` takes a replica's batches and read rounds to the leader. [`forward`] is that one
 //!   hop, and [`RequestService`] receives it.
-//! * [`confirmations`] asks a [`quorum`] whether this node still leads.
-//! * `remote` serves a group that has no replica here, by sending a `query` to one that has.
+//! * [`confirmations`] checks with a [`quorum`] that this node still leads.
+//! * `remote` serves a group that has no replica here, by sending a `query` to a node that has one.
 
 mod attempts;
 pub mod confirmations;
@@ -43,10 +43,10 @@ use crate::request::query::Query;
 /// A call that a node makes on its own behalf.
 pub const INTERNAL_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
 
-/// The longest command: an entry has a head as well.
+/// The size limit of a command, which leaves space for the entry's header.
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);
 
-/// Takes forwarded calls. They are served here or refused, never forwarded again.
+/// Handles forwarded calls. They are served here or rejected, and never forwarded again.
 pub struct RequestService(pub Arc<Node>);
 
 #[tonic::async_trait]
@@ -58,7 +58,7 @@ impl request_server::Request for RequestService {
         use peer::propose_response::Result as Outcome;
         let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         let message = request.into_inner();
-        // Refused before proposing, as every message that is not whole.
+        // Like any malformed message, an invalid batch is rejected before it is proposed.
         admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
         let timeout = timeout(message.timeout_ms);
         let result = match group.writer.write(message.commands, Origin::Peer, timeout).await {
@@ -89,12 +89,12 @@ impl request_server::Request for RequestService {
     ) -> Result<Response<peer::ReadResponse>, Status> {
         let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
         if group.gid == GroupId::META || !group.has_caught_up() {
-            return Err(Status::failed_precondition("this replica has no rows to read"));
+            return Err(Status::failed_precondition("this replica does not serve row reads"));
         }
         let timeout = timeout(request.get_ref().timeout_ms);
         let query = Query::decode(request.into_inner());
         let query =
-            query.ok_or(Status::invalid_argument("read is not whole, or over its limits"))?;
+            query.ok_or(Status::invalid_argument("read is malformed or over its limits"))?;
         Ok(Response::new(query::encode_reply(query.serve(&self.0, group, timeout).await)))
     }
 
@@ -109,8 +109,8 @@ impl request_server::Request for RequestService {
     }
 }
 
-/// Whether forwarded commands may go into the log: an entry that a replica cannot
-/// read, or not receive, stops the group on every node and for good.
+/// Validates forwarded commands before they enter the log. An entry that replicas cannot decode or
+/// receive would stop the group permanently, on every node.
 fn admit(group: GroupId, commands: &[Bytes]) -> Result<(), String> {
     let bytes: usize = commands.iter().map(Bytes::len).sum();
     let bytes_max = if commands.len() > 1 { BATCH_BYTES_MAX } else { COMMAND_BYTES_MAX };
@@ -121,7 +121,7 @@ fn admit(group: GroupId, commands: &[Bytes]) -> Result<(), String> {
         GroupId::META => MetaCommand::decode(command.clone()).map(drop),
         _ => Command::decode(command.clone()).map(drop),
     };
-    let unreadable = |why: Malformed| format!("a command cannot be read: {why}");
+    let unreadable = |why: Malformed| format!("a command is malformed: {why}");
     commands.iter().try_for_each(readable).map_err(unreadable)
 }
 

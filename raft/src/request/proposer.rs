@@ -50,7 +50,7 @@ impl Proposer {
         }
     }
 
-    /// Refuses what there is no room for, wherever it came from.
+    /// Rejects commands that need more space than the group has, wherever they came from.
     fn admit(&self, commands: &[Bytes]) -> Result<(), Unavailable> {
         if !self.grows_state(commands) {
             return Ok(());

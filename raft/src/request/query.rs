@@ -1,6 +1,6 @@
-//! Query: what one replica is asked to read, and its form between nodes.
+//! A read of one replica, and its encoding between nodes.
 //!
-//! The read round, the wait and the read all happen on the replica that answers.
+//! The node that serves the query runs the read round, waits for the index, and reads the rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,23 +25,24 @@ use crate::node::Node;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Query {
     pub(super) collection: CollectionId,
-    /// It needs no read round.
+    /// Whether the read may be stale, in which case it needs no read round.
     pub(super) stale: bool,
     pub(super) rows: Rows,
 }
 
-/// Which rows it reads.
+/// The rows that a query reads.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Rows {
     One { shard: ShardId, key: Bytes },
     Page { range: Range, after: Option<Position>, limit: usize, shards: Vec<ShardId> },
 }
 
-/// The rows that a replica has, or why it does not answer for them.
+/// The rows that a replica returned, or the reason why it does not serve them.
 pub(crate) type Reply = Result<ScanPart, ReadError>;
 
 impl Query {
-    /// Reads the replica as it is; `None` if it is closed. A page blocks on the disk.
+    /// Reads the replica's current state. Returns `None` if the replica is closed. Reading a page
+    /// blocks on the disk.
     pub(super) fn run(&self, group: &Group) -> Result<Option<Reply>, Fault> {
         let Some(state) = group.state()? else { return Ok(None) };
         let collection = self.collection;
@@ -62,7 +63,7 @@ impl Query {
         }))
     }
 
-    /// Answers another node from this node's replica.
+    /// Serves another node's query from this node's replica.
     pub(super) async fn serve(
         self,
         node: &Node,
@@ -113,7 +114,7 @@ impl Query {
         peer::ReadRequest { route: Some(route), timeout_ms, collection, stale, rows: Some(rows) }
     }
 
-    /// `None` if it is not whole, or beyond the limits.
+    /// Decodes a query. Returns `None` if it is malformed or exceeds the limits.
     pub(crate) fn decode(message: peer::ReadRequest) -> Option<Self> {
         let bounds = |peer::Bounds { start, end, prefix }| Bounds { start, end, prefix };
         let rows = match message.rows? {
@@ -162,7 +163,7 @@ pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadRespo
     peer::ReadResponse { result: Some(result) }
 }
 
-/// `None` if it is not whole.
+/// Decodes a reply. Returns `None` if it is malformed.
 pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, Unavailable>> {
     let row = |peer::Row { key, value, version }| Row { key, value, version };
     let served = |it: read_response::Served| Some((shard(it.shard)?, Epoch(it.epoch)));

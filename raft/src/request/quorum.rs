@@ -1,9 +1,10 @@
-//! Quorum: whom does a leader ask whether it still leads, and when have enough said so?
+//! Chooses the followers that a leader queries to confirm its leadership, and counts their
+//! responses.
 //!
-//! A majority must confirm it, not everybody. So a round asks only as many followers as it
-//! needs, those who were quickest, which saves half of the messages between five nodes
-//! ("thrifty" in Moraru, Andersen, Kaminsky, SOSP 2013). All are asked when an answer is
-//! late or says no, and once a second, to see who is quick by now.
+//! Only a majority is needed. So a round queries just enough followers, the fastest ones, which
+//! halves the messages in a group of five ("thrifty" in Moraru, Andersen, Kaminsky, SOSP 2013). All
+//! followers are queried when a response is late or negative, and once a second to refresh the
+//! ranking.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -17,15 +18,15 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// A round that takes longer asks everybody. Several times what one takes between nodes
-/// that are near each other, and far less than an election. A distant majority is always late,
-/// which costs messages and no time.
+/// A round that takes longer than this queries all followers. It is several times the duration of a
+/// round between nearby nodes, and far less than an election. A distant majority is always late,
+/// which costs messages but no latency.
 const LATE: Duration = Duration::from_millis(10);
 
-/// How long the same followers are taken for the quickest.
+/// How long a ranking of the fastest followers is used.
 const RANKED_FOR: Duration = Duration::from_secs(1);
 
-/// The followers of one group's leader.
+/// Ranks the followers of one group's leader by response time.
 #[derive(Debug, Default)]
 pub struct Quorum(Mutex<Followers>);
 
@@ -36,8 +37,8 @@ struct Followers {
 }
 
 impl Quorum {
-    /// Asks until a majority of `voters` has agreed, the leader included where it is one.
-    /// `false`: all were asked, and too few did.
+    /// Queries followers until a majority of `voters` has agreed, counting the leader if it is a
+    /// voter. Returns false if all have responded and too few agreed.
     pub async fn agrees<F>(
         &self,
         leader: NodeId,
@@ -83,7 +84,7 @@ impl Quorum {
 }
 
 impl Followers {
-    /// Whom of these to ask at once, and whom if those do not agree.
+    /// Splits the followers into those to query at once, and those to query if that is not enough.
     fn choose(
         &mut self,
         mut followers: BTreeSet<NodeId>,
@@ -137,7 +138,8 @@ mod tests {
         assert!(!agrees(&[], &[2, 3]).await, "no membership");
     }
 
-    /// Runs a round in which only `quick` answer, with yes. Who was asked, and how long it took.
+    /// Runs a round in which only the `quick` followers respond, and agree. Returns the followers
+    /// that were queried and the round's duration.
     async fn round(quorum: &Quorum, quick: [u64; 2]) -> (Vec<u64>, Duration) {
         let (asked, start) = (Mutex::default(), Instant::now());
         let ask = |NodeId(follower)| {

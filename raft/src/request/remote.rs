@@ -1,7 +1,7 @@
-//! Remote: a data group of which this node has no replica.
+//! Serves requests for a data group that has no replica on this node.
 //!
-//! The group's voters tell this node who leads, and what time the group has. Writes are batched
-//! and forwarded as a follower's are. Reads go to the leader, stale ones to any voter.
+//! The group's voters stream its leader and its time to this node. Writes are batched and forwarded
+//! as on a follower. Linearizable reads go to the leader, and stale reads to any voter.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,17 +30,18 @@ use crate::request::forward;
 use crate::request::query::{Query, Reply};
 use crate::transport::BoxFuture;
 
-/// How often a voter tells the group's time although its leader is the same.
+/// How often a voter sends an update, with the group's time, while the leader does not change.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
-/// How soon a voter that does not answer is asked again.
+/// The pause before reconnecting to a voter whose stream failed or ended.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// How long a stale read waits for one voter before it asks the next, plus the round trips of
+/// How long a stale read waits for one voter before it tries the next, plus the round trips of
 /// connecting and reading.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Keeps the group's [`Remote`] in the view until it ends, and feeds it while no replica is here.
+/// Keeps the group's [`Remote`] in the view until the group ends, and updates it while no local
+/// replica serves requests.
 pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     let (leaders, leadership) = watch::channel(Leadership::default());
     let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
@@ -75,7 +76,7 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     remote.ended.store(true, Ordering::SeqCst);
 }
 
-/// What a replica tells those who have none, until it closes.
+/// Streams a replica's updates to a node that has no replica, until the replica closes.
 pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::GroupNews> + use<> {
     let (gid, mut leadership) = (group.gid, group.leadership.clone());
     leadership.mark_changed();
@@ -107,7 +108,7 @@ impl Remote {
         }
     }
 
-    /// Has a replica answer. `None`: try again.
+    /// Makes one attempt to read from a replica. Returns `None` if the caller should retry.
     pub(super) async fn try_read(
         &self,
         cluster: &Cluster,
@@ -152,8 +153,10 @@ impl Remote {
     }
 }
 
-/// A node leads by its own word, until it takes that back or another has a later term.
-/// Returns whether what `voter` told is news.
+/// Merges a voter's report into the `known` leadership, and returns whether that changed.
+///
+/// A node counts as the leader only if it says so itself, and until it retracts that or another
+/// node claims a later term.
 fn hear(known: &mut Leadership, voter: NodeId, told: Leadership) -> bool {
     let before = *known;
     if told.leader == Some(voter) && (told.term, told.leader) > (known.term, known.leader) {
@@ -164,7 +167,7 @@ fn hear(known: &mut Leadership, voter: NodeId, told: Leadership) -> bool {
     *known != before
 }
 
-/// The way to the group's leader.
+/// Forwards write batches to the group's leader.
 struct Path {
     gid: GroupId,
     cluster: Arc<Cluster>,

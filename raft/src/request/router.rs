@@ -1,22 +1,21 @@
-//! Router: from a collection's name and a key to an answer.
+//! Routes a request to the group that owns its key, and retries it.
 //!
-//! Any node routes any request: name to collection (the local view of the meta
-//! group), key to shard, shard to group, group to its leader, in one hop. A
-//! request is tried until it has an answer or its time is up; every attempt
-//! carries the same request id, so an attempt whose fate is unknown may be
-//! repeated without harm.
+//! Any node can route any request. It resolves the collection name in its local view of the meta
+//! group, hashes the key to a shard, looks up the shard's group, and reaches that group's leader in
+//! one hop. A request is retried until it has a result or its deadline passes. Every attempt
+//! carries the same request id, so an attempt with an unknown outcome is safe to repeat.
 //!
 //! # Invariants
 //!
-//! * U1: "not found" for a collection is never answered from a view that may be
-//!   old: a meta read round that started after the request comes first.
-//! * U2: once an attempt may have taken effect, the request is never sent to
-//!   another incarnation of its collection; it ends with an answer or `Unknown`.
-//! * U3: a failure says `not applied` only if no attempt can have taken effect.
-//! * U4: no attempt begins after the request's time, however long this node stood
-//!   still; one that began earlier carries an issue time that shows its age.
-//! * U6: every outcome of a write comes from the log of its shard's group, even if the
-//!   collection does not exist, so that a retry gets the same outcome.
+//! * U1: a collection is never reported as not found from a view that may be stale: a meta read
+//!   round that started after the request comes first.
+//! * U2: once an attempt may have taken effect, the request is never sent to another incarnation of
+//!   its collection. It ends with a result or with `Unknown`.
+//! * U3: an error says `not applied` only if no attempt can have taken effect.
+//! * U4: no attempt begins after the request's deadline, however long this node was paused. One
+//!   that began earlier carries an issue time that shows its age.
+//! * U6: every outcome of a write comes from the log of its shard's group, even if the collection
+//!   does not exist, so that a retry gets the same outcome.
 //! * U7: a write that is replayed, or reported as not applied, has created no collection.
 
 mod calls;
@@ -44,14 +43,14 @@ pub struct Router {
     ids: RequestIds,
 }
 
-/// Where a row lives now.
+/// The shard of a row, and the group that currently owns it.
 pub(super) struct Owner {
     group: Access,
     shard: ShardId,
 }
 
 impl Owner {
-    /// Waits after the group did not serve the shard.
+    /// Waits before a retry, after the group did not serve the shard.
     async fn wait(&self, cluster: &Cluster, attempts: &Attempts) -> Result<(), RequestError> {
         Box::pin(attempts.wait_for_shard(cluster.watch_meta()?, self.group.gid(), self.shard)).await
     }
@@ -63,7 +62,7 @@ impl Owner {
 }
 
 impl Router {
-    /// Routes for `node`. `nonce` is random per process start.
+    /// Creates the router of `node`. `nonce` must be random for each process start.
     #[must_use]
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
         Self { ids: RequestIds::new(nonce, Arc::clone(&node.peers.upgrade)), node }
@@ -73,7 +72,7 @@ impl Router {
         Attempts::new(call, &self.ids)
     }
 
-    /// The catalogue and map, no older than this call (U1).
+    /// Returns a catalogue and shard map that are no older than this call (U1).
     pub(super) async fn fresh_meta_view(
         &self,
         cluster: &Cluster,
@@ -84,7 +83,7 @@ impl Router {
         Ok(cluster.meta()?)
     }
 
-    /// Returns once this node's view has all that the meta group decided before the call.
+    /// Waits until this node has applied everything that the meta group committed before the call.
     pub async fn catch_up_with_meta(
         &self,
         cluster: &Cluster,
@@ -93,7 +92,8 @@ impl Router {
         self.linearize(&cluster.access(GroupId::META)?, &mut self.attempts(call)).await
     }
 
-    /// Brings this node's replica, if it has one, as far as a read of this consistency needs it.
+    /// Waits until the local replica, if there is one, is recent enough for a read of this
+    /// consistency.
     pub(super) async fn prepare(
         &self,
         access: &Access,
@@ -107,8 +107,8 @@ impl Router {
         Ok(())
     }
 
-    /// Returns once this node's replica, if it has one, has applied everything that was
-    /// acknowledged before the call, or is closed, so that it cannot be read.
+    /// Waits until the local replica, if there is one, has applied everything that was acknowledged
+    /// before the call. Also returns if the replica is closed, because it then cannot be read.
     async fn linearize(
         &self,
         access: &Access,
@@ -129,7 +129,7 @@ impl Router {
         Ok(())
     }
 
-    /// The collection's id; `None` if there is none.
+    /// Returns the collection's id, or `None` if it does not exist.
     async fn collection(
         &self,
         cluster: &Cluster,
@@ -142,7 +142,7 @@ impl Router {
         self.existing(cluster, name, attempts).await
     }
 
-    /// The collection's id as of now, waiting out a drop that is under way.
+    /// Looks up the collection's id linearizably, and waits for a drop in progress to finish.
     async fn existing(
         &self,
         cluster: &Cluster,
@@ -158,8 +158,8 @@ impl Router {
         }
     }
 
-    /// Where `key` of the collection lives, by the newest view. Waits until that is known.
-    /// `None`: nowhere, because the last group was removed.
+    /// Returns the owner of `key` according to the newest view, and waits until one is known.
+    /// Returns `None` if the last group was removed.
     async fn place(
         &self,
         cluster: &Cluster,
@@ -186,8 +186,8 @@ impl Router {
         }
     }
 
-    /// Has every group index the values of a collection that is searched by value for the
-    /// first time. Returns once they know of it.
+    /// Starts indexing a collection's values when it is first scanned by value. Returns once the
+    /// request is committed in the meta group and applied on this node.
     async fn index_values(
         &self,
         cluster: &Cluster,
@@ -202,7 +202,7 @@ impl Router {
         let operation = MetaOperation::IndexValues { collection };
         let (verdict, _) = self.meta_write(cluster, call, operation).await?;
         if verdict == Verdict::Done {
-            tracing::info!(name, %collection, "searched by value from now on: indexing its values");
+            tracing::info!(name, %collection, "first scan by value: indexing the collection");
         }
         self.linearize(&cluster.access(GroupId::META)?, attempts).await
     }
@@ -242,7 +242,7 @@ impl Router {
                     return Ok(Found { row: None, route: None });
                 }
                 Some(Err(ReadError::NotOwner { .. })) => place.wait(cluster, attempts).await?,
-                // The replica moved, or the collection goes: look again.
+                // The replica moved, or the collection is being dropped. Route the read again.
                 _ => attempts.pause(&place.group).await?,
             }
         }

@@ -1,15 +1,15 @@
-//! Scan: one page of a collection, merged from all groups.
+//! Reads one page of a collection, merged from all groups.
 //!
-//! Each shard is asked for at its owner, which answers from one view and names the shards that it
-//! served. Those that were on the move are asked for again, alone. So every shard is read exactly
-//! once, and a page ends although some shard may be frozen at any moment.
+//! Each shard is requested from its owner, which reads from one view and lists the shards that it
+//! served. Only the shards that were moving are requested again. So every shard is read exactly
+//! once, and a page completes even if some shard is frozen at every moment.
 //!
-//! Rows of one shard are from one instant; rows of different shards need not be. A
-//! value that two writes move from one key to another can be missed.
+//! The rows of one shard come from one instant, but those of different shards may not. A scan can
+//! miss a value that two writes move from one key to another.
 //!
-//! A page begins behind the place that the last row of the page before had, whatever
-//! has become of that row. If nobody can tell any more which rows are behind it, the
-//! cursor is refused.
+//! A page begins after the position that the previous page's last row had, even if that row has
+//! since changed. If it is no longer possible to tell which rows follow that position, the cursor
+//! is rejected.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ use crate::request::query::{Query, Reply, Rows};
 use crate::request::router::Router;
 
 impl Router {
-    /// Reads one page, once the groups have indexed what it needs. `None`: the collection
-    /// goes or a leader changed, read again.
+    /// Reads one page, once the groups have built the index that it needs. Returns `None` if the
+    /// caller should retry, because the collection is being dropped or a leader changed.
     pub(super) async fn page(
         &self,
         cluster: &Cluster,
@@ -72,7 +72,8 @@ impl Router {
         if begin.is_certain(&page) { Ok(Some(page)) } else { Err(RequestError::BadCursor) }
     }
 
-    /// Reads many rows of the meta group's state here, which takes a scan's place.
+    /// Runs a large read on this node's meta state. It counts against the limit on concurrent
+    /// scans.
     pub async fn scan_meta<T: Send + 'static>(
         &self,
         cluster: &Cluster,
@@ -103,7 +104,7 @@ impl Router {
         Ok(Begin::behind(place, now))
     }
 
-    /// The rows of these groups. Waits for the value index, if they are wanted `by_value`.
+    /// Reads a part from each of these groups. A scan `by_value` waits for the value index.
     async fn parts(
         &self,
         cluster: &Cluster,
@@ -117,7 +118,7 @@ impl Router {
                 asked.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
             let Ok::<Vec<_>, Unavailable>(groups) = groups else { return Ok(None) };
             let is_indexed = || is_indexed(&groups).map_err(|it| self.node.fault(&it));
-            // Without read rounds for as long as possible: the indexing makes way for those.
+            // Avoid read rounds until the local index is complete, because indexing yields to them.
             let read = match met_unindexed && !is_indexed()? {
                 true => Ok(vec![Err(ReadError::Unindexed)]),
                 false => self.read_all(cluster, &groups, attempts).await,
@@ -128,7 +129,7 @@ impl Router {
                 Ok(Err(ReadError::NotOwner { .. } | ReadError::Dropping)) => {
                     return Ok(None);
                 }
-                // Groups that have a leader are slow because they make the index.
+                // If all groups have a leader, they are slow because they are building the index.
                 Err(RequestError::Unavailable(
                     Unavailable::Expired { .. } | Unavailable::NoLeader { .. },
                 )) if by_value
@@ -144,7 +145,7 @@ impl Router {
         }
     }
 
-    /// Asks each group once. A replica that closes meanwhile gives no reply.
+    /// Queries each group once. A replica that closes meanwhile gives no reply.
     async fn read_all(
         &self,
         cluster: &Cluster,
@@ -181,7 +182,7 @@ impl Router {
     }
 }
 
-/// Whether no replica here has rows of the collection left to index.
+/// Whether every local replica has finished indexing the collection.
 fn is_indexed(groups: &[(Access, Query)]) -> Result<bool, Fault> {
     for (group, query) in groups {
         let Access::Local(group) = group else { continue };
@@ -197,14 +198,15 @@ fn is_indexed(groups: &[(Access, Query)]) -> Result<bool, Fault> {
 /// Where a page begins.
 #[derive(Debug, Default)]
 struct Begin {
-    /// Behind this place.
+    /// The page begins after this position.
     after: Option<Position>,
-    /// Of longer values that begin so, nobody can tell whether they belong to this page.
+    /// A truncated value whose remainder is lost. Longer values with this prefix may belong before
+    /// or after the cursor.
     doubtful: Option<Bytes>,
 }
 
 impl Begin {
-    /// Behind the last row of the page before. `now` is the row that has its key now.
+    /// Starts after the previous page's last row. `now` is the current row with that key.
     fn behind(place: Place, now: Option<Row>) -> Self {
         let Place { position, version } = place;
         let Some(version) = version else {
@@ -214,21 +216,21 @@ impl Begin {
             let after = Position { value: same.value, key: same.key };
             return Self { after: Some(after), doubtful: None };
         }
-        // The doubtful rows, if there are any, are the first behind this.
+        // Any ambiguous rows come first after this position.
         let past_every_key = vec![0xff; KEY_BYTES_MAX + 1].into();
         let after = Position { value: position.value.clone(), key: past_every_key };
         Self { after: Some(after), doubtful: Some(position.value) }
     }
 
-    /// Whether all rows of the page belong to it, and none is left out.
+    /// Whether the page certainly repeats no row and skips none.
     fn is_certain(&self, page: &Page) -> bool {
         let Some(beginning) = &self.doubtful else { return true };
         page.rows.first().is_none_or(|row| !row.value.starts_with(beginning))
     }
 }
 
-/// Merges sorted parts into one page. A row may be given out only while every
-/// part that has more rows has not run dry: what it holds back might come first.
+/// Merges sorted parts into one page. The page ends as soon as a part that has more rows is
+/// exhausted, because its next row might sort first.
 fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
     let mut page = Page::default();
     let mut bytes = 0;

@@ -1,20 +1,20 @@
-//! Housekeeping: when does a group take a snapshot?
+//! Decides when each group takes a snapshot and purges its log.
 //!
-//! One task per node takes them, one at a time. A snapshot is due after a
-//! number of bytes of log, and at least as many as the last one has: what snapshots
-//! cost is then in proportion to what is written, however large the state (Ongaro's
-//! dissertation, 5.1.3). Replicas take turns.
+//! One task per node builds snapshots, one at a time. A snapshot is due after a configured amount
+//! of log, and no less than the size of the last snapshot. That keeps the cost of snapshots
+//! proportional to the write volume, however large the state is (Ongaro's dissertation, 5.1.3). The
+//! replicas of a group stagger their snapshots.
 //!
-//! It is due sooner if log and state together are large for what is left of the disk
-//! (rdbv2's rule), or if somebody asked for it ([`SnapshotRequests`]): that goes first, and does not
-//! wait for the next look at the groups. And if the log, which all groups share, fills half
-//! of its map, the group with most log takes one.
+//! A snapshot is due sooner if log and state together are large compared with the free disk space
+//! (rdbv2's rule). Requested snapshots ([`SnapshotRequests`]) have priority, and do not wait for
+//! the next poll. If the log, which all groups share, fills half of its map, the group with the
+//! most log takes a snapshot.
 //!
-//! openraft purges the log behind a snapshot that is on disk, but for the last entries. These
-//! may be large: what is more than a group's part of the map is purged here.
+//! openraft purges the log behind a durable snapshot, except for the last entries. Those may be
+//! large, so whatever exceeds a group's share of the map is purged here.
 //!
-//! A build that the disk has no room for is given up at once, and the group
-//! rests before it is tried again.
+//! A build that does not fit on the disk is abandoned at once, and the group backs off before the
+//! next attempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,25 +30,26 @@ use crate::host::space::Space;
 use crate::host::storage::SnapshotTrigger;
 use crate::node::snapshot_requests::SnapshotRequests;
 
-/// How often each group is looked at.
+/// How often each group is checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// How long one snapshot may take before the next group gets its turn.
 const BUILD_MAX: Duration = Duration::from_secs(600);
 
-/// Between two looks at a build.
+/// How often a running build is polled.
 const BUILD_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a group whose snapshot found no room on the disk waits for the next try.
+/// How long a group waits before the next attempt after its snapshot did not fit on the disk.
 const REST: Duration = Duration::from_secs(30);
 
-/// How much sooner a snapshot is due when the disk is tight.
+/// Divides the snapshot threshold when disk space is tight.
 const TIGHT_DIVISOR: u64 = 8;
 
-/// How much less of what a snapshot has a group keeps when the log is long.
+/// Divides the amount of log that a group keeps behind its snapshot when the shared log is long.
 const LONG_DIVISOR: u64 = 4;
 
-/// The recent entries that all logs together keep in memory, in at least so many shares.
+/// The memory for caching recent entries, shared by all groups. It is divided into at least
+/// `TAILS_MIN` shares.
 const TAILS_BYTES: usize = 96 << 20;
 const TAILS_MIN: usize = 3;
 
@@ -62,7 +63,7 @@ pub struct Housekeeper {
 }
 
 impl Housekeeper {
-    /// Nothing is done before [`Housekeeper::run`].
+    /// Creates a housekeeper, which does nothing until [`Housekeeper::run`] is called.
     #[must_use]
     pub fn new(
         cluster: Arc<Cluster>,
@@ -73,14 +74,14 @@ impl Housekeeper {
         Self { cluster, space, trigger, asked, resting: Resting::default() }
     }
 
-    /// Takes snapshots when they are due or asked for.
+    /// Takes snapshots when they are due or requested.
     pub async fn run(mut self) {
         let asked = Arc::clone(&self.asked);
         let mut look = Instant::now() + LOOK_EVERY;
         loop {
             tokio::select! {
                 biased;
-                // First, or frequent requests for snapshots would starve it.
+                // This branch comes first, or frequent snapshot requests would starve it.
                 () = sleep_until(look) => {
                     self.take_due().await;
                     look = Instant::now() + LOOK_EVERY;
@@ -90,8 +91,8 @@ impl Housekeeper {
         }
     }
 
-    /// Looks at each group once, so that no group, however often it is asked
-    /// for, keeps the others waiting.
+    /// Builds the requested snapshots. Visits each group once, so that frequent requests for one
+    /// group cannot starve the others.
     async fn take_asked(&mut self) {
         for gid in self.cluster.gids() {
             let Some(goal) = self.asked.goal(gid) else { continue };
@@ -111,7 +112,7 @@ impl Housekeeper {
         for gid in self.cluster.gids() {
             let Ok(group) = &self.cluster.group(gid) else { continue };
             self.take_asked().await;
-            // Measuring touches the disk, which may stand still.
+            // Measuring touches the disk, which may stall.
             let (looked_at, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
             let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
             let look = move || is_due(&looked_at, free_bytes, trigger, turn);
@@ -125,13 +126,13 @@ impl Housekeeper {
         }
     }
 
-    /// Purges what a snapshot has and the log has no room for. Not while another snapshot
-    /// arrives: that one replaces the log.
+    /// Purges entries that a snapshot covers and that exceed the group's share of the log. Does
+    /// nothing while a snapshot is being received, because that one replaces the log.
     async fn purge(&self, group: &Group) {
         let Ok(_alone) = group.arrival.try_acquire() else { return };
         let upto = group.log.beyond(self.log_bytes_kept()).min(Indexes::of(group).covered());
         if let Some(upto) = upto.filter(|_| upto > group.log.purged_index()) {
-            // Only a group that has stopped refuses.
+            // This fails only if the group has stopped.
             let _stopped = group.handle.purge_log(upto).await;
         }
     }
@@ -140,20 +141,20 @@ impl Housekeeper {
         self.cluster.view().groups.len().max(1)
     }
 
-    /// The trigger for one of the logs that are here.
+    /// Returns the thresholds for one group, given the number of groups on this node.
     fn share(&self) -> SnapshotTrigger {
         let log_bytes_max = (self.trigger.log_bytes_max / self.logs() as u64).max(1);
         let log_bytes = self.trigger.log_bytes.min(log_bytes_max);
         SnapshotTrigger { log_bytes, log_bytes_max, ..self.trigger }
     }
 
-    /// What a group may keep of its log although a snapshot has it.
+    /// Returns how many bytes of log a group may keep although a snapshot covers them.
     fn log_bytes_kept(&self) -> u64 {
         let divisor = if self.space.maps.log_is_long() { LONG_DIVISOR } else { 1 };
         self.share().log_bytes_max / divisor
     }
 
-    /// Whose snapshot lets go of most, if the log must become shorter.
+    /// Returns the group whose snapshot would free the most log, if the log must be shortened.
     fn longest_log(&self) -> Option<GroupId> {
         if !self.space.maps.log_is_long() {
             return None;
@@ -175,7 +176,7 @@ impl Housekeeper {
     }
 }
 
-/// Groups whose snapshot found no room on the disk, and until when they rest.
+/// The groups whose last snapshot did not fit on the disk, and when each may try again.
 #[derive(Default)]
 struct Resting(BTreeMap<GroupId, Instant>);
 
@@ -189,11 +190,12 @@ impl Resting {
     }
 }
 
-/// How far a group's replica and its snapshots are.
+/// The last indexes of a replica and of its snapshots.
 struct Indexes {
-    /// What the newest snapshot on the disk holds.
+    /// The last index in the newest snapshot on disk.
     kept: Option<u64>,
-    /// The same as openraft knows it: it takes up none that is not ahead of this.
+    /// The last index in the newest snapshot that openraft knows. It ignores snapshots that are not
+    /// ahead of this.
     known: Option<u64>,
     applied: Option<u64>,
 }
@@ -207,25 +209,26 @@ impl Indexes {
         }
     }
 
-    /// Up to where the log may go: there is a snapshot, and openraft knows it.
+    /// Returns the index up to which the log may be purged: a snapshot on disk covers it, and
+    /// openraft knows that.
     fn covered(&self) -> Option<u64> {
         self.kept.min(self.known)
     }
 
-    /// Whether a snapshot of what is applied now would be a new one. The end of
-    /// a build of another one would never be heard of.
+    /// Whether a snapshot taken now would be newer than the one that openraft knows. Otherwise the
+    /// end of its build could not be observed.
     fn has_news(&self) -> bool {
         self.applied > self.known
     }
 }
 
-/// What an asked group needs.
+/// The next step for a group with a snapshot request.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Its newest snapshot holds what was asked for.
+    /// The newest snapshot already covers the requested index.
     Nothing,
     Build,
-    /// There is nothing new to build it of.
+    /// Nothing new has been applied, so no snapshot can be built yet.
     Wait,
 }
 
@@ -247,20 +250,21 @@ fn is_due(group: &Group, free_bytes: u64, trigger: SnapshotTrigger, turn: Turn) 
 }
 
 impl SnapshotTrigger {
-    /// When the next snapshot is due after one of this size.
+    /// Returns the thresholds for the snapshot that follows one of `snapshot_bytes`.
     fn after(self, snapshot_bytes: u64, turn: Turn) -> Self {
-        // So that replicas still take turns when the state is larger than their logs may be.
+        // Cap at half, so that replicas still stagger when the state exceeds their share of the
+        // log.
         let first = snapshot_bytes.max(self.log_bytes).min(self.log_bytes_max / 2);
         let log_bytes = turn.delay(first).min(self.log_bytes_max).max(self.log_bytes);
         Self { log_bytes, ..self }
     }
 }
 
-/// Which of a group's replicas this is.
+/// This replica's rank among the replicas of its group.
 ///
-/// All of them have the same log, so that they would copy their states at the same moment,
-/// and all be slow. A majority is to be quick at any time: each lets a share more of log
-/// come than the one before it.
+/// All replicas have the same log, so they would build their snapshots at the same moment and all
+/// be slow together. To keep a majority fast, each waits for a little more log than the one before
+/// it.
 #[derive(Clone, Copy, Debug)]
 struct Turn {
     before: u64,
@@ -290,25 +294,25 @@ fn due(trigger: SnapshotTrigger, log_bytes: u64, held_bytes: u64, free_bytes: u6
     log_bytes >= threshold
 }
 
-/// How a build ended, or did not.
+/// The result of starting a build.
 #[derive(Debug, PartialEq, Eq)]
 enum Built {
-    /// There is a snapshot, or will be.
+    /// The snapshot is built, or is still being built.
     Begun,
-    /// The disk has no room for it.
+    /// The snapshot does not fit on the disk.
     Deferred,
 }
 
-/// What a build changes, whichever way it ends.
+/// The values that are polled to detect the end of a build. Either result changes one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ends {
     /// The newest snapshot that openraft knows.
     snapshot: Option<u64>,
-    /// Builds that were deferred so far.
+    /// The number of builds that were deferred so far.
     deferred: u64,
 }
 
-/// Builds a snapshot of a group that has news, and waits for it.
+/// Builds a snapshot of a group that has applied new entries, and waits for it.
 async fn build(group: &Group) -> Built {
     let ends = || Ends {
         snapshot: group.handle.metrics().snapshot.map(|at| at.index),
@@ -326,13 +330,13 @@ async fn build(group: &Group) -> Built {
     match built {
         Some(Built::Deferred) => return Built::Deferred,
         Some(Built::Begun) => {}
-        None => tracing::warn!(group = %group.gid, "a snapshot takes very long"),
+        None => tracing::warn!(group = %group.gid, "building a snapshot is taking very long"),
     }
     group.count_log_from(appended_bytes);
     Built::Begun
 }
 
-/// Waits until the ends are others than before; `None` if that takes too long.
+/// Waits until the polled values differ from `before`. Returns `None` on timeout.
 async fn end_of_build(before: Ends, ends: impl Fn() -> Ends) -> Option<Built> {
     let ended = async {
         loop {
@@ -397,9 +401,9 @@ mod tests {
         assert_eq!(step(9, None, None, Some(9)), Step::Build);
         assert_eq!(step(9, Some(8), Some(8), Some(12)), Step::Build);
         assert_eq!(step(9, Some(9), Some(9), Some(12)), Step::Nothing);
-        // One built for a peer, which openraft was not told of, is as good.
+        // A snapshot that was built for a peer counts too, although openraft does not know it.
         assert_eq!(step(9, Some(10), Some(3), Some(12)), Step::Nothing);
-        // The file of the last one is gone, and nothing was applied since.
+        // The last snapshot's file is gone, and nothing was applied since.
         assert_eq!(step(9, Some(3), Some(9), Some(9)), Step::Wait);
         assert_eq!(step(9, None, None, None), Step::Wait);
     }

@@ -1,16 +1,14 @@
-//! Snapshot: a group's state to a member that is behind the log.
+//! Sends a snapshot to a member that needs entries which the log has purged.
 //!
-//! The compressed file travels as it lies on disk, on its own connection. The
-//! receiver says how much of this very file it has already, so a broken
-//! transfer goes on where it stopped; the file's name is its hash, so what
-//! arrives is what was sent or it is refused. Installing goes through openraft.
+//! The compressed file is sent as it is on disk, over a dedicated connection. The receiver reports
+//! how much of that file it already has, so an interrupted transfer resumes where it stopped. The
+//! file is named after its hash, which the receiver verifies before openraft installs it.
 //!
 //! # Limits
 //!
-//! [`CHUNK_BYTES`] per message; a transfer that makes no progress for [`STALL_MAX`] is
-//! given up. A group's snapshots arrive one at a time: whoever offers or sends another one
-//! is turned away until the last one is installed, and comes again. An offer makes room for
-//! its file, so it may not come in between either.
+//! A message carries at most [`CHUNK_BYTES`]. A transfer that makes no progress for [`STALL_MAX`]
+//! is abandoned. A group receives one snapshot at a time: other senders are rejected until it is
+//! installed, and retry. Offers are rejected too, because an offer deletes other partial files.
 
 pub mod housekeeping;
 pub mod rebuild;
@@ -46,13 +44,13 @@ use crate::group::Group;
 use crate::group::link::Link;
 use crate::group::registry::{GroupRegistry, peer_name, refuse};
 
-/// Bytes of file in one message.
+/// The most file bytes in one message.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
-/// How long a transfer or an install may stand still.
+/// How long a transfer or an install may go without progress.
 pub const STALL_MAX: Duration = Duration::from_secs(60);
 
-/// Sends a snapshot and has it installed.
+/// Sends a snapshot and waits until the receiver has installed it.
 pub async fn send(
     link: &Link,
     vote: Vote,
@@ -102,10 +100,10 @@ fn failed(why: impl ToString) -> StreamingError<Types> {
 }
 
 fn stalled(_: tokio::time::error::Elapsed) -> StreamingError<Types> {
-    failed(format!("no answer for {STALL_MAX:?}"))
+    failed(format!("no response for {STALL_MAX:?}"))
 }
 
-/// Reads a file from `offset` on.
+/// Streams a file in chunks, starting at `offset`.
 fn read_file(
     path: PathBuf,
     offset: u64,
@@ -123,7 +121,7 @@ fn read_file(
     })
 }
 
-/// The next bytes of a file, which is opened at `offset` if it is not open yet.
+/// Reads the next chunk of a file. Opens the file at `offset` if it is not open yet.
 fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File, Bytes)> {
     let mut file = match file {
         Some(file) => file,
@@ -138,7 +136,7 @@ fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File,
     Ok((file, Bytes::from(data)))
 }
 
-/// Takes snapshots from leaders, and gives the newest to a member that lost its state.
+/// Receives snapshots from leaders, and serves the newest one to a member that lost its state.
 pub struct SnapshotService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
@@ -152,7 +150,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         let offer = request.into_inner();
         let path = group.store.incoming(&offer.file).map_err(invalid)?;
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
-        // More than there is cannot be the beginning of it.
+        // A file longer than the offered one cannot be a prefix of it.
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
         Ok(Response::new(peer::SnapshotOfferResponse { have_bytes }))
     }
@@ -172,7 +170,7 @@ impl snapshot_server::Snapshot for SnapshotService {
             arrive(&group, vote, header, messages).await.inspect_err(|status| {
                 let reason = status.message();
                 group.arrivals_failed.add();
-                tracing::warn!(group = %group.gid, reason, "no snapshot received");
+                tracing::warn!(group = %group.gid, reason, "failed to receive a snapshot");
             })
         });
         Ok(Response::new(arrived.await?))
@@ -188,7 +186,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
         let peer::SnapshotFetchRequest { route, at_least } = request.into_inner();
         let newest = group.handle.snapshot().await.map(|newest| newest.snapshot);
-        // A new one holds no more than is applied.
+        // A new snapshot could not cover more than the applied index.
         let needed = group.applied.borrow().index().min(Some(at_least));
         let file = match newest.filter(|file| file.header().last_index() >= needed) {
             Some(file) => file,
@@ -203,14 +201,14 @@ impl snapshot_server::Snapshot for SnapshotService {
     }
 }
 
-/// The right to touch what arrives for a group.
+/// Takes the permit for exclusive access to the group's incoming snapshot files.
 fn alone(group: &Group) -> Result<OwnedSemaphorePermit, Status> {
-    let busy = |_| Status::unavailable("another snapshot of this group is arriving");
+    let busy = |_| Status::unavailable("another snapshot of this group is being received");
     Arc::clone(&group.arrival).try_acquire_owned().map_err(busy)
 }
 
-/// Does `work` in a task of its own, which has the right until it ends: what was received is
-/// installed even if its sender has gone away, and until then nobody may touch it.
+/// Runs `work` in its own task, which holds the permit until it ends. A received snapshot is then
+/// installed even if its sender disconnects, and no other transfer can touch it meanwhile.
 async fn to_its_end<T: Send + 'static>(
     alone: OwnedSemaphorePermit,
     work: impl Future<Output = Result<T, Status>> + Send + 'static,
@@ -222,17 +220,17 @@ async fn to_its_end<T: Send + 'static>(
     working.await.unwrap_or_else(|error| Err(Status::unavailable(error.to_string())))
 }
 
-/// Takes a snapshot for a peer that cannot do without, unless the disk has no room for it.
+/// Builds a snapshot for a peer that lost its state. Fails if it does not fit on the disk.
 async fn take(group: &Group) -> Result<SnapshotFile, Status> {
     let mut store = group.store.clone();
     let builder = RaftStateMachine::<Types>::try_create_snapshot_builder(&mut store, false).await;
-    let mut builder = builder.ok_or(Status::unavailable("there is no room for a snapshot"))?;
+    let mut builder = builder.ok_or(Status::unavailable("not enough free space for a snapshot"))?;
     tracing::info!(group = %group.gid, "taking a snapshot for a node that lost its state");
     let taken = RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await;
     Ok(taken.map_err(|error| Status::unavailable(error.to_string()))?.snapshot)
 }
 
-/// Receives one snapshot to its end and has openraft install it.
+/// Receives a complete snapshot and installs it through openraft.
 async fn arrive(
     group: &Arc<Group>,
     vote: Vote,
@@ -248,7 +246,7 @@ async fn arrive(
     Ok(peer::SnapshotInstalled { vote: Some(message::vote(&installed.vote)) })
 }
 
-/// Checks what arrived and makes a snapshot of it.
+/// Verifies the received file and returns it as a snapshot.
 async fn accept(group: &Arc<Group>, name: String) -> Result<Snapshot, Status> {
     let store = group.store.clone();
     let accepted = blocking::run(move || store.accept(&name)).await;
@@ -264,7 +262,7 @@ fn invalid(bad: state::BadSnapshot) -> Status {
     Status::invalid_argument(bad.to_string())
 }
 
-/// Adds chunks to the file at `path` until it has `bytes`.
+/// Writes chunks to the file at `path` until it is `bytes` long.
 pub async fn receive(
     path: &Path,
     bytes: u64,
@@ -281,14 +279,14 @@ pub async fn receive(
     let mut pieces = Pieces::default();
     while have < bytes {
         let next = tokio::time::timeout(STALL_MAX, messages.next()).await;
-        let next = next.map_err(|_| Status::deadline_exceeded("transfer stands still"))?;
+        let next = next.map_err(|_| Status::deadline_exceeded("transfer stalled"))?;
         let chunk = next.ok_or(Status::aborted("transfer ended early"))??;
         let end = chunk.offset.checked_add(chunk.data.len() as u64);
         let end = end.filter(|end| *end <= bytes && chunk.offset <= have && !chunk.data.is_empty());
         let astray = || Status::invalid_argument("chunk does not continue the transfer");
         let end = end.ok_or_else(astray)?;
-        // A retry may start earlier than what is here; the bytes are the same,
-        // and the hash will say so if they are not.
+        // A retry may overlap the bytes that are already here. They should be identical, and the
+        // hash check fails if they are not.
         let (is_piece, path) = (pieces.add(chunk.data.len()), path.to_owned());
         on_disk(&file, move |mut file| {
             file.seek(SeekFrom::Start(chunk.offset))?;

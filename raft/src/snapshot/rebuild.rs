@@ -1,5 +1,5 @@
-//! Rebuild: a group's state from a peer's snapshot, for a node that lost it
-//! while its log is good. Runs instead of the node, which must be stopped.
+//! Rebuilds a group's state from a peer's snapshot, on a node that lost the state but still has its
+//! log. The node must be stopped.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::transport::peers::Peers;
 /// Why a group's state was not rebuilt. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {
-    /// The node runs, or the directory is not its own.
+    /// The node is running, or the directory is not its own.
     #[error(transparent)]
     Start(#[from] StartError),
     /// The node belongs to no cluster, so it has no state to rebuild.
@@ -34,34 +34,35 @@ pub enum RebuildError {
     /// The cluster has no such group.
     #[error("there is no group {group}; groups are numbered from 0 to {last}")]
     NoGroup {
-        /// The group that was asked for.
+        /// The requested group.
         group: GroupId,
-        /// The last one there is.
+        /// The highest group id.
         last: u32,
     },
-    /// The group is on other nodes.
+    /// This node has no replica of the group.
     #[error("this node has no replica of group {group}: there is nothing to rebuild")]
     NoReplica {
-        /// The group that was asked for.
+        /// The requested group.
         group: GroupId,
     },
-    /// No peer gave a snapshot that helps; the operator starts one, or has it take one.
+    /// No peer provided a usable snapshot. The operator must start a peer, or have one take a
+    /// snapshot.
     #[error(
-        "no peer gave a snapshot of group {group}: {}; start other nodes, or have those that run \
-         take one with `rdbctl snapshot`, and try again", answers.join("; ")
+        "no peer provided a snapshot of group {group}: {}; start other nodes, or have the running \
+         ones take one with `rdbctl snapshot`, and try again", answers.join("; ")
     )]
     NoSnapshot {
         /// The group.
         group: GroupId,
-        /// What each peer said.
+        /// Each peer's error.
         answers: Vec<String>,
     },
-    /// What a peer gave cannot be used.
+    /// The snapshot that a peer sent cannot be used.
     #[error(transparent)]
     Bad(#[from] BadSnapshot),
 }
 
-/// A snapshot from a peer. It is removed when dropped, unless the state has taken it.
+/// A snapshot file from a peer. It is deleted on drop, unless the state has moved it away.
 struct Received(PathBuf);
 
 impl Drop for Received {
@@ -70,15 +71,15 @@ impl Drop for Received {
     }
 }
 
-/// Fetches the group's newest snapshot from the first peer that has one, and
-/// makes it the state that the node starts from. Returns the snapshot's name.
+/// Fetches the group's newest snapshot from the first peer that has one, and makes it the state
+/// that the node starts from. Returns the snapshot's name.
 pub async fn rebuild(
     options: &Options,
     transport: Arc<dyn Transport>,
     group: GroupId,
 ) -> Result<String, RebuildError> {
     let _lock = DirectoryLock::take(&options.data).map_err(StartError::from)?;
-    // A directory without an identity gets none here: it has no cluster.
+    // A directory without an identity has no cluster, so it fails below.
     let identity = Identity::load_or_create(&options.data, &options.name, Incarnation::default)
         .map_err(StartError::from)?;
     let adopted = identity.adopted.ok_or(RebuildError::NoCluster)?;
@@ -112,15 +113,15 @@ pub async fn rebuild(
     Err(RebuildError::NoSnapshot { group, answers })
 }
 
-/// The index up to which the group's log is purged: what is rebuilt must reach as far.
+/// Returns the index up to which the group's log is purged. The snapshot must cover it.
 fn purged(data: &Path, group: GroupId) -> Result<u64, StartError> {
     let log = Inspector::open(&data.join(LOG_FOLDER))?;
-    // One that is damaged is found when the node starts, whatever its states are.
+    // A damaged record is ignored here, because the node detects it at startup anyway.
     let purged = log.summary(group)?.purged.and_then(Result::ok);
     Ok(purged.map_or(0, |purged| purged.index))
 }
 
-/// Receives one peer's newest snapshot. Returns where it lies and its name.
+/// Downloads one peer's newest snapshot. Returns the file and its name.
 async fn fetch(
     client: &mut SnapshotClient<tonic::transport::Channel>,
     request: peer::SnapshotFetchRequest,

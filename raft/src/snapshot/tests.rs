@@ -1,4 +1,4 @@
-//! Snapshots that arrive, and that are asked for, at a node whose only peer is a test.
+//! Tests of receiving and fetching snapshots, on a node whose only peer is the test.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ async fn chunks_that_lead_elsewhere_are_refused() {
     }
 }
 
-/// Leads nowhere.
+/// A transport that never connects.
 struct Nowhere;
 
 impl Transport for Nowhere {
@@ -66,7 +66,7 @@ impl Transport for Nowhere {
     }
 }
 
-/// The groups of one node, and who takes its peer's calls.
+/// One node with open groups, and the service that handles its peer's calls.
 struct Stand {
     group: Arc<Group>,
     transferring: SnapshotService,
@@ -185,7 +185,7 @@ async fn what_arrived_is_installed_though_its_sender_went_away() {
     assert!(futures::poll!(&mut arriving).is_pending());
     drop(arriving);
     tokio::task::yield_now().await;
-    assert_eq!(arrival.available_permits(), 0, "nobody else may come");
+    assert_eq!(arrival.available_permits(), 0, "no other transfer may start");
     end.send(()).unwrap();
     let _free = arrival.acquire().await.unwrap();
 }
@@ -206,8 +206,8 @@ async fn a_group_without_a_snapshot_takes_one_for_who_lost_its_state() {
     stand.close().await;
 }
 
-/// openraft panics if it purges entries that wait to be applied (its issue 2116). That takes a
-/// second install while the first one's purge waits, and ours come one after the other.
+/// openraft panics if it purges entries that wait to be applied (its issue 2116). That requires a
+/// second install while the first one's purge is pending, and our installs run sequentially.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_that_overtake_commits_are_installed() {
     use openraft::entry::RaftEntry;

@@ -51,8 +51,8 @@ impl Node {
         self.spawn(Arc::clone(self).run(on_open));
     }
 
-    /// Not ready from here on, so that a proxy sends nothing new; others lead
-    /// what this node led. It still serves.
+    /// Marks the node as not ready, so that proxies send it no new requests, and transfers its
+    /// leaderships to other nodes. The node keeps serving.
     pub async fn retire(&self) {
         self.draining.store(true, Ordering::Relaxed);
         if let Some(cluster) = self.groups.cluster() {
@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Retires, ends all tasks and closes the files.
+    /// Retires the node, ends all of its tasks, and closes its files.
     pub async fn stop(&self) {
         self.retire().await;
         self.stop.cancel();
@@ -81,7 +81,7 @@ impl Node {
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task))
     }
 
-    /// Runs a task for each of the view's `items`, for as long as that is in the view.
+    /// Runs a task for each of the view's `items`, and aborts it when the item leaves the view.
     pub fn spawn_each<T: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
@@ -106,7 +106,7 @@ impl Node {
         });
     }
 
-    /// Finds the cluster, and opens the groups once a majority knows this directory's
+    /// Bootstraps or joins a cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
     async fn run(self: Arc<Self>, on_open: impl FnOnce(&Arc<Cluster>, Adopted)) {
         founding::search(&self).await;
@@ -115,7 +115,7 @@ impl Node {
         let _once = self.member.set(Arc::clone(&cluster));
         let (tell, mut known) = watch::channel(false);
         let serve = async {
-            known.wait_for(|known| *known).await.expect("`tell` outlives this");
+            known.wait_for(|known| *known).await.expect("the sender outlives this future");
             self.reason.send_replace("opening its data".to_owned());
             if let Err(error) = self.open_all(&cluster, &adopted).await {
                 tracing::error!(%error, "cannot open this node's data");
@@ -157,7 +157,7 @@ impl Node {
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
     }
 
-    /// Keeps a route to every data group, for the times when this node has no replica of it.
+    /// Keeps a route to every data group, for use while this node has no replica of it.
     async fn follow_remotes(self: Arc<Self>, cluster: Arc<Cluster>) {
         let follow = |gid| {
             if gid != GroupId::META {
@@ -167,7 +167,7 @@ impl Node {
         cluster.for_each_group(BTreeSet::new(), follow).await;
     }
 
-    /// Feeds the view from the meta group.
+    /// Updates the view's topology whenever the meta group's state changes.
     async fn follow(self: Arc<Self>, cluster: Arc<Cluster>, mut meta: watch::Receiver<MetaView>) {
         meta.mark_changed();
         while meta.changed().await.is_ok() {
@@ -176,20 +176,20 @@ impl Node {
         }
     }
 
-    /// Notes durably that the cluster is founded, once it is.
+    /// Waits until the bootstrap is complete, and records that in the identity file.
     async fn note_founded(self: Arc<Self>, mut meta: watch::Receiver<MetaView>) {
         if meta.wait_for(|meta| meta.cluster().is_some()).await.is_err() {
             return;
         }
         let note = move || self.registry.note(|adopted| adopted.founded = true);
         if let Ok(Err(error)) = disk::blocking::run(note).await {
-            tracing::error!(error, "cannot note that the cluster is founded");
+            tracing::error!(error, "cannot record that the cluster is bootstrapped");
         }
     }
 
     async fn watch_space(self: Arc<Self>) {
         loop {
-            // A disk that stands still must not hold up the node's other tasks.
+            // A stalled disk must not block the node's other tasks.
             let space = Arc::clone(&self.space);
             match disk::blocking::run(move || space.refresh()).await {
                 Ok(Ok(Ok(()))) => {}

@@ -1,7 +1,7 @@
-//! Network: hands each of openraft's calls to the conversation it belongs to.
+//! Implements openraft's network traits by dispatching each call to its protocol module.
 //!
-//! One [`Link`] goes to one member for one group. openraft makes separate links
-//! for entries, heartbeats and snapshots; they differ in the connection used.
+//! A [`Link`] connects one group's replica to one other member. openraft creates separate links for
+//! entries, heartbeats and snapshots, and each kind uses its own connection.
 
 use std::future::Future;
 use std::time::Duration;
@@ -60,8 +60,8 @@ impl NetStreamAppend<Types> for Link {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         if self.heartbeat {
-            // A follower gets its next heartbeat after this long at the latest, so before it
-            // could start an election. openraft's own limit may be less than a round trip.
+            // With this timeout, the next heartbeat is sent before the follower could start an
+            // election. openraft's own limit may be less than a round trip.
             let ttl = self.network.timers.election_min;
             Box::pin(heartbeat::send(self, requests, ttl))
         } else {
@@ -85,8 +85,8 @@ impl NetVote<Types> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let mut ttl = option.hard_ttl();
-        // With a disk that is nearly full this node stands later than others would, and
-        // still in time for an answer: it may be the only one that can be elected.
+        // A node that is low on disk space delays its pre-vote, so that others campaign first. It
+        // leaves time for the response, because it may be the only electable node.
         if self.network.space.metrics().is_short() {
             ttl /= 2;
             tokio::time::sleep(ttl).await;

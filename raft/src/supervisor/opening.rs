@@ -1,7 +1,7 @@
-//! Opening: from files to running groups, and back.
+//! Opens, closes and deletes a node's groups.
 //!
-//! The log opens first, then each group's state, then openraft on both. What
-//! does not fit together is refused with what to do, before anything votes.
+//! The log is opened first, then each group's state, and then openraft is started on both. If they
+//! do not match, the node fails with advice for the operator before it casts any vote.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,40 +27,40 @@ use crate::identity::Adopted;
 use crate::node::{Fatal, Node, Opened, Options};
 use crate::request::proposer::Proposer;
 
-/// Entries of openraft's internal queues: a full one makes senders wait.
+/// The capacity of openraft's API queue. Senders wait while it is full.
 const API_QUEUE: u64 = 4096;
 
-/// How long a member that is not first waits before it writes the first
-/// membership itself: the first one usually has by then.
+/// How long each member waits for the one ranked before it to write the first membership. The
+/// first-ranked member has usually done so by then.
 const INITIALIZE_AFTER: Duration = Duration::from_secs(2);
 
-/// About how long the first members of an added group take to hear of it and open it, plus a
-/// round trip.
+/// Roughly how long the initial members of an added group take to learn of it and open it. A round
+/// trip is added to this.
 const OPENED_AFTER: Duration = Duration::from_millis(100);
 
 /// Why the data cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The log is another cluster's, or broken.
+    /// The log belongs to another cluster, or is damaged.
     #[error(transparent)]
     Log(#[from] wal::OpenError),
-    /// A group's state is another's, lost, or broken.
+    /// A group's state is missing, damaged, or belongs elsewhere.
     #[error("group {group}: {error}")]
     State {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The cause.
         error: state::OpenError,
     },
-    /// Storage is broken.
+    /// A storage operation failed.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// openraft found log and state at odds.
-    #[error("group {group} does not start: {what}")]
+    /// openraft found the log and the state inconsistent.
+    #[error("group {group} cannot start: {what}")]
     Consensus {
         /// The group.
         group: GroupId,
-        /// What it says.
+        /// openraft's error message.
         what: String,
     },
 }
@@ -84,18 +84,18 @@ impl Node {
         cluster: &Arc<Cluster>,
         adopted: &Adopted,
     ) -> Result<(), OpenError> {
-        // An environment for each data group, the meta group and the log.
+        // There is one environment for each data group, the meta group and the log.
         let (bound, addresses) = (self.options.storage.map_bytes, disk::machine::addresses());
         let topology = cluster.topology();
         let environments = u32::try_from(topology.groups.len() + 1).unwrap_or(u32::MAX);
         let map_bytes = maps::opened_bytes(bound, environments, addresses);
-        // Groups that are added later share a quarter of the addresses.
+        // Groups that are added later share a quarter of the address space.
         let later = (topology.last_group(), maps::opened_bytes(bound, 2 * GROUPS_MAX, addresses));
         let wal = self.open_log(adopted, map_bytes).await?;
         self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes, later });
         self.open_group(GroupId::META).await?;
         self.behind.lock().insert(GroupId::META);
-        // New replicas are the keepers' to open, and do not count for readiness.
+        // The replica reconciler opens new replicas, and they do not count for readiness.
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
             self.open_group(gid).await?.set_caught_up();
@@ -120,7 +120,7 @@ impl Node {
             }
             let store = disk.open_log(&replication, map_bytes)?;
             let on_fault = move |fault: &Fault| {
-                // First, because `on_fault` ends the process.
+                // This must come first, because `on_fault` ends the process.
                 state::recovery::distrust_all(&states, fault);
                 on_fault(fault);
             };
@@ -131,12 +131,12 @@ impl Node {
         let registry = Arc::clone(&self.registry);
         // From here on a missing log means that it was lost (I3).
         let noted = blocking(move || registry.note(|adopted| adopted.started = true)).await;
-        noted.map_err(|what| Fault::corrupt("note that Raft runs here", data, what))?;
+        noted.map_err(|what| Fault::corrupt("record that Raft has started", data, what))?;
         CrashPoint::RaftNoted.reached();
         Ok(wal)
     }
 
-    /// Opens a group and puts it into the view, unless it is there.
+    /// Opens a group and adds it to the view. Returns the existing replica if it is already open.
     ///
     /// # Panics
     ///
@@ -175,7 +175,7 @@ impl Node {
         Ok(group)
     }
 
-    /// Waits for requests that still hold a replica which was closed.
+    /// Waits until no request holds the closed replica any more.
     async fn released(&self, wal: &wal::Wal, gid: GroupId) {
         while wal.is_open(gid) {
             let wal = wal.clone();
@@ -184,7 +184,7 @@ impl Node {
         }
     }
 
-    /// Deletes the state and the log of a closed group, durably. Its vote stays.
+    /// Durably deletes the state and the log of a closed group. The vote is kept.
     pub async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
         let wal = self.opened.get().expect("the log is open").wal.clone();
         self.released(&wal, gid).await;
@@ -200,8 +200,8 @@ impl Node {
         Ok(())
     }
 
-    /// The same for a group that has ended, if it was here. Its folder goes last: that is what
-    /// reminds the next start.
+    /// Deletes whatever this node has of a group that has ended. The state folder is deleted last,
+    /// because its presence makes the next start retry the deletion.
     pub async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
         let wal = self.opened.get().expect("the log is open").wal.clone();
         self.released(&wal, gid).await;
@@ -212,11 +212,11 @@ impl Node {
             disk::file::remove_folder(&folder)
         })
         .await?;
-        tracing::info!(group = %gid, "the group has ended, and nothing of it is left here");
+        tracing::info!(group = %gid, "deleted the local data of a group that has ended");
         Ok(())
     }
 
-    /// The groups that have a folder here.
+    /// Returns the groups that have a state folder on this node.
     pub async fn stored_groups(&self) -> Vec<GroupId> {
         let states = self.options.data.join(STATE_FOLDER);
         let gid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(GroupId);
@@ -226,11 +226,11 @@ impl Node {
         .await
     }
 
-    /// Takes a data group out of the view and closes it. Its files stay.
+    /// Removes a data group from the view and closes it. Its files are kept.
     ///
     /// # Panics
     ///
-    /// For the meta group, which is open as long as the node runs.
+    /// If `gid` is the meta group, which stays open as long as the node runs.
     pub async fn close_group(&self, gid: GroupId) {
         assert_ne!(gid, GroupId::META, "the view needs the meta group");
         let Some(cluster) = self.groups.cluster() else { return };
@@ -263,7 +263,7 @@ async fn close(group: &Arc<Group>) {
     }
 }
 
-/// openraft's settings.
+/// Builds openraft's configuration for one group.
 fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let timers = options.timers;
@@ -273,12 +273,13 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
         heartbeat_min_interval: Some(ms(timers.heartbeat)),
         election_timeout_min: ms(timers.election_min),
         election_timeout_max: ms(timers.election_max),
-        // Until the replica has caught up (C5).
+        // Elections are enabled once the replica has caught up (C5).
         enable_elect: false,
         enable_pre_vote: Some(true),
-        // A restarted leader stands again instead of resuming its old term.
+        // A restarted leader campaigns again instead of resuming its old term.
         enable_leader_restore: Some(false),
-        // A leader that only a minority hears falls silent, so that the others elect.
+        // A leader that reaches only a minority pauses its heartbeats, so that the others can elect
+        // a new one.
         quorum_loss_probe_interval: Some(2 * ms(timers.election_max)),
         broadcast_submitted_on_append: Some(false),
         max_payload_entries: APPEND_ENTRIES_MAX,
@@ -291,18 +292,19 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
         allow_log_reversion: None,
         ..Config::default()
     };
-    config.validate().expect("configured timers were checked against each other")
+    config.validate().expect("the timers were validated with the settings")
 }
 
-/// Writes the first membership, unless some member has by now. Every member
-/// writes the same one, so it does not matter who is first.
+/// Writes the group's first membership, unless another member already has. Every member would write
+/// the same one, so it does not matter which is first.
 pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
     let topology = cluster.topology();
     let Some(placement) = topology.groups.get(&group.gid) else { return };
     let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.id == 0);
     let (members, first) =
         if placement.state == GroupState::Forming && placement.voters.contains(&cluster.me) {
-            // Until the others have opened it. The meta leader comes first, if it is one of them.
+            // Give the others time to open the group. The meta leader ranks first, if it is a
+            // member.
             tokio::time::sleep(OPENED_AFTER + cluster.round_trip()).await;
             let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
             (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))
@@ -324,12 +326,12 @@ pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopt
             CrashPoint::MembershipWritten.reached();
             tracing::info!(group = %group.gid, "wrote the first membership");
         }
-        // Somebody else was first.
+        // Another member initialized the group first.
         Err(error) => tracing::debug!(group = %group.gid, %error, "not initialized here"),
     }
 }
 
-/// How far the log is durable, for the state's thread.
+/// Tells the state's thread how far the log is durable.
 struct Watermark {
     flushed: wal::Flushed,
     log: LogReader,

@@ -1,6 +1,6 @@
-//! Contact: what was heard under one node's name, and when?
+//! Records the hellos that were exchanged with one peer.
 //!
-//! A name outlives a data directory, so times are kept by incarnation.
+//! A node keeps its name when its data directory is wiped, so times are recorded per incarnation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use api::wire::peer::hello_response::State;
 
 use crate::transport::latency::{Latency, Samples};
 
-/// The hellos to and from one name.
+/// The hello history of one node name.
 pub struct Contact {
-    /// Of earlier times this process knows nothing.
+    /// When tracking began. A peer that was never seen counts as silent since then.
     since: Instant,
     heard: Mutex<Heard>,
 }
@@ -37,7 +37,7 @@ impl Contact {
         Self { since: Instant::now(), heard: Mutex::default() }
     }
 
-    /// Notes its answer to a hello, or that there was none.
+    /// Records the peer's response to a hello, or `None` if it did not respond.
     pub(crate) fn answered(&self, answer: Option<&HelloResponse>) {
         let mut heard = self.heard.lock();
         heard.answer = answer.cloned().map(Arc::new);
@@ -50,44 +50,45 @@ impl Contact {
         }
     }
 
-    /// Records the timing of a hello that it responded to.
+    /// Records the timing of a hello that the peer responded to.
     pub(crate) fn measured(&self, sample: Latency) {
         self.heard.lock().samples.record(sample);
     }
 
-    /// The estimate from its last responses, however old.
+    /// Returns the latency estimate from the peer's latest responses, however old they are.
     pub(crate) fn latency(&self) -> Option<Latency> {
         self.heard.lock().samples.estimate()
     }
 
-    /// Notes that it said hello as a member that has this version of the topology.
+    /// Records a hello from the peer, sent as a cluster member with this topology version.
     pub(crate) fn called(&self, incarnation: Incarnation, version: u64) {
         let mut heard = self.heard.lock();
         heard.called.insert(incarnation, Instant::now());
         heard.version = Some(version);
     }
 
-    /// That version, unless it has answered as an empty node since.
+    /// Returns the topology version in the peer's last hello, unless it has since responded as an
+    /// empty node.
     pub(crate) fn version(&self) -> Option<u64> {
         self.heard.lock().version
     }
 
-    /// Its answer to the last hello.
+    /// Returns the peer's response to the most recent hello, or `None` if that hello failed.
     pub(crate) fn answer(&self) -> Option<Arc<HelloResponse>> {
         self.heard.lock().answer.clone()
     }
 
-    /// Its last answer, however old.
+    /// Returns the last response received from the peer, however old it is.
     pub fn last_answer(&self) -> Option<Arc<HelloResponse>> {
         self.heard.lock().last_answer.clone()
     }
 
-    /// For how long this incarnation has not answered.
+    /// Returns the time since this incarnation last responded to a hello.
     pub fn silence(&self, of: Incarnation) -> Duration {
         self.heard.lock().answered.get(&of).unwrap_or(&self.since).elapsed()
     }
 
-    /// For how long it has neither answered nor called.
+    /// Returns the time since this incarnation last sent a hello or responded to one.
     pub(crate) fn absence(&self, of: Incarnation) -> Duration {
         let called = self.heard.lock().called.get(&of).unwrap_or(&self.since).elapsed();
         called.min(self.silence(of))

@@ -1,32 +1,34 @@
-//! Exchange: questions to a peer on a stream that stays open, one at a time.
+//! Sends requests to a peer one at a time, over a stream that stays open.
 //!
-//! A leader asks hundreds a second, and calls of their own would cost more than the reads
-//! for which it asks.
+//! A leader sends hundreds of these per second. A separate gRPC call for each would cost more than
+//! the reads that they confirm.
 //!
 //! # Invariants
 //!
-//! * R4: an answer counts for the question it was given to. One is under way at a time,
-//!   and a stream on which nobody waited for an answer is not used again.
+//! * R4: a response is matched only with its own request. One request is in flight at a time, and a
+//!   stream is never reused after a call on it was cancelled.
 
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-/// A stream of questions to one peer, none of which waits for its answer.
+/// An open stream to one peer, with no request in flight.
 pub struct Exchange<Q, A> {
     questions: mpsc::Sender<Q>,
     answers: Streaming<A>,
 }
 
 impl<Q, A> Exchange<Q, A> {
-    /// Asks on the last question's stream, if it has one, or opens a new one.
+    /// Sends a request and waits for its response. Reuses the stream in `last` if there is one, and
+    /// otherwise calls `open`.
     pub async fn ask(
         last: &mut Option<Self>,
         question: Q,
         open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
     ) -> Result<A, Status> {
-        let ended = || Status::unavailable("it ended the stream of questions");
-        // Out of its place until the answer is here, and lost if nobody waits for it (R4).
+        let ended = || Status::unavailable("the peer closed the stream");
+        // Take the stream out of `last`: cancellation then drops it, so a late response cannot
+        // match the next request (R4).
         let mut exchange = match last.take().filter(|exchange| !exchange.questions.is_closed()) {
             Some(exchange) => {
                 exchange.questions.send(question).await.map_err(|_| ended())?;
@@ -67,7 +69,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Takes a second for the first question, and answers each with its index.
+    /// Echoes each request's index, and delays the first response by a second.
     struct Slow;
 
     type Answers = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
@@ -98,7 +100,7 @@ mod tests {
         }
     }
 
-    /// Connections in memory.
+    /// An in-memory transport.
     struct Wires(mpsc::Sender<io::Result<DuplexStream>>);
 
     impl Transport for Wires {
@@ -135,7 +137,7 @@ mod tests {
         for index in 2..4 {
             let answer = Exchange::ask(&mut exchange, question(index), open).await.unwrap();
             assert_eq!(answer.log_id, Some(id(index)));
-            assert!(exchange.is_some(), "the next one needs no new stream");
+            assert!(exchange.is_some(), "the stream is kept for the next request");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Latency: estimates the round trip and the clock offset to a peer from its hellos.
+//! Estimates the round trip time and the clock offset to a peer from its hellos.
 //!
 //! Queues, a busy CPU and connection setup only ever add time, so the fastest of the last few
 //! hellos is the best estimate of both, as in NTP's clock filter (RFC 5905, section 10).
@@ -6,21 +6,22 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How many hellos count. There is one per second, so a change shows within as many seconds.
+/// The number of hellos in the estimate. One is sent per second, so a change shows within this many
+/// seconds.
 const WINDOW: usize = 5;
 
-/// Every fixed timeout has room for round trips below this.
+/// Every fixed timeout already allows for round trips shorter than this.
 const NEGLIGIBLE: Duration = Duration::from_millis(5);
 
 /// The longest supported round trip. It bounds what an overloaded peer can add to timeouts.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
-/// What timeouts allow for each round trip, where `measured` is the estimate.
+/// Returns how much a timeout must add per round trip, given the `measured` round trip time.
 pub(super) fn allowance(measured: Duration) -> Duration {
     if measured < NEGLIGIBLE { Duration::ZERO } else { measured.min(ROUND_TRIP_MAX) }
 }
 
-/// How far away a peer is.
+/// The round trip time and the clock offset to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
     /// The time from a request to its response.
@@ -30,7 +31,8 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// Of one hello, sent at `sent_ms` by this node's clock and handled at `peer_ms` by the peer's.
+    /// Computes the latency of one hello, sent at `sent_ms` by this node's clock and handled at
+    /// `peer_ms` by the peer's.
     pub(crate) fn of_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
         let one_way_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
         let arrived_ms = sent_ms.saturating_add(one_way_ms);
@@ -38,7 +40,7 @@ impl Latency {
     }
 }
 
-/// The last hellos to one peer, newest first.
+/// The latencies of the latest hellos to one peer, newest first.
 #[derive(Default)]
 pub(super) struct Samples(VecDeque<Latency>);
 
@@ -48,7 +50,8 @@ impl Samples {
         self.0.push_front(sample);
     }
 
-    /// `None` before the second hello, because the first one includes connection setup.
+    /// Returns the fastest sample, or `None` before the second hello, because the first one
+    /// includes connection setup.
     pub(super) fn estimate(&self) -> Option<Latency> {
         let fastest = self.0.iter().min_by_key(|sample| sample.round_trip);
         fastest.copied().filter(|_| self.0.len() > 1)

@@ -1,7 +1,7 @@
-//! Listener: where the other nodes come in.
+//! Accepts connections from other nodes and serves gRPC on them.
 //!
-//! Handshakes run each in its own task, so that a slow or hostile caller holds
-//! up nobody; only connections that have shown a node's certificate reach gRPC.
+//! Each handshake runs in its own task, so that a slow or malicious caller cannot block others.
+//! Only connections that presented a node certificate reach gRPC.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -22,22 +22,22 @@ use api::throttle::Throttle;
 use crate::transport::peers::Peers;
 use crate::transport::{BoxStream, Incoming, PeerName, Transport};
 
-/// Handshakes at once. Beyond, a caller waits in the listener's backlog.
+/// The limit on concurrent handshakes. Further callers wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 64;
 
-/// Calls at once on one connection: streams of all groups and their calls.
+/// The limit on concurrent calls per connection, which the streams and calls of all groups share.
 const CALLS_PER_CONNECTION_MAX: u32 = 1024;
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// A message of entries is one frame, and goes to the system in one piece.
+/// Large enough for an append message to fit in one frame, and so in one write.
 const FRAME_BYTES: u32 = 1 << 20;
 
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long a stopping node lets its peers finish what they have begun here.
+/// How long a stopping node waits for its peers' calls to finish.
 const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
@@ -61,8 +61,8 @@ pub async fn serve(
             ReceiverStream::new(connections),
             stop.clone().cancelled_owned(),
         );
-    // A leader keeps its stream open as long as it leads, so waiting for the
-    // last one would be waiting for that node.
+    // A leader keeps its stream open for as long as it leads, so a graceful shutdown without a
+    // timeout might never finish.
     let overdue = async {
         stop.cancelled().await;
         tokio::time::sleep(CLOSE_PATIENCE).await;
@@ -70,9 +70,9 @@ pub async fn serve(
     tokio::select! {
         biased;
         served = served => if let Err(error) = served {
-            tracing::error!(%error, "the peer door closed; this node cannot take part any more");
+            tracing::error!(%error, "the peer listener failed; restart this node");
         },
-        () = overdue => tracing::debug!("peers were cut off"),
+        () = overdue => tracing::debug!("closed peer connections that were still open"),
     }
 }
 
@@ -121,17 +121,17 @@ async fn admit(
         Err(error) => {
             if let Some(left_out) = log.pass(Instant::now()) {
                 let reason = error.to_string();
-                tracing::warn!(%remote, reason, left_out, "turned a peer connection away");
+                tracing::warn!(%remote, reason, left_out, "rejected a peer connection");
             }
         }
     }
 }
 
-/// A connection and the name its certificate showed.
+/// A connection, and the node name in its certificate.
 struct PeerStream {
     stream: BoxStream,
     name: PeerName,
-    /// Told when the connection has ended.
+    /// Notified when the connection closes.
     peers: Arc<Peers>,
 }
 

@@ -1,14 +1,12 @@
-//! Transport: connections between nodes, authenticated at both ends.
+//! Mutually authenticated connections between nodes.
 //!
-//! A [`Transport`] dials a member by name and accepts from members; what
-//! travels on the connection is gRPC and none of its business. The trait is
-//! the seam that a simulation replaces; [`tls::TlsTransport`] is TCP with
-//! mutual TLS.
+//! A [`Transport`] dials and accepts byte streams, and knows nothing of the gRPC that runs over
+//! them. [`tls::TlsTransport`] uses TCP with mutual TLS. The simulation has its own implementation.
 //!
 //! # Invariants
 //!
-//! * T1: whoever is on the other end of a connection has shown a certificate of
-//!   our CA with the node role. Its name is known before a byte of gRPC is read.
+//! * T1: the other end of every connection has presented a certificate with the node role, signed
+//!   by the cluster's CA. Its name is known before any gRPC is read.
 
 pub mod contact;
 pub mod exchange;
@@ -32,30 +30,30 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// A byte stream to or from a peer, boxed.
 pub type BoxStream = Box<dyn Stream>;
 
-/// A future of a transport, boxed so that transports can be swapped at run time.
+/// A boxed future, which lets the transport be chosen at run time.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Connections between nodes.
+/// Dials and accepts connections between nodes.
 pub trait Transport: Send + Sync + 'static {
-    /// Connects to the node called `name` at `address`, and proves that it is it.
+    /// Connects to `address`, and verifies that the node there is called `name`.
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>>;
 
-    /// The next connection that came in. The handshake is still to be done, so
-    /// that a slow peer holds up nobody else. An error ends the node's listening.
+    /// Returns the next incoming connection before its handshake, so that a slow peer cannot block
+    /// others. After an error, the node stops accepting connections.
     fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>>;
 }
 
-/// A connection that came in and has not said who it is.
+/// An incoming connection that is not authenticated yet.
 pub trait Incoming: Send {
-    /// Does the handshake: who is it, and its stream. An error is for the log:
-    /// it says why, in words.
+    /// Performs the handshake, and returns the peer's name and stream. The error is logged, so it
+    /// should be readable by an operator.
     fn handshake(self: Box<Self>) -> BoxFuture<'static, io::Result<Accepted>>;
 
-    /// Where it comes from, for the log.
+    /// Returns the remote address, for logging.
     fn remote(&self) -> String;
 }
 
-/// A connection from a node that has shown its certificate.
+/// An incoming connection from an authenticated node.
 pub struct Accepted {
     /// The name in the certificate.
     pub name: String,
@@ -63,11 +61,11 @@ pub struct Accepted {
     pub stream: BoxStream,
 }
 
-/// What TLS or the certificate's subject is the reason for, as opposed to the network.
+/// Whether the error comes from TLS or from the certificate's subject, and not from the network.
 pub(crate) fn is_refusal(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
 }
 
-/// The name that the peer's certificate showed.
+/// The node name in a peer's certificate.
 #[derive(Clone, Debug)]
 pub struct PeerName(pub String);

@@ -1,8 +1,8 @@
-//! Peers: the other nodes, how to reach them, and whether they answer.
+//! The other nodes: their addresses, their connections, and whether they respond.
 //!
-//! Each peer has five connections, so that one conversation never waits behind
-//! another: control (votes, heartbeats, read rounds, hello), bulk (entries),
-//! request (forwarded writes), read (rows of other groups, and moves), transfer (snapshots).
+//! Each peer has five connections, so that one kind of traffic never waits behind another: control
+//! (votes, heartbeats, read rounds, hellos), bulk (entries), request (forwarded writes), read
+//! (remote reads and shard moves) and transfer (snapshots).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,48 +21,48 @@ use crate::transport::contact::Contact;
 use crate::transport::upgrade::Upgrade;
 use crate::transport::{BoxStream, Transport, is_refusal, latency};
 
-/// The largest message a node takes from a peer: a full append message whose
-/// last entry is as large as one may be.
+/// The largest message that a node accepts from a peer: a full append message whose last entry has
+/// the maximum size.
 pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + ENTRY_BYTES_MAX + (1 << 20);
 
 const _: () = assert!(
     MESSAGE_BYTES_MAX > ANSWER_VALUES_BYTES_MAX + (1 << 20),
-    "the answers to one forwarded batch fit a message"
+    "the results of one forwarded batch must fit in a message"
 );
 
-/// The largest read: three bounds and a place, each as long as a value.
+/// The largest read request: three bounds and a position, each as long as a value.
 pub const READ_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 
 /// HTTP/2 windows: enough for a pipelined stream of append messages.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// A connection that does not answer pings is given up after their sum.
+/// A connection whose peer ignores pings is closed after the interval plus the timeout.
 const PING_EVERY: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Calls that were given up are remembered this long, and so many of them: an answer
-/// that comes late is no error then. HTTP/2 takes one to a call that was forgotten for an
-/// error of the peer, and ends the connection after a thousand. Later answers come from
-/// disks that stand still, not from connections: pings end those sooner.
+/// How long cancelled calls are remembered, and how many, so that a late response is not an error.
+/// HTTP/2 counts a response to a forgotten call as a protocol error, and closes the connection
+/// after a thousand of them. Responses later than this come from stalled disks, because pings close
+/// a stalled connection sooner.
 const GIVEN_UP_KEPT: Duration = Duration::from_secs(30);
 const GIVEN_UP_MAX: usize = 4096;
 
 /// One other node.
 pub struct Peer {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Votes, heartbeats, read rounds, hello.
+    /// Carries votes, heartbeats, read rounds and hellos.
     pub control: Channel,
-    /// Entries.
+    /// Carries log entries.
     pub bulk: Channel,
-    /// Forwarded writes.
+    /// Carries forwarded writes.
     pub request: Channel,
-    /// Reads of groups that are not here, and parts of moves.
+    /// Carries reads of groups that have no replica here, and the data of shard moves.
     pub read: Channel,
-    /// Snapshots.
+    /// Carries snapshots.
     pub transfer: Channel,
-    /// What was heard of it.
+    /// The hellos that were exchanged with the node.
     pub contact: Contact,
     dialer: Dialer,
     hung_up: Notify,
@@ -85,34 +85,36 @@ impl Peer {
         }
     }
 
-    /// Its hello named this address; release 0.1.0 names none.
+    /// Sets the address that the peer advertised in its hello. Release 0.1.0 sends an empty one,
+    /// which is ignored.
     pub(crate) fn set_address(&self, address: &str) {
         if !address.is_empty() {
             self.dialer.addresses.lock().greeted = Some(address.to_owned());
         }
     }
 
-    /// The meta group has this address of it.
+    /// Sets the address that the meta group has for the peer.
     pub(crate) fn set_registered(&self, address: &str) {
         self.dialer.addresses.lock().registered = Some(address.to_owned());
     }
 
-    /// What a timeout must allow for each round trip to it; zero on a local network.
+    /// Returns how much a timeout must add per round trip to the peer; zero on a local network.
     pub(crate) fn round_trip(&self) -> Duration {
         latency::allowance(self.contact.latency().map_or(Duration::ZERO, |it| it.round_trip))
     }
 
-    /// A connection that it had made to this node has ended.
+    /// Reports that a connection from the peer to this node has closed.
     pub(crate) fn note_hung_up(&self) {
         self.hung_up.notify_one();
     }
 
-    /// Waits for that.
+    /// Waits until a connection from the peer to this node closes.
     pub(crate) async fn hung_up(&self) {
         self.hung_up.notified().await;
     }
 
-    /// Whether its process is gone: it neither takes a connection in time nor refuses it in TLS.
+    /// Whether the peer's process is gone: a new connection fails or times out. A TLS rejection
+    /// shows that the process is still there.
     pub(crate) async fn is_gone(&self, patience: Duration) -> bool {
         match tokio::time::timeout(patience, self.dialer.dial()).await {
             Ok(dialled) => dialled.is_err_and(|error| !is_refusal(&error)),
@@ -122,7 +124,7 @@ impl Peer {
     }
 }
 
-/// How a node is connected to.
+/// Opens connections to one node.
 #[derive(Clone)]
 struct Dialer {
     transport: Arc<dyn Transport>,
@@ -130,9 +132,10 @@ struct Dialer {
     addresses: Arc<Mutex<Addresses>>,
 }
 
-/// Where a node listens, by the settings, by its own hello, and by the meta group. The first
-/// two are tried together, since a node may be back on another machine. The last counts only
-/// without them: a copy of a cluster must not call the original.
+/// A node's addresses according to the settings, its own hello, and the meta group.
+///
+/// The first two are dialed concurrently, since the node may have moved to another machine. The
+/// third is used only if neither is known, so that a copy of a cluster does not dial the original.
 #[derive(Clone, Default)]
 struct Addresses {
     configured: Option<String>,
@@ -153,7 +156,7 @@ impl Dialer {
     }
 
     fn channel(&self) -> Channel {
-        // The authority is never resolved: the transport knows where the node is.
+        // This host name is never resolved: the dialer knows the node's address.
         let endpoint = Endpoint::from_static("http://peer.invalid")
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -170,7 +173,8 @@ impl Dialer {
     }
 }
 
-/// The other nodes by name: the seeds, every node that was in the view, and members that called.
+/// The other nodes by name: the seeds, every node that was in the view, and members that sent a
+/// hello.
 pub struct Peers {
     transport: Arc<dyn Transport>,
     me: String,
@@ -178,21 +182,22 @@ pub struct Peers {
     seeds: Mutex<BTreeMap<String, String>>,
     /// Written after each round of hellos, so that requests need not visit every peer.
     longest: Mutex<RoundTrips>,
-    /// Whether one of them runs an older release.
+    /// Tracks whether any peer runs release 0.1.0.
     pub(crate) upgrade: Arc<Upgrade>,
 }
 
-/// The longest round trips, as timeouts must allow for them.
+/// The longest round trip times, which timeouts must allow for.
 #[derive(Clone, Copy, Default)]
 pub struct RoundTrips {
-    /// From this node to a reachable peer.
+    /// The longest from this node to a reachable peer.
     pub(crate) own: Duration,
-    /// The same from any reachable node: a leader's followers may be far from it and near here.
+    /// The longest that any reachable node reports. A leader's followers may be far from it even if
+    /// all are close to this node.
     pub cluster: Duration,
 }
 
 impl Peers {
-    /// Knows the seeds, of which `me` is one.
+    /// Creates the peers from the seeds, which include this node, `me`.
     #[must_use]
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
         let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
@@ -219,7 +224,7 @@ impl Peers {
         *self.longest.lock()
     }
 
-    /// Updates them from the peers that were just greeted.
+    /// Recomputes the longest round trips from the peers that were just greeted.
     pub(crate) fn update_round_trips(&self, greeted: &[Arc<Peer>]) {
         let mut longest = RoundTrips::default();
         for peer in greeted {
@@ -236,36 +241,37 @@ impl Peers {
         &self.me
     }
 
-    /// Where others reach this node.
+    /// The address at which other nodes reach this one.
     pub(crate) fn own_address(&self) -> String {
         self.seeds.lock().get(&self.me).cloned().unwrap_or_default()
     }
 
-    /// The node of that name, which is known from here on.
+    /// Returns the peer with this name, and adds it if it is new.
     pub(crate) fn register(&self, name: &str) -> Arc<Peer> {
         let new = || Arc::new(Peer::new(&self.transport, name));
         Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new))
     }
 
-    /// Whoever has that name at that address. It is not remembered.
+    /// Returns a temporary peer with this name and address, without registering it.
     pub(crate) fn stranger(&self, name: &str, address: &str) -> Peer {
         let peer = Peer::new(&self.transport, name);
         peer.set_address(address);
         peer
     }
 
-    /// Whether one of them has called as a member of a cluster, and was not found empty since.
+    /// Whether any peer has sent a hello as a cluster member, and has not responded as an empty
+    /// node since.
     pub(crate) fn knows_member(&self) -> bool {
         self.known.lock().values().any(|peer| peer.contact.version().is_some())
     }
 
-    /// All of them.
+    /// Returns all known peers.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Peer>> {
         self.known.lock().values().cloned().collect()
     }
 
-    /// The node of that name.
+    /// Returns the peer with this name, if it is known.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<Arc<Peer>> {
         self.known.lock().get(name).cloned()

@@ -1,8 +1,8 @@
-//! TLS transport: TCP connections with mutual TLS and the node role.
+//! The production transport: TCP with mutual TLS, for certificates with the node role.
 //!
-//! An error says why in words for a log, and what would mend it. Refusals of a
-//! node that was dialled are logged here, because gRPC, which dials, tells nobody;
-//! those of a caller are the door's to log.
+//! Errors are written for the operator, and say how to fix the problem. Failed outgoing handshakes
+//! are logged here, because gRPC does not report why a dial failed. The listener logs failed
+//! incoming handshakes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,28 +26,27 @@ use crate::transport::{Accepted, BoxFuture, BoxStream, Incoming, Transport, is_r
 /// How long connecting, or one side of a handshake, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long to wait before accepting again after the system refused, for
-/// example because no file descriptor is left.
+/// The pause after a failed `accept`, for example when no file descriptor is left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// What travels between nodes.
+/// The ALPN protocols of peer connections.
 const PROTOCOLS: [&[u8]; 1] = [b"h2"];
 
-/// The setting that names the nodes' authorities.
+/// The setting that names the CA of the nodes.
 const TRUSTED: &str = "peer.ca";
 
-/// What is read of a request in plain HTTP: more than a method and a path take.
+/// How much of a plain HTTP request is read, which is enough for a method and a path.
 const PLAIN_BYTES: usize = 4096;
 
-/// Both ends of connections made from now on; each verifies the other.
+/// The TLS client and server configurations for new connections. Each side verifies the other.
 pub struct PeerTls {
     dial: Arc<ClientConfig>,
     accept: Arc<ServerConfig>,
 }
 
-/// Reads the certificate of the node called `name` and the authority of all
-/// nodes; follows the files. A certificate that no node would take for its own
-/// is refused, be it the first or a renewed one.
+/// Loads the certificate of the node called `name` and the nodes' CA, and reloads them when the
+/// files change. A certificate that peers would not accept for this node is rejected, both at
+/// startup and on renewal.
 pub fn load(files: Files, name: &str) -> Result<Arc<Reloading<PeerTls>>, CertificateError> {
     let name = name.to_owned();
     Reloading::new(files, move |read| {
@@ -63,18 +62,18 @@ pub fn load(files: Files, name: &str) -> Result<Arc<Reloading<PeerTls>>, Certifi
 pub struct TlsTransport {
     listener: TcpListener,
     tls: Arc<Reloading<PeerTls>>,
-    /// Why the nodes that were refused last time were, by their names.
+    /// The last rejection reason per node name, so that each reason is logged once.
     refused: Mutex<BTreeMap<String, String>>,
 }
 
 impl TlsTransport {
-    /// Uses a bound listener.
+    /// Creates a transport on a bound listener.
     #[must_use]
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
         Self { listener, tls, refused: Mutex::default() }
     }
 
-    /// The handshake with the node that should be at the other end.
+    /// Performs the client handshake, and verifies that the peer is the node called `name`.
     async fn meet(&self, tcp: TcpStream, name: &str) -> io::Result<BoxStream> {
         let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.tls.get().dial));
@@ -88,7 +87,7 @@ impl TlsTransport {
         Ok(Box::new(stream))
     }
 
-    /// Logs once why TLS with a node fails. A node that is down or hangs up is not logged.
+    /// Logs a TLS failure once per node and reason. Network errors are not logged.
     fn note(&self, name: &str, address: &str, met: &io::Result<BoxStream>) {
         let mut refused = self.refused.lock();
         match met.as_ref().err() {
@@ -157,13 +156,13 @@ impl Incoming for TlsIncoming {
     }
 }
 
-/// The handshake with a caller.
+/// Performs the server handshake, and returns the caller's name and stream.
 async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> {
     tcp.set_nodelay(true)?;
     let mut opening = Opening::default();
     tcp.peek(&mut opening).await?;
     if is_plain_http(&opening) {
-        // Closed over unread bytes, the connection would reset.
+        // Closing a socket with unread bytes would reset the connection.
         let _count = tcp.read(&mut [0; PLAIN_BYTES]).await?;
         return Err(refusal(PLAIN_HTTP.to_owned()));
     }
@@ -173,18 +172,18 @@ async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> 
     Ok(Accepted { name, stream: Box::new(stream) })
 }
 
-/// The name in the leaf certificate, if its role is node.
+/// Returns the name in the leaf certificate, which must have the node role.
 fn node_name(chain: Option<&[CertificateDer<'_>]>) -> io::Result<String> {
     let leaf = chain
         .and_then(<[_]>::first)
-        .ok_or_else(|| refusal("it showed no certificate".to_owned()))?;
+        .ok_or_else(|| refusal("the peer presented no certificate".to_owned()))?;
     let subject = subject(leaf).map_err(|error| {
-        refusal(format!("its {error}: a node's has its name as CN, and OU=node"))
+        refusal(format!("its {error}: a node certificate needs the node name as CN, and OU=node"))
     })?;
     if subject.role != ROLE_NODE {
         return Err(refusal(format!(
-            "its certificate, of {}, has role {}, not node: clients use the https port, \
-             a node needs OU=node",
+            "the certificate of {} has role {}, not node: clients must use the https port, and \
+             nodes need OU=node",
             subject.name, subject.role
         )));
     }

@@ -1,8 +1,11 @@
-//! Upgrade: which id does a quoted `Idempotency-Key` have beside nodes of release 0.1.0?
+//! Chooses the request id of a quoted `Idempotency-Key` during an upgrade from release 0.1.0.
 //!
-//! That release takes the quotes for a part of the key, and a retry must meet its first attempt
-//! whichever release had it. So a request runs under the old id while such a node is heard.
-//! For as long as a request of that time may be remembered, the other id is looked up first.
+//! Release 0.1.0 treats the quotes as part of the key, and a retry must be deduplicated whichever
+//! release served the first attempt. So while a 0.1.0 node responds to hellos, requests run under
+//! the old id. The other id is looked up first, for as long as a request from that period may still
+//! be remembered.
+//!
+//! This module can be deleted once a release no longer supports upgrading directly from 0.1.0.
 
 use std::time::Duration;
 
@@ -12,12 +15,12 @@ use tokio::time::Instant;
 use api::RequestId;
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL};
 
-/// A node that is silent for longer has missed several hellos, and serves nobody.
+/// A node that is silent for longer has missed several hellos, and is assumed to serve no clients.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// What this process has seen of release 0.1.0.
+/// Tracks when this process last saw a node of release 0.1.0.
 pub(crate) struct Upgrade {
-    /// The process before this one may have run that release.
+    /// When this process started. Its predecessor may have run release 0.1.0.
     started: Instant,
     heard: Mutex<Option<Instant>>,
 }
@@ -27,12 +30,12 @@ impl Upgrade {
         Self { started: Instant::now(), heard: Mutex::default() }
     }
 
-    /// A node of that release has answered a hello.
+    /// Records that a node of release 0.1.0 has responded to a hello.
     pub(crate) fn heard(&self) {
         *self.heard.lock() = Some(Instant::now());
     }
 
-    /// The id to run under, and the one to look up first.
+    /// Returns the id to run the request under, and an alias to look up first.
     pub(crate) fn ids(&self, id: RequestId, verbatim: RequestId) -> (RequestId, Option<RequestId>) {
         let heard = *self.heard.lock();
         if heard.is_some_and(|at| at.elapsed() <= SILENCE_MAX) {

@@ -1,4 +1,4 @@
-//! Tests of what the source of a move rejects before it is proposed.
+//! Tests of the commands that the source of a move rejects before they are proposed.
 
 use bytes::BytesMut;
 use tokio::time::advance;
@@ -54,7 +54,7 @@ async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time(
         served += proposed();
         advance(Duration::from_millis(1)).await;
     }
-    assert_eq!(served, 110, "100 ms, and the batch that begins each of ten refusals");
+    assert_eq!(served, 110, "100 ms, and the batch that begins each of ten rejections");
 }
 
 #[tokio::test(start_paused = true)]

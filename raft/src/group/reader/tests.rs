@@ -1,4 +1,4 @@
-//! Tests: which round answers which reader?
+//! Tests of how readers are assigned to rounds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::group::batching::LINGER_MIN;
 
-/// Counts rounds; each answers with the number of the round.
+/// A fake leader that returns each round's number as its read index.
 struct Leader {
     gate: Arc<Semaphore>,
     rounds: AtomicU64,
@@ -89,7 +89,7 @@ async fn a_round_without_an_answer_ends_and_the_next_one_runs() {
     assert!(reader.read_index(false, 10 * SECOND).await.is_ok());
 }
 
-/// Whoever comes first starts the round, and may have the least time of all.
+/// The first reader starts the round, and may have the shortest timeout of all.
 #[tokio::test(start_paused = true)]
 async fn a_reader_in_a_hurry_ends_nobody_elses_wait() {
     let leader = Leader::new(0);

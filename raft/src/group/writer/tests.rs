@@ -1,4 +1,4 @@
-//! Tests: what rides together, and what may a caller that gives up say?
+//! Tests of batching, and of the errors that callers get when they time out.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -8,10 +8,10 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::group::batching::LINGER_MIN;
 
-/// Commands of this length and more take room.
+/// Commands of at least this length count as growing the state.
 const GREEDY_BYTES: usize = 100;
 
-/// Answers every command with its own length as version, when it may.
+/// A fake log that waits for a permit, and then returns each command's length as its version.
 struct Log {
     gate: Arc<Semaphore>,
     leads: AtomicBool,

@@ -1,4 +1,4 @@
-//! Tests: who founds a cluster, who waits, and what does it say?
+//! Tests of the decision to bootstrap, join or wait, and of adopting a cluster.
 
 use super::*;
 use crate::identity::generations::Generations;
@@ -69,14 +69,14 @@ fn the_first_by_name_founds_when_all_are_empty() {
 #[test]
 fn the_others_leave_founding_to_the_first() {
     let heard = [empty("n0"), empty("n2")].into();
-    assert!(wait_of(decide(&identity("n1"), &addresses(), &heard)).contains("n0 founds"));
+    assert!(wait_of(decide(&identity("n1"), &addresses(), &heard)).contains("n0 bootstraps"));
 }
 
 #[test]
 fn nobody_founds_while_one_is_silent() {
     let heard = [empty("n1"), ("n2".to_owned(), None)].into();
     assert!(
-        wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("no answer yet from n2")
+        wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("no response yet from n2")
     );
 }
 

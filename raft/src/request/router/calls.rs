@@ -65,7 +65,7 @@ impl Kv for Router {
         if outcome.verdict == Verdict::NotFound {
             return Ok(Ack { replay });
         }
-        // From here on the drop goes on whatever happens to this request.
+        // From here on, the drop continues whatever happens to this request.
         let dropping = outcome.collection;
         let unknown = || Unavailable::Unknown { group: GroupId::META, waited: started.elapsed() };
         let left = timeout.saturating_sub(started.elapsed());

@@ -13,7 +13,7 @@ use crate::group::time::UNKNOWN_MS;
 use crate::group::view::Cluster;
 use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
 
-/// A command that can be routed and encoded anew for each attempt.
+/// A command that can be routed and encoded again for each attempt.
 pub(super) trait Proposal {
     /// Identifies the request, to detect a reused request id.
     fn fingerprint(&self) -> Fingerprint;
@@ -37,7 +37,7 @@ pub(super) trait Proposal {
 pub(super) struct Destination {
     pub(super) owner: Owner,
     pub(super) collection: CollectionId,
-    /// The attempt only asks whether the request has run before, and cannot run itself.
+    /// Whether the attempt only checks if the request has run before, and cannot run itself.
     pub(super) is_probe: bool,
 }
 

@@ -12,7 +12,8 @@ use crate::group::view::Cluster;
 use crate::request::INTERNAL_CALL;
 
 impl Router {
-    /// The topology with all that was decided before the call. It is in the view, too.
+    /// Returns a topology that includes everything committed before the call, and publishes it to
+    /// the view.
     pub async fn topology(
         &self,
         cluster: &Cluster,
@@ -36,17 +37,17 @@ impl Router {
         cluster.check_supported(version)?;
         let raise = Change::RaiseTo(version);
         let raised = self.meta_write(cluster, Call::within(timeout), raise).await;
-        // Whatever became of it, the caller's own request has not begun.
+        // Whether or not the version was raised, the caller's own request has not begun.
         raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
     }
 
-    /// Proposes a change of the node's own, and waits until the view shows what came of it.
-    /// Returns whether it was made.
+    /// Proposes a topology change on this node's behalf, and waits until the view reflects the
+    /// outcome. Returns whether the change was made.
     pub async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, RequestError> {
         self.change_as(cluster, INTERNAL_CALL, change).await
     }
 
-    /// The same for a change that somebody else asks for.
+    /// Like [`change`](Self::change), but with the actor, request id and timeout of `call`.
     pub async fn change_as(
         &self,
         cluster: &Cluster,

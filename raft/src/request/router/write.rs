@@ -4,8 +4,8 @@
 //! request is known even while the collection does not exist. Such a write is sent with
 //! [`CollectionId::NONE`], which never has rows:
 //!
-//! * One that leaves an absent row absent runs there, and its outcome is remembered (U6). It takes
-//!   effect at the meta read that found no collection.
+//! * A write that leaves an absent row absent runs there, and its outcome is remembered (U6). It
+//!   takes effect at the meta read that found no collection.
 //! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
 //!   and never runs the probe. The collection is created only for a new id (U7).
 
@@ -20,14 +20,14 @@ use super::{Router, too_many_collections};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 
-/// How far a write has come with creating its collection.
+/// A write's progress in creating its collection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Creation {
-    /// The write may be a retry, which must not create it.
+    /// The write may be a retry, which must not create the collection.
     Unprobed,
     /// The group accepts writes, and does not know the request's id.
     Allowed,
-    /// This request created it.
+    /// This request created the collection.
     Done,
 }
 
