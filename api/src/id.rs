@@ -1,7 +1,7 @@
-//! Ids: which node, group, shard, collection, request is meant?
+//! Identifiers of nodes, groups, shards, collections and requests.
 //!
-//! Every id is its own type. Numbers that reach the log or the disk are
-//! written big-endian, because LMDB sorts keys as bytes.
+//! Each id has its own type. Numeric ids are written big-endian in the log and on disk, because
+//! LMDB sorts keys as bytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,54 +34,57 @@ macro_rules! number_id {
 }
 
 number_id!(
-    /// A process with a data directory. Allocated once by the meta group, never reused.
+    /// The id of a node: a process with a data directory. The meta group assigns it, and never
+    /// reuses it.
     NodeId,
     u64
 );
 number_id!(
-    /// A Raft group: 0 is the meta group, 1 and up hold data.
+    /// The id of a Raft group. Group 0 is the meta group, and groups from 1 up hold data.
     GroupId,
     u32
 );
 number_id!(
-    /// The unit of ownership and movement, in `0..SHARDS`.
+    /// The number of a shard, in `0..SHARDS`. Shards are the unit of ownership and movement.
     ShardId,
     u16
 );
 number_id!(
-    /// A collection's number. Never reused, so a dropped and re-created name is a new one.
+    /// The id of a collection. It is never reused, so a collection that is dropped and created
+    /// again gets a new one.
     CollectionId,
     u32
 );
 number_id!(
-    /// The number of the meta group's state; grows by one with every change of routing.
+    /// The version of the meta group's configuration. Every change of routing increments it.
     ConfigVersion,
     u64
 );
 number_id!(
-    /// The config in which a shard's present owner was decided.
+    /// The config version in which a shard got its current owner.
     Epoch,
     u64
 );
 number_id!(
-    /// A short hash of what a request asks, to tell a retry from a reused request id.
+    /// A short hash of a request's content, which distinguishes a retry from a reused request id.
     Fingerprint,
     u64
 );
 
 number_id!(
-    /// One attempt to move shards between two groups: the config in which it began.
+    /// The id of one attempt to move shards between two groups. It is the config version in which
+    /// the move began.
     MoveId,
     u64
 );
 
 impl GroupId {
-    /// The group that knows the nodes, groups, shard map and collections.
+    /// The meta group, which stores the nodes, groups, shard map and collections.
     pub const META: Self = Self(0);
 }
 
 impl CollectionId {
-    /// Stands for a collection that does not exist. It is never assigned, and never has rows.
+    /// A placeholder for a collection that does not exist. It is never assigned, and has no rows.
     pub const NONE: Self = Self(0);
 }
 
@@ -139,34 +142,35 @@ macro_rules! byte_id {
 pub(crate) use byte_id;
 
 byte_id!(
-    /// One deployment, named at random when it is founded.
+    /// The id of a cluster, chosen at random when the cluster is bootstrapped.
     ClusterId,
     16
 );
 byte_id!(
-    /// One life of a data directory. A wiped node has a new one and is a stranger.
+    /// Identifies a data directory from its creation until it is wiped. A wiped node gets a new
+    /// incarnation, and its peers treat it as a different node.
     Incarnation,
     16
 );
 byte_id!(
-    /// Makes a retry safe: one request id takes effect at most once.
+    /// The id of a request. It makes retries safe, because each id takes effect at most once.
     RequestId,
     16
 );
 
-/// Who asks, until [`RequestId::of_principal`] says otherwise.
+/// The namespace of idempotency keys, before [`RequestId::of_principal`] scopes them.
 const PRINCIPAL: &[u8] = b"anonymous";
 
-/// Stands where a principal would, for ids that the proxy makes.
+/// The namespace of the ids that the proxy assigns.
 const PROXY: &[u8] = b"proxy";
 
-/// Stands where a principal would, for ids of what comes in a stream.
+/// The namespace of the ids of requests in a stream.
 const STREAM: &[u8] = b"stream";
 
 impl RequestId {
-    /// The id of a request that this process made up itself.
+    /// Builds the id that this process assigns to a request without one.
     ///
-    /// `nonce` is random per process start, `counter` grows by one per request.
+    /// `nonce` must be random for each process start, and `counter` must grow with each request.
     #[must_use]
     pub fn made_here(nonce: u64, counter: u64) -> Self {
         let mut bytes = [0; 16];
@@ -176,28 +180,28 @@ impl RequestId {
         Self(bytes)
     }
 
-    /// The id behind a client's `Idempotency-Key`: the same key means the same
-    /// request on whichever node it arrives.
+    /// Derives an id from a client's `Idempotency-Key`. A key yields the same id on every node.
     #[must_use]
     pub fn from_idempotency_key(key: &[u8]) -> Self {
         Self::hashed(PRINCIPAL, key)
     }
 
-    /// The id behind the proxy's name for a request. No client's key can collide
-    /// with it.
+    /// Derives an id from the name that the proxy gave a request. It cannot collide with the id of
+    /// a client's key.
     #[must_use]
     pub fn from_proxy(name: &[u8]) -> Self {
         Self::hashed(PROXY, name)
     }
 
-    /// The id behind a sequence number of a stream's client. No other name can collide
-    /// with it, and no other client's.
+    /// Derives an id from a stream client's sequence number. It cannot collide with the ids of
+    /// other clients, or with those derived from keys and proxy names.
     #[must_use]
     pub fn from_sequence(client: &[u8], sequence: u64) -> Self {
         Self::hashed(STREAM, &[client, &sequence.to_be_bytes()].concat())
     }
 
-    /// What this id is for a principal, such as `token:app`. No other one's can collide with it.
+    /// Scopes this id to a principal, such as `token:app`, so that the ids of different principals
+    /// cannot collide.
     #[must_use]
     pub fn of_principal(self, principal: &str) -> Self {
         Self::hashed(principal.as_bytes(), &self.0)

@@ -36,53 +36,53 @@ pub trait Response<T>: Future<Output = Result<T, RequestError>> + Send {}
 
 impl<T, F: Future<Output = Result<T, RequestError>> + Send> Response<T> for F {}
 
-/// What every call carries.
+/// The metadata that accompanies every call.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The request's id, if it came with one.
+    /// The request's id, if the client or the proxy supplied one.
     pub request_id: Option<OutsideId>,
-    /// How long the client waits for an answer.
+    /// How long the client waits for a response.
     pub timeout: Duration,
-    /// Whom the audit log names for what the call changes in the meta group.
+    /// The caller that the audit log records if the call changes the meta group's state.
     pub actor: Option<Arc<Actor>>,
 }
 
 impl Call {
-    /// A call without an id or an actor.
+    /// Creates a call with this timeout, and without an id or an actor.
     #[must_use]
     pub const fn within(timeout: Duration) -> Self {
         Self { request_id: None, timeout, actor: None }
     }
 }
 
-/// A request id that was made outside the cluster.
+/// A request id that was assigned outside of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutsideId {
-    /// By a client, as its `Idempotency-Key`.
+    /// The id of a client's `Idempotency-Key`.
     Client(RequestId),
-    /// The same, from a key in quotes.
+    /// The ids of a client's `Idempotency-Key` that was sent in quotes.
     Quoted {
-        /// Of the key between the quotes.
+        /// The id of the key without its quotes.
         id: RequestId,
-        /// Of the header as it was sent, which is how release 0.1.0 reads it.
+        /// The id of the header exactly as it was sent, which is how release 0.1.0 reads it.
         verbatim: RequestId,
     },
-    /// By the proxy or a stream's client, when it sent the request first. It may send
-    /// the same request to another node soon after, and never later than that.
+    /// An id that the proxy or a stream's client assigned when it first sent the request. The
+    /// sender may retry on another node, but only for a short time.
     Dated {
-        /// The id.
+        /// The request id.
         id: RequestId,
-        /// When that was by the sender's clock, milliseconds since 1970.
+        /// When the request was first sent, by the sender's clock, in milliseconds since 1970.
         sent_at_ms: u64,
     },
-    /// By a client whose certificate became a principal so lately that this may be a retry
-    /// from before.
+    /// An id from a client whose certificate became a principal only recently. The request may be
+    /// a retry of one that ran before its id was scoped to the principal.
     Renamed {
-        /// The id.
+        /// The id, scoped to the principal.
         id: RequestId,
-        /// What it was before.
+        /// The unscoped id, under which an earlier attempt may have run.
         former: RequestId,
-        /// As in [`Self::Dated`], if it is that.
+        /// When the request was first sent, if the unscoped id was [`Self::Dated`].
         sent_at_ms: Option<u64>,
     },
 }

@@ -1,13 +1,12 @@
-//! Shard: which shard is a key in, and which group owns a shard at founding?
+//! Maps keys to shards, and shards to the groups that own them in a new cluster.
 //!
-//! Pure functions of their arguments: no state, no clock, no I/O.
+//! All functions are pure.
 //!
 //! # Invariants
 //!
-//! * P1: a key's shard depends on the collection's *name* and the key only, so
-//!   that a retry after the collection was dropped and made again meets the
-//!   dedup item of its first attempt.
-//! * P2: groups share the shards evenly: counts differ by at most one.
+//! * P1: a key's shard depends only on the collection's *name* and the key. A retry therefore finds
+//!   the dedup item of its first attempt, even if the collection was dropped and created again.
+//! * P2: shards are divided evenly among groups: their counts differ by at most one.
 
 mod set;
 
@@ -25,7 +24,7 @@ const SHARD_SHIFT: u32 = u64::BITS - SHARDS.ilog2();
 
 const _: () = assert!(SHARDS.is_power_of_two());
 
-/// The shard that holds `key` of the collection named `collection`.
+/// Returns the shard that holds `key` of the collection named `collection`.
 #[must_use]
 pub fn of_key(collection: &str, key: &[u8]) -> ShardId {
     let mut hasher = Xxh3Default::new();
@@ -36,14 +35,14 @@ pub fn of_key(collection: &str, key: &[u8]) -> ShardId {
     ShardId(u16::try_from(top).expect("a shard number is below SHARDS"))
 }
 
-/// A stable 64-bit hash for tokens that other nodes must recognise.
+/// Returns a stable 64-bit hash, for values that other nodes must verify, such as scan cursors.
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }
 
-/// The key of a value that was put without one: `hex(sha256(collection, 0, value))`.
-/// The same value has the same key on every node, for ever.
+/// Derives the key of a value that is put without one: `hex(sha256(collection, 0, value))`. The
+/// result is the same on every node and in every release.
 #[must_use]
 pub fn key_of_value(collection: &str, value: &[u8]) -> Bytes {
     let mut hasher = Sha256::new();
@@ -53,8 +52,8 @@ pub fn key_of_value(collection: &str, value: &[u8]) -> Bytes {
     hex::encode(hasher.finalize()).into()
 }
 
-/// The group that owns `shard` when a cluster is founded with `groups` data groups:
-/// each owns one contiguous run.
+/// Returns the group that owns `shard` in a cluster that is bootstrapped with `groups` data groups.
+/// Each group owns one contiguous range of shards.
 ///
 /// # Panics
 ///
@@ -93,7 +92,7 @@ mod tests {
     #[test]
     fn t01_keys_spread_evenly_and_braces_mean_nothing() {
         let mut keys = [0_u32; SHARDS as usize];
-        // With 2,000 for each shard, a tenth is 4.5 standard deviations.
+        // With 2,000 keys per shard, a deviation of 10% is 4.5 standard deviations.
         for number in 0..2_000 * u32::from(SHARDS) {
             let [a, b, c, d] = number.to_be_bytes();
             keys[usize::from(of_key("test", &[b'{', b'k', b'}', a, b, c, d]).0)] += 1;

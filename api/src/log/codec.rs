@@ -1,21 +1,21 @@
-//! Codec: strict reading and writing of the log's binary forms.
+//! Strict encoding and decoding of the log's binary formats.
 //!
-//! Numbers are big-endian, byte strings carry a 32-bit length. A [`Reader`]
-//! borrows from the entry, so decoding a command copies no value.
+//! Numbers are big-endian, and byte strings have a 32-bit length prefix. A [`Reader`] shares memory
+//! with the entry, so decoding a command copies no value.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Why bytes are not a valid log form. The reader of the log stops on it.
+/// A decoding error. A replica stops at a log entry that it cannot decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// The form ends before the field does.
-    #[error("form ends inside {field}")]
+    /// The input ends in the middle of a field.
+    #[error("input ends inside {field}")]
     Short {
-        /// Which field was being read.
+        /// The field that was being read.
         field: &'static str,
     },
-    /// The form goes on after its last field.
-    #[error("{bytes} bytes after the end of the form")]
+    /// The input continues after the last field.
+    #[error("{bytes} trailing bytes after the last field")]
     Long {
         /// How many bytes are left over.
         bytes: usize,
@@ -23,74 +23,74 @@ pub enum Malformed {
     /// A version, tag or flag that this release does not know.
     #[error("unknown {field} {tag}")]
     UnknownTag {
-        /// Which field holds it.
+        /// The field that holds the tag.
         field: &'static str,
-        /// What it holds.
+        /// The unknown value.
         tag: u64,
     },
     /// JSON that this release would not have written.
-    #[error("unknown form of {field}")]
+    #[error("unknown format of {field}")]
     UnknownForm {
-        /// Which field holds it.
+        /// The field that holds the JSON.
         field: &'static str,
     },
-    /// A list is longer than any that is written.
+    /// A list is longer than its limit.
     #[error("more than {most} {field}")]
     TooMany {
-        /// Which list.
+        /// The name of the list.
         field: &'static str,
-        /// How many there may be.
+        /// The maximum number of items.
         most: usize,
     },
     /// A text field is not UTF-8.
     #[error("{field} is not UTF-8")]
     NotText {
-        /// Which field.
+        /// The field that holds the text.
         field: &'static str,
     },
 }
 
-/// Takes fields off the front of a form.
+/// Reads fields from the front of a buffer. Each method takes the field's name for its errors.
 #[derive(Debug, Clone)]
 pub struct Reader {
     rest: Bytes,
 }
 
 impl Reader {
-    /// Starts at the front of `form`.
+    /// Creates a reader at the start of `encoded`.
     #[must_use]
     pub fn new(form: Bytes) -> Self {
         Self { rest: form }
     }
 
-    /// Takes `N` bytes.
+    /// Reads `N` bytes.
     pub fn array<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], Malformed> {
         let array = *self.rest.first_chunk::<N>().ok_or(Malformed::Short { field })?;
         self.rest.advance(N);
         Ok(array)
     }
 
-    /// Takes one byte.
+    /// Reads one byte.
     pub fn u8(&mut self, field: &'static str) -> Result<u8, Malformed> {
         self.array(field).map(u8::from_be_bytes)
     }
 
-    /// Takes a 16-bit number.
+    /// Reads a 16-bit number.
     pub fn u16(&mut self, field: &'static str) -> Result<u16, Malformed> {
         self.array(field).map(u16::from_be_bytes)
     }
 
-    /// Takes a 32-bit number.
+    /// Reads a 32-bit number.
     pub fn u32(&mut self, field: &'static str) -> Result<u32, Malformed> {
         self.array(field).map(u32::from_be_bytes)
     }
 
-    /// Takes a 64-bit number.
+    /// Reads a 64-bit number.
     pub fn u64(&mut self, field: &'static str) -> Result<u64, Malformed> {
         self.array(field).map(u64::from_be_bytes)
     }
 
-    /// Takes a byte string with its length in front.
+    /// Reads a length-prefixed byte string, without copying it.
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, Malformed> {
         let length = self.u32(field)? as usize;
         if length > self.rest.len() {
@@ -99,14 +99,14 @@ impl Reader {
         Ok(self.rest.split_to(length))
     }
 
-    /// Takes a text with its length in front.
+    /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self, field: &'static str) -> Result<String, Malformed> {
         let bytes = self.bytes(field)?;
         String::from_utf8(bytes.into()).map_err(|_| Malformed::NotText { field })
     }
 
-    /// Takes items up to the end. One more than `most` is refused before any
-    /// memory is taken for it: an item may be far larger than its form.
+    /// Reads items until the input ends. It fails before it allocates more than `most` items,
+    /// because a decoded item may be far larger than its encoding.
     pub fn list<T>(
         &mut self,
         field: &'static str,
@@ -123,7 +123,7 @@ impl Reader {
         Ok(items)
     }
 
-    /// Takes items with their number in front, `most` at most.
+    /// Reads a count, and then that many items. It fails if the count exceeds `most`.
     pub fn counted<T>(
         &mut self,
         field: &'static str,
@@ -136,7 +136,7 @@ impl Reader {
         }
     }
 
-    /// Takes a byte that is 0 or 1.
+    /// Reads a boolean, which is a byte that must be 0 or 1.
     pub fn flag(&mut self, field: &'static str) -> Result<bool, Malformed> {
         match self.u8(field)? {
             tag @ 2.. => Err(Malformed::UnknownTag { field, tag: tag.into() }),
@@ -144,7 +144,7 @@ impl Reader {
         }
     }
 
-    /// Checks that nothing is left.
+    /// Checks that no input is left.
     pub fn end(self) -> Result<(), Malformed> {
         match self.rest.len() {
             0 => Ok(()),
@@ -152,14 +152,14 @@ impl Reader {
         }
     }
 
-    /// Whether everything was taken.
+    /// Returns whether all input has been read.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 }
 
-/// Appends a byte string with its length in front.
+/// Appends a length-prefixed byte string.
 ///
 /// # Panics
 ///
@@ -170,7 +170,7 @@ pub fn put_bytes(form: &mut BytesMut, bytes: &[u8]) {
     form.put_slice(bytes);
 }
 
-/// Appends items with their number in front.
+/// Appends the number of items, and then each item as `put` encodes it.
 pub fn put_counted<T>(form: &mut BytesMut, items: &[T], put: impl Fn(&T, &mut BytesMut)) {
     form.put_u32(u32::try_from(items.len()).expect("limits keep lists short"));
     items.iter().for_each(|item| put(item, form));

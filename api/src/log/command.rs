@@ -1,9 +1,9 @@
-//! Command: what a client asks of one shard, in the form the log keeps.
+//! Commands, which are clients' writes as a data group's log stores them.
 //!
-//! Everything that applying a command needs is in it: ids, issue time, keys
-//! and bounds are decided by the node that received the request, never by the
-//! node that applies it. The form is encoded once and travels unchanged from
-//! the entry node to the log, the peers and the state machine.
+//! A command contains everything that is needed to apply it. The node that received the request
+//! decides the ids, issue time, keys and limits, never the node that applies it. The command is
+//! encoded once, and passes unchanged from the entry node to the log, the peers and the state
+//! machine.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -15,39 +15,41 @@ mod condition;
 
 pub use condition::Condition;
 
-/// What every command carries whatever it does.
+/// The fields that all commands have, whatever their operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Makes retries safe: applied at most once per id.
+    /// The request id. It makes retries safe, because each id is applied at most once.
     pub id: RequestId,
-    /// How long the id is remembered.
+    /// The class of the id, which decides how long the group remembers it.
     pub class: RequestClass,
-    /// When the request was issued, in the group's time, milliseconds.
+    /// When the request was issued, in milliseconds of group time.
     pub issued_at_ms: u64,
-    /// What the request asks, hashed: the same id with another fingerprint is refused.
+    /// A hash of the request. A known id with a different fingerprint is rejected.
     pub fingerprint: Fingerprint,
-    /// The shard of the key; checked for ownership when applied. 0 in the meta group.
+    /// The key's shard, whose ownership is checked at apply time. It is 0 in the meta group.
     pub shard: ShardId,
-    /// The collection the name meant when the request was routed, or [`CollectionId::NONE`].
-    /// 0 in the meta group.
+    /// The id that the collection's name resolved to when the request was routed, or
+    /// [`CollectionId::NONE`]. It is 0 in the meta group.
     pub collection: CollectionId,
 }
 
-/// Who made a request id, which decides how long it is remembered.
+/// The origin of a request id, which decides how long a group remembers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestClass {
-    /// A node, for its own retries: [`INTERNAL_ID_TTL`](crate::limits::INTERNAL_ID_TTL).
+    /// An id for the retries of a node, the proxy or a stream. It is remembered for
+    /// [`INTERNAL_ID_TTL`](crate::limits::INTERNAL_ID_TTL).
     Internal,
-    /// A client, by `Idempotency-Key`: [`CLIENT_ID_TTL`](crate::limits::CLIENT_ID_TTL).
+    /// An id from a client's `Idempotency-Key`. It is remembered for
+    /// [`CLIENT_ID_TTL`](crate::limits::CLIENT_ID_TTL).
     Client,
 }
 
-/// One request to change one row.
+/// A request to change one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Id, route and time.
+    /// The request's id, route and issue time.
     pub header: Header,
-    /// What to do.
+    /// The change to make.
     pub operation: Operation,
 }
 
@@ -63,12 +65,12 @@ pub enum Operation {
         /// What must hold for the write to happen.
         condition: Condition,
     },
-    /// Adds `value` to the set of values; `key` is its SHA-256 key. Writing a
-    /// value that is there changes nothing.
+    /// Adds `value` to a collection that is used as a set, under a key derived from the value. If
+    /// the value is already there, nothing changes.
     PutValue {
-        /// `hex(sha256(collection, 0, value))`.
+        /// The derived key: `hex(sha256(collection, 0, value))`.
         key: Bytes,
-        /// The member of the set.
+        /// The value to add.
         value: Bytes,
     },
     /// Removes the row under `key` if the condition holds.
@@ -78,28 +80,29 @@ pub enum Operation {
         /// What must hold for the removal to happen.
         condition: Condition,
     },
-    /// Removes `value` from the set of values; `key` is its SHA-256 key.
+    /// Removes `value` from a collection that is used as a set.
     DeleteValue {
-        /// `hex(sha256(collection, 0, value))`.
+        /// The derived key: `hex(sha256(collection, 0, value))`.
         key: Bytes,
-        /// The member of the set.
+        /// The value to remove.
         value: Bytes,
     },
-    /// Adds bytes to the end of the value under `key`; an absent row counts as empty.
+    /// Appends bytes to the value under `key`. An absent row counts as empty.
     Append {
         /// The user key.
         key: Bytes,
-        /// The bytes to add.
+        /// The bytes to append.
         value: Bytes,
-        /// The longest value that may result, as the entry node has it configured.
+        /// The maximum length of the resulting value, as configured on the entry node.
         bytes_max: u32,
     },
-    /// Adds to the whole number that the row holds as text; an absent row counts as 0. Other
-    /// text is a `Conflict`, and a sum beyond 64 bits `TooLarge`. From level 3 on.
+    /// Adds to the integer that the row holds as decimal text. An absent row counts as 0. The
+    /// verdict is `Conflict` for any other value, and `TooLarge` if the sum overflows 64 bits.
+    /// Requires cluster version 3.
     Increment {
         /// The user key.
         key: Bytes,
-        /// What to add.
+        /// The amount to add.
         by: i64,
     },
 }
@@ -115,7 +118,7 @@ const OPERATION_APPEND: u8 = 5;
 const OPERATION_INCREMENT: u8 = 6;
 
 impl RequestClass {
-    /// The class's number in the log and in dedup keys.
+    /// Returns the tag that encodes the class in the log and in dedup keys.
     #[must_use]
     pub fn tag(self) -> u8 {
         match self {
@@ -124,7 +127,7 @@ impl RequestClass {
         }
     }
 
-    /// The class with this number.
+    /// Returns the class with this tag.
     pub fn from_tag(tag: u8) -> Result<Self, Malformed> {
         match tag {
             CLASS_INTERNAL => Ok(Self::Internal),
@@ -135,10 +138,10 @@ impl RequestClass {
 }
 
 impl Header {
-    /// Bytes of an encoded header.
+    /// The length of an encoded header.
     pub const ENCODED_BYTES: usize = 16 + 1 + 8 + 8 + 2 + 4;
 
-    /// Appends the header's log form.
+    /// Appends the header's encoding.
     pub fn encode(&self, form: &mut BytesMut) {
         form.put_slice(&self.id.0);
         form.put_u8(self.class.tag());
@@ -148,7 +151,7 @@ impl Header {
         form.put_u32(self.collection.0);
     }
 
-    /// Takes a header off the front of `reader`.
+    /// Decodes a header from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         Ok(Self {
             id: RequestId(reader.array("request id")?),
@@ -162,7 +165,7 @@ impl Header {
 }
 
 impl Command {
-    /// The command's log form.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let operation = &self.operation;
@@ -172,7 +175,7 @@ impl Command {
         form.freeze()
     }
 
-    /// Reads a log form back. Keys and values share its memory.
+    /// Decodes a command. Its key and values share memory with `encoded`.
     pub fn decode(form: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(form);
         let header = Header::decode(&mut reader)?;
@@ -181,7 +184,8 @@ impl Command {
         Ok(Self { header, operation })
     }
 
-    /// [`Operation::grows_state`] of the log form `form`; true if it is none.
+    /// Evaluates [`Operation::grows_state`] for an encoded command without decoding it. Returns
+    /// true if the bytes are too short to be a command.
     #[must_use]
     pub fn grows_state(form: &[u8]) -> bool {
         form.get(Header::ENCODED_BYTES).is_none_or(|tag| grows_state(*tag))
@@ -189,26 +193,28 @@ impl Command {
 }
 
 impl Operation {
-    /// An append, whose result [`Write::new`](crate::service::Write::new) then limits.
+    /// Creates an append without a length limit. [`Write::new`](crate::service::Write::new) sets
+    /// the limit.
     #[must_use]
     pub fn append(key: Bytes, value: Bytes) -> Self {
         Self::Append { key, value, bytes_max: u32::MAX }
     }
 
-    /// Whether it may make the state larger. On a disk that is nearly full such
-    /// operations are refused, while those that make room go on.
+    /// Returns whether the operation may make the state larger. Such operations are rejected when
+    /// the disk is nearly full, while deletes still run.
     #[must_use]
     pub fn grows_state(&self) -> bool {
         grows_state(self.tag())
     }
 
-    /// Whether it writes a row that is absent. Only such an operation creates its collection.
+    /// Returns whether the operation writes a row if none exists. Only such an operation creates
+    /// its collection.
     #[must_use]
     pub fn creates_row(&self) -> bool {
         self.grows_state() && self.condition().is_none_or(|condition| condition.holds(None))
     }
 
-    /// The user key of the row it touches.
+    /// Returns the user key of the row.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
@@ -221,7 +227,7 @@ impl Operation {
         }
     }
 
-    /// The operation's name in `rdb inspect`.
+    /// Returns the operation's name, as `rdb inspect` prints it.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -234,7 +240,7 @@ impl Operation {
         }
     }
 
-    /// The value that the client sent, if the operation takes one.
+    /// Returns the value that the client sent, if the operation takes one.
     #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match self {
@@ -246,7 +252,7 @@ impl Operation {
         }
     }
 
-    /// Its condition, if it can have one.
+    /// Returns the condition, if the operation takes one.
     #[must_use]
     pub fn condition(&self) -> Option<&Condition> {
         match self {
@@ -255,7 +261,7 @@ impl Operation {
         }
     }
 
-    /// The [cluster version](crate::version) that this operation requires.
+    /// Returns the [cluster version](crate::version) that this operation requires.
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
         let is_new = matches!(self, Self::Increment { .. })
@@ -263,9 +269,9 @@ impl Operation {
         if is_new { crate::version::INCREMENT } else { 0 }
     }
 
-    /// What it asks, hashed together with the collection's *name*: a retry
-    /// after the collection was dropped and made again is still the same request.
-    /// Settings of the entry node are left out, so retries through other nodes agree.
+    /// Hashes the operation together with the collection's *name*, so that a retry still matches
+    /// after the collection was dropped and created again. The entry node's settings are left out,
+    /// so that a retry through another node matches too.
     #[must_use]
     pub fn fingerprint(&self, collection: &str) -> Fingerprint {
         let mut hasher = Xxh3Default::new();
@@ -301,7 +307,7 @@ impl Operation {
         }
     }
 
-    /// Bytes of its key and its values.
+    /// Returns the total length of the operation's key and values.
     #[must_use]
     pub fn size(&self) -> usize {
         let expected = match self {
@@ -344,7 +350,7 @@ impl Operation {
             OPERATION_DELETE_VALUE => Self::DeleteValue { key, value: reader.bytes("value")? },
             OPERATION_APPEND => {
                 let value = reader.bytes("value")?;
-                Self::Append { key, value, bytes_max: reader.u32("longest value")? }
+                Self::Append { key, value, bytes_max: reader.u32("value limit")? }
             }
             OPERATION_INCREMENT => Self::Increment { key, by: reader.u64("addend")?.cast_signed() },
             _ => return Err(Malformed::UnknownTag { field: "operation", tag: tag.into() }),
@@ -358,7 +364,7 @@ fn grows_state(operation: u8) -> bool {
 
 #[cfg(test)]
 impl Header {
-    /// Some header.
+    /// An arbitrary header for tests.
     pub(crate) fn sample() -> Self {
         Self {
             id: RequestId([9; 16]),

@@ -1,8 +1,8 @@
-//! Meta commands: what the meta group can be asked to remember.
+//! The commands of the meta group, and their encoding in its log.
 //!
-//! The meta group knows the cluster, its nodes, the groups, which group owns
-//! which shard, and the collections. Its commands use the same [`Header`] and
-//! the same request-id rules as data commands.
+//! The meta group stores the cluster's id, its nodes and groups, the owner of each shard, the
+//! collections and the auth store. Its commands use the same [`Header`] and the same rules for
+//! request ids as data commands.
 
 mod result;
 
@@ -23,77 +23,77 @@ pub use result::{
     TopologyResult,
 };
 
-/// One node as the others know it: its name, where peers reach it, and which
-/// life of its data directory was admitted.
+/// The identity and address of a node, as the other nodes know them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Member {
     /// The name in the node's certificate.
     pub name: String,
-    /// `host:port` of its peer listener.
+    /// The `host:port` of the node's peer listener.
     pub peer: String,
-    /// The life of the data directory that was admitted under this name.
+    /// The incarnation of the data directory that was admitted under this name.
     pub incarnation: Incarnation,
 }
 
 impl Member {
-    /// Whether both are one life of one node's directory, wherever it listens.
+    /// Returns whether both are the same incarnation of the same node. The address is ignored.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.name == other.name && self.incarnation == other.incarnation
     }
 }
 
-/// One request to change the meta state.
+/// A request to change the meta group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaCommand {
-    /// Id and time; shard and collection are 0.
+    /// The request's id and issue time. The shard and the collection are 0.
     pub header: Header,
-    /// What to do.
+    /// The change to make.
     pub operation: MetaOperation,
-    /// Who asks, if the audit log is to have it. From level 3 on.
+    /// The caller, if the audit log should record the command. Requires cluster version 3.
     pub actor: Option<Actor>,
 }
 
 /// What a meta command does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetaOperation {
-    /// Writes the first state of the cluster. Once; a repeat changes nothing.
+    /// Bootstraps the cluster by writing its first state. Repeating it has no effect.
     Found {
         /// The new cluster's id.
         cluster: ClusterId,
-        /// How many shards; must be [`SHARDS`](crate::limits::SHARDS).
+        /// The number of shards, which must be [`SHARDS`](crate::limits::SHARDS).
         shards: u16,
-        /// How many data groups, numbered from 1; they share the shards evenly. May be 0.
+        /// The number of data groups, which may be 0. They are numbered from 1, and the shards are
+        /// divided evenly among them.
         groups: u32,
-        /// The founding nodes.
+        /// The initial members.
         members: Vec<(NodeId, Member)>,
     },
-    /// Makes sure a live collection of this name exists.
+    /// Creates a collection, unless a live one of this name exists.
     CreateCollection {
         /// The collection's name.
         name: String,
     },
-    /// Starts dropping the collection that has this name now.
+    /// Starts dropping the collection that currently has this name.
     BeginDrop {
         /// The collection's name.
         name: String,
     },
-    /// Reports that a group answers nothing for a dropping collection any more.
-    /// With the last group's report the collection is dropped.
+    /// Reports that a group no longer serves a collection that is being dropped. The collection is
+    /// dropped once all groups have reported.
     AckFence {
-        /// The dropping collection.
+        /// The collection that is being dropped.
         collection: CollectionId,
         /// The group that fenced it.
         group: GroupId,
     },
-    /// Reports that a group holds no row of a dropped collection any more.
+    /// Reports that a group has deleted all its rows of a dropped collection.
     AckSwept {
         /// The dropped collection.
         collection: CollectionId,
         /// The group that swept it.
         group: GroupId,
     },
-    /// Has every group keep a value index of the collection from now on.
+    /// Makes every group build and maintain a value index of the collection.
     IndexValues {
         /// The collection that is searched by value.
         collection: CollectionId,
@@ -104,7 +104,7 @@ pub enum MetaOperation {
     Reshard(Reshard),
     /// Changes roles, tokens or certificates.
     Auth(auth::Change),
-    /// Takes in a backup's catalogue and rights.
+    /// Restores the catalogue and the auth store from a backup.
     Restore(Restore),
 }
 
@@ -120,7 +120,7 @@ const OPERATION_AUTH: u8 = 9;
 const OPERATION_RESTORE: u8 = 10;
 
 impl MetaCommand {
-    /// The command's log form.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut form = BytesMut::new();
@@ -130,7 +130,7 @@ impl MetaCommand {
         form.freeze()
     }
 
-    /// Reads a log form back.
+    /// Decodes what [`Self::encode`] wrote.
     pub fn decode(form: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(form);
         let header = Header::decode(&mut reader)?;
@@ -141,8 +141,8 @@ impl MetaCommand {
         Ok(Self { header, operation, actor })
     }
 
-    /// Whether the command with the log form `form` may make the state larger by a
-    /// client's wish: a drop, and whatever a drop needs, must go on.
+    /// Returns whether an encoded command is a client's request that may make the state larger.
+    /// Drops and the commands that they depend on do not count, so they still run on a full disk.
     #[must_use]
     pub fn grows_state(form: &[u8]) -> bool {
         let operation = form.get(Header::ENCODED_BYTES);
@@ -151,12 +151,12 @@ impl MetaCommand {
 }
 
 impl MetaOperation {
-    /// What it asks, hashed: tells a retry from a reused request id.
+    /// Hashes the operation, to distinguish a retry from a reused request id.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let mut form = BytesMut::new();
         let mut asked = self.clone();
-        // The proposer chooses them, and may choose others for a retry.
+        // The proposer chooses the voters, and may choose different ones for a retry.
         if let Self::Reshard(Reshard::AddGroup { voters, .. }) = &mut asked {
             voters.clear();
         }
@@ -237,7 +237,7 @@ impl MetaOperation {
                 Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
             }
             OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
-            OPERATION_AUTH => Self::Auth(topology::decode(&reader.bytes("rights")?)?),
+            OPERATION_AUTH => Self::Auth(topology::decode(&reader.bytes("auth change")?)?),
             OPERATION_RESTORE => Self::Restore(topology::decode(&reader.bytes("restore")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
@@ -245,13 +245,13 @@ impl MetaOperation {
     }
 }
 
-/// Appends a list of members: a count, then id, name, peer address, incarnation of each.
+/// Appends a list of members: a count, and then each one's id, name, peer address and incarnation.
 ///
 /// # Panics
 ///
 /// If there are 2^32 members or more, which no limit of the system allows.
 pub fn encode_members(members: &[(NodeId, Member)], form: &mut BytesMut) {
-    let count = u32::try_from(members.len()).expect("limits keep members few");
+    let count = u32::try_from(members.len()).expect("limits keep the list of members short");
     form.put_u32(count);
     for (id, member) in members {
         form.put_u64(id.0);
@@ -261,7 +261,7 @@ pub fn encode_members(members: &[(NodeId, Member)], form: &mut BytesMut) {
     }
 }
 
-/// Takes a list of members off the front of `reader`.
+/// Decodes a list of members from the front of `reader`.
 pub fn decode_members(reader: &mut Reader) -> Result<Vec<(NodeId, Member)>, Malformed> {
     let count = reader.u32("member count")?;
     let mut members = Vec::new();

@@ -1,4 +1,6 @@
-//! Moves: the entries that carry shards from one data group's log to another's.
+//! The log entries that move shards from one data group, the source, to another, the target.
+//!
+//! A move appends these entries to the three logs, from top to bottom:
 //!
 //! | source    | target     | meta group |
 //! |-----------|------------|------------|
@@ -10,7 +12,7 @@
 //! | `Release` | `Activate` |            |
 //! | `Clear`s  |            | `Finish`   |
 //!
-//! After `Abort` instead of `Commit`, both groups `Cancel` and `Clear`.
+//! If the meta group decides `Abort` instead of `Commit`, both groups `Cancel` and then `Clear`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -19,82 +21,84 @@ use crate::limits::{COLLECTIONS_MAX, KEY_BYTES_MAX, PART_ITEMS_MAX, SHARDS};
 use crate::reshard::Size;
 use crate::{CollectionId, Epoch, Header, Outcome, ShardId, ShardSet};
 
-/// A row's key with its shard and collection.
+/// The maximum length of a key in a cursor: a user key, prefixed with its shard and collection.
 const CURSOR_BYTES_MAX: usize = KEY_BYTES_MAX + 6;
 
-/// One step of a move in one of its groups. Out of turn it changes nothing.
+/// One step of a move, in the source or the target. A step that is out of order has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The source notes from here on which rows of these shards change.
+    /// The source starts to track which rows of these shards change.
     Send(ShardSet),
-    /// The target expects these shards.
+    /// The target prepares to receive these shards.
     Receive(ShardSet),
-    /// It takes in the next part.
+    /// The target imports the next part.
     Import(Box<Part>),
     /// The source stops serving the shards.
     Freeze,
-    /// The move was committed in this epoch: the target serves them.
+    /// The move was committed in this epoch, so the target starts serving the shards.
     Activate(Epoch),
-    /// The same for the source: its rows are to be deleted.
+    /// The move was committed in this epoch, so the source marks its rows for deletion.
     Release(Epoch),
-    /// The move was aborted: the source serves on, and the target's rows are to be deleted.
+    /// The move was aborted. The source serves the shards, and the target marks its rows for
+    /// deletion.
     Cancel,
-    /// Deletes up to so many rows and notes that the move left. With the last it is forgotten.
+    /// Deletes up to this many of the rows and change records that the move left behind. The group
+    /// forgets the move once none remain.
     Clear(u32),
 }
 
-/// How far a copy is: the last keys that were read of the source's tables.
+/// The position of a copy: the last key that was read from each of the source's tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
-    /// Parts so far.
+    /// The number of parts so far.
     pub parts: u64,
-    /// Of the rows.
+    /// The key of the last row.
     pub row: Bytes,
-    /// Of the remembered requests, by class.
+    /// The key of the last dedup item, for each request class.
     pub requests: [Bytes; 2],
-    /// Of the notes of changed rows.
+    /// The key of the last change record.
     pub change: Bytes,
 }
 
-/// What the source read at one instant.
+/// A batch of a move's data, which the source read in one transaction and one entry imports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
     /// Where the next part begins.
     pub next: Cursor,
-    /// The source's time.
+    /// The source's group time.
     pub time_ms: u64,
-    /// Rows, each replacing what the target has under its key.
+    /// The rows. Each replaces whatever the target has under its key.
     pub rows: Vec<Row>,
-    /// Remembered requests. Their issue times are upper bounds, and their collections 0.
+    /// The dedup items. In their headers, the issue time is an upper bound and the collection is 0.
     pub requests: Vec<(Header, Outcome)>,
-    /// In the last part, which only a frozen source gives.
+    /// The summary that marks the last part. Only a source that has frozen the shards sends it.
     pub end: Option<End>,
 }
 
-/// A row on its way.
+/// A row that is being moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// `shard:2 | collection:4 | user key`.
+    /// The storage key: `shard:2 | collection:4 | user key`.
     pub key: Bytes,
-    /// 0: it was deleted.
+    /// The row's version, or 0 if the row was deleted.
     pub version: u64,
-    /// Its value.
+    /// The row's value.
     pub value: Bytes,
 }
 
-/// What the frozen shards add up to.
+/// A summary of the frozen shards. The target checks its copy against the counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct End {
-    /// The latest issue time that the source has evicted, by class; 0 if none.
+    /// For each request class, the latest issue time that the source has evicted, or 0.
     pub floors_ms: [u64; 2],
-    /// The last version of each shard.
+    /// The last row version that was assigned in each shard.
     pub sequences: Vec<(ShardId, u64)>,
-    /// Size and digest of each collection, over all of the shards.
+    /// The size and digest of each collection, summed over all shards of the move.
     pub counts: Vec<(CollectionId, Size, u128)>,
 }
 
 impl Row {
-    /// Its shard, its collection, and the user key; `None` if the key is too short.
+    /// Splits the key into shard, collection and user key. Returns `None` if it is too short.
     #[must_use]
     pub fn place(&self) -> Option<(ShardId, CollectionId, &[u8])> {
         let (shard, rest) = self.key.split_first_chunk()?;
@@ -108,7 +112,7 @@ impl Row {
 }
 
 impl Step {
-    /// Its name in `rdb inspect`.
+    /// Returns the step's name, as `rdb inspect` prints it.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.kind().1
@@ -147,21 +151,21 @@ impl Step {
             5 => Self::Activate(Epoch(reader.u64("epoch")?)),
             6 => Self::Release(Epoch(reader.u64("epoch")?)),
             7 => Self::Cancel,
-            8 => Self::Clear(reader.u32("rows at most")?),
+            8 => Self::Clear(reader.u32("row limit")?),
             tag => return Err(Malformed::UnknownTag { field: "step of a move", tag: tag.into() }),
         })
     }
 }
 
 impl Cursor {
-    /// Appends its form.
+    /// Appends the cursor's encoding.
     pub fn encode(&self, form: &mut BytesMut) {
         let Self { parts, row, requests: [internal, client], change } = self;
         form.put_u64(*parts);
         [row, internal, client, change].into_iter().for_each(|key| put_bytes(form, key));
     }
 
-    /// Takes one off the front of `reader`.
+    /// Decodes a cursor from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let parts = reader.u64("parts")?;
         let mut key = || match reader.bytes("cursor")? {
@@ -173,14 +177,14 @@ impl Cursor {
 }
 
 impl Part {
-    /// About how long its form is.
+    /// Estimates the length of the part's encoding.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let rows: usize = self.rows.iter().map(|row| 16 + row.key.len() + row.value.len()).sum();
         1024 + rows + (Header::ENCODED_BYTES + 10) * self.requests.len()
     }
 
-    /// Appends its form.
+    /// Appends the part's encoding.
     pub fn encode(&self, form: &mut BytesMut) {
         self.next.encode(form);
         form.put_u64(self.time_ms);
@@ -197,7 +201,7 @@ impl Part {
         self.end.iter().for_each(|end| end.encode(form));
     }
 
-    /// Takes one off the front of `reader`.
+    /// Decodes a part from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let row = |it: &mut Reader| {
             let (key, version) = (it.bytes("key")?, it.u64("version")?);

@@ -1,9 +1,9 @@
-//! Outcome: what the state machine answers, the same on every replica.
+//! The results of applying commands, which are the same on every replica.
 //!
-//! "Compare failed" and "not found" are outcomes, not errors: they are decided
-//! by the log, remembered for retries and replayed. A [`ApplyError`] is also
-//! decided by the log, but changes nothing and is not remembered: the command
-//! went to a place or a time where it must not run.
+//! A failed comparison and a missing row are [`Outcome`]s, not errors: the log decides them, and
+//! the group stores them and replays them to retries. The log also decides an [`ApplyError`], but
+//! that changes nothing and is not stored. It means that the command must not run in this group, or
+//! at this time.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,18 +11,18 @@ use crate::codec::{Malformed, Reader, put_bytes};
 use crate::id::Epoch;
 use crate::limits::BATCH_COMMANDS_MAX;
 
-/// The answers to the commands of one log entry, in their order.
+/// The results of the commands in one log entry, in the same order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandResults(pub Vec<CommandResult>);
 
-/// The answer to one command.
+/// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandResult {
     /// The command ran, now or when its request id was first seen.
     Executed {
-        /// What it came to.
+        /// The command's outcome.
         outcome: Outcome,
-        /// It ran earlier; this is that answer again.
+        /// Whether the command had run before, so that this is the outcome of that run.
         replay: bool,
     },
     /// The command did not run and changed nothing.
@@ -47,51 +47,53 @@ pub struct Outcome {
 /// The value of an outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// The answer carries none.
+    /// The outcome has no value.
     None,
-    /// These bytes.
+    /// The outcome has this value.
     Bytes(Bytes),
-    /// There was one, too long to be kept for replays.
+    /// The outcome has a value, but it was left out because of a size limit.
     Omitted,
 }
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It did what it says.
+    /// The command took effect.
     Done,
-    /// What it asks for was so already; nothing changed.
+    /// The state was already as requested, so nothing changed.
     Already,
-    /// There is no such row or collection; nothing changed.
+    /// The row or collection does not exist, so nothing changed.
     NotFound,
-    /// The condition does not hold; nothing changed. Value: the present row's.
+    /// The condition does not hold, so nothing changed. The outcome has the row's current value.
     Mismatch,
-    /// The SHA-256 key of the value holds other bytes, written there by key; nothing changed.
+    /// The command conflicts with the current state, so nothing changed. For example, the key
+    /// derived from a value holds other bytes, which a client wrote to that key directly.
     Conflict,
-    /// The result would exceed a limit; nothing changed.
+    /// The result would exceed a limit, so nothing changed.
     TooLarge,
 }
 
-/// Why a command did not run although it was in the log.
+/// Why a command in the log was rejected instead of run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ApplyError {
-    /// The group does not own the shard (any more, or yet); the router refreshes its map.
+    /// The group does not own the shard yet, or no longer owns it. The router refreshes its map.
     NotOwner {
-        /// The epoch in which the group last knew of the shard; 0 if never.
+        /// The last epoch of the shard that the group knows, or 0 if it never had the shard.
         epoch: Epoch,
     },
-    /// The collection is being dropped; the router waits for the meta group's decision.
+    /// The collection is being dropped. The router waits for the meta group's decision.
     Dropping,
-    /// The request id was used for another request; the client chooses a fresh key.
+    /// The request id was already used for a different request. The client must use a new key.
     IdReused,
-    /// The id was issued too long ago to know whether it ran before; the client decides.
+    /// The request was issued too long ago to know whether it ran before. The client must decide
+    /// how to continue.
     Stale {
-        /// The group's time.
+        /// The current group time.
         group_time_ms: u64,
     },
-    /// The id was issued in the future; the router corrects its clock estimate.
+    /// The request's issue time is in the future. The router corrects its estimate of group time.
     FromFuture {
-        /// The group's time.
+        /// The current group time.
         group_time_ms: u64,
     },
 }
@@ -109,7 +111,7 @@ const VALUE_BYTES: u8 = 1;
 const VALUE_OMITTED: u8 = 2;
 
 impl Verdict {
-    /// The verdict's number on the wire and in dedup items.
+    /// Returns the tag that encodes the verdict on the wire and in dedup items.
     #[must_use]
     pub fn tag(self) -> u8 {
         match self {
@@ -122,7 +124,7 @@ impl Verdict {
         }
     }
 
-    /// The verdict with this number.
+    /// Returns the verdict with this tag.
     pub fn from_tag(tag: u8) -> Result<Self, Malformed> {
         Ok(match tag {
             0 => Self::Done,
@@ -137,13 +139,13 @@ impl Verdict {
 }
 
 impl Outcome {
-    /// An outcome without a value.
+    /// Creates an outcome without a value.
     #[must_use]
     pub fn bare(verdict: Verdict, number: u64) -> Self {
         Self { verdict, number, value: Value::None }
     }
 
-    /// Appends the outcome's form.
+    /// Appends the outcome's encoding.
     pub fn encode(&self, form: &mut BytesMut) {
         form.put_u8(self.verdict.tag());
         form.put_u64(self.number);
@@ -157,7 +159,7 @@ impl Outcome {
         }
     }
 
-    /// Takes an outcome off the front of `reader`.
+    /// Decodes an outcome from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let verdict = Verdict::from_tag(reader.u8("verdict")?)?;
         let number = reader.u64("version")?;
@@ -196,7 +198,7 @@ impl CommandResult {
     }
 
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self::Rejected(match reader.u8("answer")? {
+        Ok(Self::Rejected(match reader.u8("result")? {
             tag @ (ANSWER_EXECUTED | ANSWER_REPLAYED) => {
                 let outcome = Outcome::decode(reader)?;
                 return Ok(Self::Executed { outcome, replay: tag == ANSWER_REPLAYED });
@@ -208,13 +210,13 @@ impl CommandResult {
             ANSWER_FROM_FUTURE => {
                 ApplyError::FromFuture { group_time_ms: reader.u64("group time")? }
             }
-            tag => return Err(Malformed::UnknownTag { field: "answer", tag: tag.into() }),
+            tag => return Err(Malformed::UnknownTag { field: "result", tag: tag.into() }),
         }))
     }
 }
 
 impl CommandResults {
-    /// The answers' form between nodes.
+    /// Encodes the results for another node.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut form = BytesMut::new();
@@ -222,10 +224,10 @@ impl CommandResults {
         form.freeze()
     }
 
-    /// Reads the form back.
+    /// Decodes what [`Self::encode`] wrote.
     pub fn decode(form: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(form);
-        reader.list("answers", BATCH_COMMANDS_MAX, CommandResult::decode).map(Self)
+        reader.list("results", BATCH_COMMANDS_MAX, CommandResult::decode).map(Self)
     }
 }
 
@@ -266,7 +268,7 @@ mod tests {
             CommandResults(vec![CommandResult::Rejected(ApplyError::Dropping); count]).encode()
         };
         assert!(CommandResults::decode(answers(BATCH_COMMANDS_MAX)).is_ok());
-        let too_many = Malformed::TooMany { field: "answers", most: BATCH_COMMANDS_MAX };
+        let too_many = Malformed::TooMany { field: "results", most: BATCH_COMMANDS_MAX };
         assert_eq!(CommandResults::decode(answers(BATCH_COMMANDS_MAX + 1)), Err(too_many));
     }
 }

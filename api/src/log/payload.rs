@@ -1,7 +1,7 @@
-//! Payload: the content of one log entry, opaque until it is applied.
+//! The payload of a log entry, which stays opaque until the entry is applied.
 //!
-//! Form: `version:1 | kind:1 | time:8 | body`. The leader stamps the time when
-//! it proposes; applying the entry reads no other clock.
+//! The encoding is `version:1 | kind:1 | time:8 | body`. The leader sets the time when it proposes
+//! the entry, and applying the entry reads no other clock.
 
 use std::fmt;
 
@@ -13,63 +13,64 @@ use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
 use crate::moves::Step;
 use crate::reshard::Watermark;
 
-/// One log entry's content, as bytes. Cheap to clone.
+/// The encoded content of one log entry. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Payload(pub Bytes);
 
-/// What a payload says.
+/// The decoded content of a [`Payload`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Clients' commands, each in its own log form, applied in order. In a
-    /// data group they are [`Command`](crate::Command)s, in the meta group
-    /// [`MetaCommand`](crate::MetaCommand)s.
+    /// A batch of encoded commands, which are applied in order. They are
+    /// [`Command`](crate::Command)s in a data group, and [`MetaCommand`](crate::MetaCommand)s in
+    /// the meta group.
     Commands(Vec<Bytes>),
-    /// The group starts to own these shards, which hold nothing yet.
+    /// Makes the group the owner of these shards, which are still empty.
     Assign {
-        /// The config that decided it.
+        /// The config version that assigned the shards.
         epoch: Epoch,
         /// The shards.
         shards: Vec<ShardId>,
     },
-    /// The group answers nothing for this collection from here on.
+    /// Stops the group from serving this collection.
     Fence {
         /// The collection being dropped.
         collection: CollectionId,
-        /// The config that decided it.
+        /// The config version that started the drop.
         config: ConfigVersion,
     },
     /// Deletes up to `rows_max` rows of a fenced collection.
     Sweep {
         /// The dropped collection.
         collection: CollectionId,
-        /// How many rows at most.
+        /// The maximum number of rows to delete.
         rows_max: u32,
     },
     /// Adds the next rows of a collection, up to `rows_max`, to the value index.
     Index {
         /// The collection that is searched by value.
         collection: CollectionId,
-        /// How many rows at most.
+        /// The maximum number of rows to index.
         rows_max: u32,
     },
-    /// A step of a move. Its one answer is `Done` if it was taken.
+    /// A step of a move. The entry has one result, whose verdict is `Done` if the step took effect.
     Move(MoveId, Step),
-    /// Tells a group that never had a shard what happened before it was made.
+    /// Gives a group that has never owned a shard the history from before its creation.
     Prepare(Prepare),
-    /// The group serves nothing from here on: the cluster's last groups are removed.
+    /// Stops the group from serving anything, because the cluster's last groups are being removed.
     Close,
 }
 
-/// What a new group must know of some collections, and of groups that were closed.
+/// What a new group must know about a range of collections, and about groups that were closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepare {
-    /// As of this config.
+    /// The config version that this information is from.
     pub config: ConfigVersion,
-    /// Its versions and its requests come after this.
+    /// The new group's row versions and accepted issue times start above this watermark.
     pub watermark: Watermark,
-    /// The collection that `collections` begins with.
+    /// The id of the first collection in `collections`.
     pub first: CollectionId,
-    /// For consecutive ids: whether it is searched by value; `None` if it was dropped.
+    /// For each consecutive id, whether the collection has a value index, or `None` if it was
+    /// dropped.
     pub collections: Vec<Option<bool>>,
 }
 
@@ -84,7 +85,7 @@ const KIND_PREPARE: u8 = 7;
 const KIND_CLOSE: u8 = 8;
 
 impl Payload {
-    /// Frames `content`, stamped with the leader's time.
+    /// Encodes `content` with the leader's timestamp.
     #[must_use]
     pub fn encode(time_ms: u64, content: &Content) -> Self {
         let mut form = BytesMut::with_capacity(content.size_hint());
@@ -95,7 +96,7 @@ impl Payload {
         Self(form.freeze())
     }
 
-    /// Reads the time stamp and the content. The commands stay encoded.
+    /// Decodes the timestamp and the content. Commands stay encoded.
     pub fn decode(&self) -> Result<(u64, Content), Malformed> {
         let mut reader = Reader::new(self.0.clone());
         let version = reader.u8("payload version")?;
@@ -111,8 +112,8 @@ impl Payload {
 }
 
 impl Content {
-    /// The time that a group has at least once it applies this: that of the groups whose
-    /// requests it takes over.
+    /// Returns the earliest timestamp that this entry may have. A group that takes over the
+    /// requests of other groups must advance its time to theirs.
     #[must_use]
     pub fn earliest_ms(&self) -> u64 {
         match self {
@@ -194,11 +195,11 @@ impl Content {
             },
             KIND_SWEEP => Self::Sweep {
                 collection: CollectionId(reader.u32("collection")?),
-                rows_max: reader.u32("rows at most")?,
+                rows_max: reader.u32("row limit")?,
             },
             KIND_INDEX => Self::Index {
                 collection: CollectionId(reader.u32("collection")?),
-                rows_max: reader.u32("rows at most")?,
+                rows_max: reader.u32("row limit")?,
             },
             KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), Step::decode(reader)?),
             KIND_PREPARE => Self::Prepare(Prepare {

@@ -1,6 +1,6 @@
-//! Reshard: what the meta group decides about groups and moves, from level 2 on.
+//! The meta group's decisions about data groups and shard moves. They require cluster version 2.
 //!
-//! Its form in the log is JSON, as that of the [topology](crate::topology) is.
+//! Like the [topology](crate::topology), they are encoded as JSON in the log.
 
 use std::collections::BTreeSet;
 
@@ -11,91 +11,95 @@ use crate::{GroupId, MoveId, NodeId, ShardSet};
 #[doc(hidden)]
 pub use crate::version::RESHARDING as LEVEL;
 
-/// One decision.
+/// One change to the data groups, the pins or the moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reshard {
-    /// Makes a group with the next id, which is the outcome's value.
+    /// Creates a group with the next id. The result reports that id.
     AddGroup {
-        /// Its first membership.
+        /// The group's initial members.
         voters: BTreeSet<NodeId>,
-        /// How many replicas it has; `None`: `cluster.replicas`.
+        /// The number of replicas, or `None` to follow `cluster.replicas`.
         size: Option<usize>,
-        /// A group that never formed, and is given up.
+        /// A group that never formed, which this one replaces.
         replaces: Option<GroupId>,
     },
-    /// A new group has a leader, and may own shards.
+    /// Reports that a new group has a leader, so that it may own shards.
     OpenGroup(GroupId),
-    /// Has a group give its shards away.
+    /// Starts removing a group, which then moves its shards to the other groups.
     RemoveGroup {
         /// The group.
         group: GroupId,
-        /// If no group is left to take them, all rows are deleted. Else that is a `Conflict`.
+        /// Whether to delete all rows if no group is left to take the shards. Without it, removing
+        /// the last group is a `Conflict`.
         last: bool,
     },
-    /// Takes that back.
+    /// Cancels the removal of a group.
     KeepGroup(GroupId),
-    /// Ends a leaving group that has no shards, or a closing one that has stopped serving.
+    /// Ends a leaving group that has no shards left, or a closing one that has stopped serving.
     EndGroup {
         /// The group.
         group: GroupId,
-        /// Of a closing one.
+        /// The watermark of a closing group, or `None` for a leaving one.
         watermark: Option<Watermark>,
     },
-    /// Pins shards to a group, or to none.
+    /// Pins shards to a group, or unpins them.
     Pin {
         /// The shards.
         shards: ShardSet,
-        /// The group.
+        /// The group to pin them to, or `None` to unpin them.
         to: Option<GroupId>,
     },
     /// Begins a move.
     Begin {
-        /// The group that owns the shards.
+        /// The source, which owns the shards.
         from: GroupId,
-        /// The group that shall.
+        /// The target, which will own them.
         to: GroupId,
         /// The shards.
         shards: ShardSet,
     },
-    /// Gives the shards to the target, which has all that the source froze.
+    /// Commits a move, which makes the target the owner. The target must have imported everything
+    /// that the source froze.
     Commit {
         /// The move.
         id: MoveId,
-        /// What it carried.
+        /// The amount of data that was moved.
         size: Size,
     },
-    /// Leaves them with the source.
+    /// Aborts a move. The source remains the owner.
     Abort {
         /// The move.
         id: MoveId,
-        /// The cause, for people.
+        /// The reason, which is shown to operators.
         why: String,
     },
-    /// One group of a committed move has nothing left to do for it.
+    /// Reports that one group has finished its work for a committed move.
     Finish {
         /// The move.
         id: MoveId,
-        /// Its source or its target.
+        /// The source or the target of the move.
         group: GroupId,
     },
 }
 
-/// How far groups got whose rows were deleted. Later groups go on from there.
+/// The highest row version and time that closed groups reached before their rows were deleted.
+/// Later groups continue from there, so that versions are not reused and old requests do not run
+/// again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watermark {
-    /// No row had a higher version.
+    /// An upper bound on the versions of all rows.
     pub sequence: u64,
-    /// No request that ran was issued later.
+    /// An upper bound on the issue times of all requests that ran.
     pub time_ms: u64,
 }
 
-/// How much some shards hold.
+/// The amount of data in a set of shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// Rows.
+    /// The number of rows.
     pub rows: u64,
-    /// Bytes of their keys and values.
+    /// The total length of their keys and values.
     pub bytes: u64,
 }
 

@@ -1,15 +1,16 @@
-//! Topology: which nodes does the cluster have, and which of them hold each group?
+//! The cluster's topology: its nodes, and the placement of each group's replicas on them.
 //!
-//! The meta group decides it, one [`Change`] at a time. It says what is wanted; who votes at
-//! this moment stands in each group's own log. Its form in the log, on disks and between nodes
-//! is JSON.
+//! The meta group updates the topology one [`Change`] at a time. It describes the desired state;
+//! the current voters of a group are recorded in that group's own log. The topology is encoded as
+//! JSON in the log, on disk and between nodes.
 //!
 //! # Invariants
 //!
-//! * M5: the id of a node or a group is given once. A node's ends only when no group has it.
-//! * M6: only a replica that has caught up votes, and only one that votes no more leaves.
-//! * M7: a node copies one replica at a time, and gets none of a group before it has deleted
-//!   its last one.
+//! * M5: node and group ids are never reused. A node is removed only once no group has a replica
+//!   on it.
+//! * M6: a replica votes only after it has caught up, and leaves only after it has lost its vote.
+//! * M7: a node copies one replica at a time. It gets a new replica of a group only after it has
+//!   deleted the previous one.
 
 mod change;
 
@@ -27,14 +28,14 @@ use crate::codec::Malformed;
 use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
-/// Fewer voters survive no loss: only [`Change::Shrink`] takes a group below it.
+/// The fewest voters that survive the loss of one. Only [`Change::Shrink`] takes a group below it.
 pub const VOTERS_MIN: usize = 3;
 
-/// Nodes and replicas, as of one entry of the meta group.
+/// The cluster's nodes and replicas, as of one entry in the meta group's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topology {
-    /// Grows with every change.
+    /// The topology's version, which every change increments.
     pub version: u64,
     /// The [cluster version](crate::version).
     #[serde(rename = "level")]
@@ -45,78 +46,79 @@ pub struct Topology {
     pub nodes: BTreeMap<NodeId, Node>,
     /// Every group, the meta group included.
     pub groups: BTreeMap<GroupId, Placement>,
-    /// The highest id of a group that has ended.
+    /// The highest id among the groups that have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_ended: Option<GroupId>,
-    /// Rights are on. A node knows this from its identity, before it has the rights themselves.
+    /// Whether auth is enabled. The node's identity stores the topology, so the node knows this
+    /// before it has the auth store.
     #[serde(rename = "has_rights", default, skip_serializing_if = "std::ops::Not::not")]
     pub auth_enabled: bool,
-    /// The backup that is going in. Until it is, the cluster serves nothing.
+    /// The backup that is being restored. The cluster serves nothing until the restore finishes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<BackupId>,
 }
 
-/// A node on record.
+/// The topology's record of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// Who it is.
+    /// The node's name, address and incarnation.
     pub member: Member,
-    /// What was decided of it.
+    /// The node's administrative state.
     pub state: State,
-    /// It holds only the meta group.
+    /// Whether the node is a controller, which holds only the meta group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub controller: bool,
 }
 
-/// What was decided of a node. Whether it answers is not recorded.
+/// The administrative state of a node. It does not say whether the node is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// It may hold replicas.
+    /// The node may hold replicas.
     Active,
-    /// It shall only follow the meta group.
+    /// The node gives up its data replicas and its votes, and only follows the meta group.
     Draining,
-    /// Its id ends as soon as no group has it. Until then its votes count.
+    /// The node is removed as soon as no group has a replica on it. Until then its votes count.
     Leaving,
-    /// Its id has ended.
+    /// The node was removed, and its id is retired.
     Removed,
 }
 
-/// Where one group's replicas are.
+/// The nodes that hold one group's replicas, and which of them vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Placement {
-    /// The topology's version when the wanted members or voters changed last.
+    /// The topology's version when the desired members or voters last changed.
     pub version: u64,
-    /// The group has reported that they are its committed membership.
+    /// Whether the group has reported that its committed membership matches this placement.
     pub settled: bool,
-    /// Who shall vote.
+    /// The desired voters.
     pub voters: BTreeSet<NodeId>,
-    /// Who did when the group reported last.
+    /// The voters when the placement was last settled.
     pub settled_voters: BTreeSet<NodeId>,
-    /// Its replicas, also those that come and go.
+    /// The group's replicas, including those that are being added or removed.
     pub replicas: BTreeMap<NodeId, Replica>,
-    /// How many it shall have; `None`: `cluster.replicas`.
+    /// The desired number of replicas, or `None` to follow `cluster.replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<usize>,
-    /// Whether the group comes, stays or goes.
+    /// The group's lifecycle state.
     #[serde(rename = "life", default, skip_serializing_if = "GroupState::is_active")]
     pub state: GroupState,
 }
 
-/// The life of a group, in order. One that has ended is not on record.
+/// The lifecycle states of a group, in order. A group that has ended is not in the topology.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupState {
-    /// It has had no leader yet. Its voters are its first membership, and cannot change.
+    /// The group has not had a leader yet. Its voters are its initial members, and cannot change.
     Forming,
-    /// It may get shards.
+    /// The group may be given shards.
     #[default]
     Active,
-    /// It gives its shards away.
+    /// The group is moving its shards to other groups.
     Leaving,
-    /// No group was left to take them: it stops serving, and its rows are deleted.
+    /// No group is left to take this group's shards. It stops serving, and its rows are deleted.
     Closing,
 }
 
@@ -130,32 +132,32 @@ impl GroupState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replica {
-    /// The topology's version when the replica was added; 0 for initial members. It tells this
-    /// replica from earlier ones of the same group on the same node.
+    /// The topology's version when the replica was added; 0 for initial members. It distinguishes
+    /// this replica from earlier ones of the same group on the same node.
     #[serde(rename = "stay")]
     pub id: u64,
-    /// How far it is.
+    /// The replica's lifecycle phase.
     pub phase: Phase,
 }
 
-/// The life of a replica, in order.
+/// The lifecycle phases of a replica, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// Wanted; it is not its turn on its node.
+    /// The replica is planned, and waits for its turn to be copied to the node.
     Waiting,
-    /// A learner that takes the group's data.
+    /// The replica is a learner that is catching up with the group.
     Copying,
-    /// It has caught up, and may vote.
+    /// The replica has caught up, and may vote.
     Ready,
-    /// The group shall drop it.
+    /// The group must remove the replica from its membership.
     Leaving,
-    /// The group has committed that; the node shall delete it.
+    /// The group has committed the removal, and the node must delete the replica.
     Left,
 }
 
 impl Phase {
-    /// Whether the replica is open on its node, and belongs into the group's membership.
+    /// Returns whether the replica should be open on its node, and in the group's membership.
     #[must_use]
     pub fn is_member(self) -> bool {
         matches!(self, Self::Copying | Self::Ready)
@@ -179,7 +181,8 @@ impl Default for Topology {
 }
 
 impl Topology {
-    /// With these founders, who all vote in the meta group and in so many data groups.
+    /// Sets the nodes and groups of a new cluster. All initial members vote in the meta group and
+    /// in each of the `groups` data groups.
     #[must_use]
     pub fn founded(self, founders: BTreeMap<NodeId, Member>, groups: u32) -> Self {
         let placement = Placement::founded(founders.keys().copied().collect(), 0);
@@ -193,46 +196,47 @@ impl Topology {
         }
     }
 
-    /// The data groups.
+    /// Iterates over the data groups in the order of their ids.
     pub fn data_groups(&self) -> impl DoubleEndedIterator<Item = (GroupId, &Placement)> {
         self.groups.range(GroupId(1)..).map(|(gid, placement)| (*gid, placement))
     }
 
-    /// How far a data group is in its life.
+    /// Returns the state of a data group, or `None` if there is no such data group.
     #[must_use]
     pub fn group_state(&self, group: GroupId) -> Option<GroupState> {
         self.groups.get(&group).filter(|_| group != GroupId::META).map(|placement| placement.state)
     }
 
-    /// The highest id that a group has had.
+    /// Returns the highest group id that was ever assigned.
     #[must_use]
     pub fn last_group(&self) -> GroupId {
         self.groups.keys().next_back().copied().max(self.last_ended).unwrap_or_default()
     }
 
-    /// Whether the group was there, and is gone for good.
+    /// Returns whether the group once existed, and has ended permanently.
     #[must_use]
     pub fn has_ended(&self, group: GroupId) -> bool {
         Some(group) <= self.last_ended && !self.groups.contains_key(&group)
     }
 
-    /// The nodes that are not removed.
+    /// Iterates over the nodes that are not removed.
     pub fn members(&self) -> impl DoubleEndedIterator<Item = (NodeId, &Member)> {
         let nodes = self.nodes.iter().filter(|(_, node)| node.state != State::Removed);
         nodes.map(|(id, node)| (*id, &node.member))
     }
 
-    /// The nodes that may hold replicas, dead or alive.
+    /// Iterates over the [active](State::Active) nodes, whether or not they are reachable.
     pub fn active(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.state == State::Active).map(|(id, _)| *id)
     }
 
-    /// Those of them that may hold replicas of this group.
+    /// Iterates over the nodes that may hold a replica of `group`.
     pub fn hosts(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
         self.active().filter(move |id| self.may_host(*id, group))
     }
 
-    /// Whether the node is one of them.
+    /// Returns whether `node` may hold a replica of `group`. It must be active, and a controller
+    /// may hold only the meta group.
     #[must_use]
     pub fn may_host(&self, node: NodeId, group: GroupId) -> bool {
         let may =
@@ -240,30 +244,30 @@ impl Topology {
         self.nodes.get(&node).is_some_and(may)
     }
 
-    /// The newest node of this name.
+    /// Returns the newest node of this name, even if it was removed.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<(NodeId, &Node)> {
         self.nodes.iter().rfind(|(_, node)| node.member.name == name).map(|(id, node)| (*id, node))
     }
 
-    /// What was decided of a node.
+    /// Returns the administrative state of a node, or `None` if the id was never assigned.
     #[must_use]
     pub fn state(&self, node: NodeId) -> Option<State> {
         self.nodes.get(&node).map(|node| node.state)
     }
 
-    /// A node's replica of a group.
+    /// Returns the replica of `group` on `node`, if there is one.
     #[must_use]
     pub fn replica(&self, group: GroupId, node: NodeId) -> Option<Replica> {
         self.groups.get(&group)?.replicas.get(&node).copied()
     }
 
-    /// All replicas of a node.
+    /// Iterates over all replicas on a node.
     pub fn replicas_of(&self, node: NodeId) -> impl Iterator<Item = (GroupId, Replica)> {
         self.groups.iter().filter_map(move |(gid, it)| Some((*gid, *it.replicas.get(&node)?)))
     }
 
-    /// Whether the node is taking a replica (M7).
+    /// Returns whether the node is copying a replica (M7).
     #[must_use]
     pub fn is_copying(&self, node: NodeId) -> bool {
         self.replicas_of(node).any(|(_, replica)| replica.phase == Phase::Copying)
@@ -271,7 +275,7 @@ impl Topology {
 }
 
 impl Placement {
-    /// Of a group that begins with these voters, in this version of the topology.
+    /// Creates the placement of a new group with these voters, at this version of the topology.
     #[must_use]
     pub fn founded(voters: BTreeSet<NodeId>, version: u64) -> Self {
         let replica = Replica { id: version, phase: Phase::Ready };
@@ -280,25 +284,26 @@ impl Placement {
         Self { version, settled: true, voters, settled_voters, replicas, ..Self::default() }
     }
 
-    /// How far the node's replica is.
+    /// Returns the phase of the replica on `node`, if there is one.
     #[must_use]
     pub fn phase(&self, node: NodeId) -> Option<Phase> {
         self.replicas.get(&node).map(|replica| replica.phase)
     }
 
-    /// The nodes whose replicas are in such a phase.
+    /// Iterates over the nodes whose replica is in a phase that satisfies `is`.
     pub fn nodes(&self, is: impl Fn(Phase) -> bool) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().filter(move |(_, replica)| is(replica.phase)).map(|(id, _)| *id)
     }
 }
 
-/// The form of a [`Topology`] or a [`Change`].
+/// Encodes a [`Topology`], a [`Change`] or another value of the meta group as JSON.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("a topology is plain data").into()
 }
 
-/// Reads a form back. Nothing in it is skipped (A1).
+/// Decodes what [`encode`] wrote. It fails unless the value encodes to the same bytes again, so no
+/// unknown field is skipped (A1).
 pub fn decode<T: Serialize + DeserializeOwned>(form: &[u8]) -> Result<T, Malformed> {
     let value = serde_json::from_slice(form).ok().filter(|value| encode(value) == form);
     value.ok_or(Malformed::UnknownForm { field: "topology" })

@@ -6,7 +6,7 @@ use super::{Call, Response};
 use crate::auth::audit::Record;
 use crate::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 
-/// Stores who may do what. The server authorizes each request by it.
+/// Stores the access control rules that the server authorizes each request against.
 pub trait Auth {
     /// Commits a change in the meta group, and waits briefly until all nodes enforce it.
     fn change_auth(&self, call: Call, change: Change) -> impl Response<Changed>;
@@ -21,6 +21,6 @@ pub trait Auth {
     /// be cheap.
     fn enforcement(&self) -> Enforcement;
 
-    /// Records that a token was used. The meta group learns of it in the background.
+    /// Records that a token was used. The node reports it to the meta group in the background.
     fn note_use(&self, token: TokenId);
 }

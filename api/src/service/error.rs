@@ -1,28 +1,28 @@
-//! Failure: why a request has no answer, and whether it took effect.
+//! The errors of client requests. Each has a stable code, and says whether the request took effect.
 
 use crate::id::ShardId;
 use crate::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
 use crate::service::{Applied, Unavailable};
 
-/// Why a request has no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The node or group will not serve it now.
+    /// The node or the group cannot serve the request now.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
     /// An increment found a value that is not a 64-bit integer.
     #[error(
-        "the row does not hold a whole number of 64 bits: digits and a sign, without spaces or a \
-         line end"
+        "the row's value is not a 64-bit integer: expected digits with an optional sign, and no \
+         spaces or newline"
     )]
     NotANumber,
     /// The result of an increment does not fit a 64-bit integer.
-    #[error("the sum would not fit a signed number of 64 bits")]
+    #[error("the sum would overflow a signed 64-bit integer")]
     Overflow,
     /// A write by value found a different value under the key that is derived from it.
     #[error(
-        "other bytes are stored under the key of this value: somebody put them there by key; \
-         delete that key first"
+        "other bytes are stored under the key derived from this value, because a client wrote to \
+         that key directly; delete that key first"
     )]
     ValueKeyConflict,
     /// The value after the write would exceed the limit.
@@ -31,113 +31,115 @@ pub enum RequestError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The request id was used for another request; the client chooses a fresh key.
+    /// The request id was already used for a different request. The client must use a new key.
     #[error("this idempotency key was used for another request; use a new key")]
     IdReused,
-    /// The request id is too old to tell whether it ran before; the client reads
-    /// what is there and decides.
-    #[error("this request is older than its id is remembered; read the data and decide")]
-    IdExpired,
-    /// The request is too old, or its sender's clock is off: whether it ran before
-    /// could no longer be told. The operator synchronises the clocks.
+    /// The request id is too old for the group to know whether the request ran before. The client
+    /// must read the data to find out.
     #[error(
-        "by its sender's clock this request is {age_ms} ms old; between -{lead} and {most} are \
-         taken: synchronise the clocks of proxy and nodes",
+        "this request is too old to tell whether it ran before; read the data before you retry"
+    )]
+    IdExpired,
+    /// The request is too old to be deduplicated, or its sender's clock is wrong. The operator
+    /// must synchronize the clocks.
+    #[error(
+        "this request is {age_ms} ms old by its sender's clock, but the accepted range is -{lead} \
+         to {most} ms; synchronize the clocks of the proxy and the nodes",
         lead = PROXY_CLOCK_LEAD_MAX.as_millis(),
         most = PROXY_REQUEST_AGE_MAX.as_millis()
     )]
     Untimely {
-        /// How long ago it left the proxy.
+        /// How long ago the request was first sent. It is negative if the sender's clock is ahead.
         age_ms: i64,
     },
-    /// The catalogue is full; the operator drops collections.
+    /// The catalogue is full. The operator must drop collections.
     #[error("too many collections: the limit is {limit}; drop some")]
     TooManyCollections {
-        /// The limit.
+        /// The maximum number of collections.
         limit: usize,
     },
-    /// The cursor is not one this cluster made for this scan, or a row has changed without
-    /// which nobody can tell where the next page begins; the client starts over.
+    /// This cluster did not issue the cursor for this scan, or the row that it points to has
+    /// changed so that the start of the next page is unknown. The client must restart the scan.
     #[error(
-        "the cursor does not belong to this scan, or the row where it stands has changed; \
+        "the cursor does not belong to this scan, or the row that it points to has changed; \
          start without one"
     )]
     BadCursor,
-    /// The collection is searched by value for the first time, and has so many rows that
-    /// its index takes longer than the client waits; the client tries again later.
+    /// The collection is searched by value for the first time, and building its index takes longer
+    /// than the request's timeout. The client should retry later.
     #[error("the collection's value index is still being built; try again later")]
     Indexing,
     /// The cluster never had a node of this name.
     #[error("there is no node {name:?}; the nodes are {}", nodes.join(", "))]
     NoSuchNode {
-        /// What was asked for.
+        /// The requested name.
         name: String,
-        /// The names that there are.
+        /// The names of the cluster's nodes.
         nodes: Vec<String>,
     },
     /// The cluster has no data group of this id.
     #[error("there is no data group {gid}; the data groups are {groups:?}")]
     NoSuchGroup {
-        /// What was asked for.
+        /// The requested id.
         gid: u32,
-        /// The ids that there are.
+        /// The ids of the cluster's data groups.
         groups: Vec<u32>,
     },
-    /// The configuration is forgotten.
-    #[error("configuration {number} is older than those that are kept: {oldest} to {latest}")]
+    /// The requested shard map is no longer kept.
+    #[error("configuration {number} is no longer kept; {oldest} to {latest} are available")]
     NoSuchMap {
-        /// What was asked for.
+        /// The requested configuration number.
         number: u64,
-        /// The first that is kept.
+        /// The oldest number that is kept.
         oldest: u64,
-        /// The last.
+        /// The latest number.
         latest: u64,
     },
-    /// The rights have no such thing.
+    /// The auth store has no role, token or certificate of this name.
     #[error("there is no {what} {name:?}")]
     NoSuch {
         /// `role`, `token` or `certificate`.
         what: &'static str,
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
-    /// There are no rights to show or change; the operator switches them on.
-    #[error("rights are off; the operator switches them on with `rdbctl auth enable`")]
+    /// The request reads or changes the auth store, but auth is disabled.
+    #[error("auth is disabled; an operator can enable it with `rdbctl auth enable`")]
     AuthDisabled,
-    /// The last group was removed; the operator adds one.
+    /// The cluster has no data group, so it cannot store rows. The operator must add one.
     #[error("the cluster has no data group; add one with `rdbctl group add`")]
     NoGroups,
-    /// No group served the shard in time; the client tries again.
-    #[error("shard {shard} is between two groups; try again, and see `rdbctl moves`")]
+    /// The shard is moving, and no group served it before the deadline. The client should retry.
+    #[error("shard {shard} is moving between two groups; try again, and see `rdbctl moves`")]
     ShardMoving {
-        /// The shard.
+        /// The shard that is moving.
         shard: ShardId,
     },
-    /// The cluster cannot change so; the text says what the operator does first.
+    /// An admin operation or an auth change was rejected. The message says what to do first.
     #[error("{0}")]
     ChangeRefused(String),
-    /// The cluster goes on, and the backup does not.
-    #[error("no backup: {why}")]
+    /// A backup failed. The cluster itself is not affected.
+    #[error("backup failed: {why}")]
     BackupFailed {
-        /// The cause.
+        /// The cause of the failure.
         why: String,
-        /// Whether the same call may do better later. If not, the operator begins a new backup.
+        /// Whether a retry of the call may succeed. If not, the operator must start a new backup.
         retryable: bool,
     },
-    /// Nodes that may run an older release could not read the change.
+    /// The request needs a cluster version that some nodes may not support.
     #[error(
-        "the cluster cannot do that while {} may run an older release: upgrade and start them; \
-         a lost one can be started empty under its name, or removed if it is the last",
+        "the cluster cannot do that while {} may run an older release; upgrade and start them. \
+         A lost node can be started empty under its old name, or removed if it is the last of them",
         nodes.join(", ")
     )]
     UpgradePending {
-        /// Their names.
+        /// The names of the nodes that may run an older release.
         nodes: Vec<String>,
     },
 }
 
 impl RequestError {
-    /// Whether the failed write may have taken effect.
+    /// Returns whether the failed write may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
@@ -166,7 +168,7 @@ impl RequestError {
         }
     }
 
-    /// The failure's stable name in answers, logs and metrics.
+    /// Returns the error's stable code, as used in responses, logs and metrics.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {

@@ -38,17 +38,17 @@ pub struct Get {
     pub collection: String,
     /// The user key.
     pub key: Bytes,
-    /// How fresh the answer must be.
+    /// How fresh the result must be.
     pub consistency: Consistency,
 }
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// It sees every write that was acknowledged before it was asked.
+    /// The read sees every write that was acknowledged before the read started.
     #[default]
     Linearizable,
-    /// What this node has, however old.
+    /// The read is served from a replica's current state, which may be arbitrarily old.
     Stale,
 }
 
@@ -57,29 +57,29 @@ pub enum Consistency {
 pub struct Scan {
     /// The collection's name.
     pub collection: String,
-    /// Which rows, in which order.
+    /// The rows to read, and their order.
     pub range: Range,
-    /// Rows at most, in `1..=RANGE_ROWS_MAX`.
+    /// The maximum number of rows, in `1..=RANGE_ROWS_MAX`.
     pub limit: usize,
-    /// Where the last page ended, as [`Page::cursor`] gave it.
+    /// The [`Page::cursor`] of the previous page, or `None` for the first page.
     pub cursor: Option<String>,
-    /// How fresh the answer must be.
+    /// How fresh the result must be.
     pub consistency: Consistency,
 }
 
-/// Which rows a scan reads, in which order.
+/// The rows that a scan reads, and their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Range {
-    /// By value, then key; `start` included, `end` excluded.
+    /// The rows whose values are within the bounds, ordered by value and then by key.
     Values(Bounds),
-    /// By key; `start` included, `end` excluded.
+    /// The rows whose keys are within the bounds, ordered by key.
     Keys(Bounds),
-    /// Rows that hold exactly this value, by key.
+    /// The rows that hold exactly this value, ordered by key.
     Value(Bytes),
 }
 
 impl Range {
-    /// Whether it takes a value index to read them.
+    /// Returns whether the scan needs the collection's value index.
     #[must_use]
     pub fn is_by_value(&self) -> bool {
         match self {
@@ -89,18 +89,18 @@ impl Range {
     }
 }
 
-/// From where to where.
+/// The bounds of a scan over keys or values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// The first that may be in it.
+    /// The inclusive lower bound.
     pub start: Bytes,
-    /// The first that is past it.
+    /// The exclusive upper bound, if there is one.
     pub end: Option<Bytes>,
-    /// What all in it start with.
+    /// A prefix that every key or value in the range must have.
     pub prefix: Bytes,
 }
 
-/// A row as a read finds it.
+/// A row that a read returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The user key.
@@ -111,28 +111,28 @@ pub struct Row {
     pub version: u64,
 }
 
-/// The answer to a read of one row.
+/// The response to a read of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The row, if there is one.
     pub row: Option<Row>,
-    /// Where it was read. `None`: nowhere, because the collection does not exist.
+    /// Where the row was read, or `None` if the collection does not exist.
     pub route: Option<Route>,
 }
 
-/// Rows in order, and where to go on.
+/// One page of a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// The rows.
+    /// The rows, in the order of the scan.
     pub rows: Vec<Row>,
-    /// Pass it back to read on; `None` after the last row.
+    /// The cursor that requests the next page, or `None` after the last row.
     pub cursor: Option<String>,
 }
 
-/// The answer to a change of the catalogue.
+/// The response to creating or dropping a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// It had run before; this is that answer again.
+    /// Whether the request had run before, so that this is the result of that run.
     pub replay: bool,
 }
 
@@ -141,8 +141,8 @@ pub struct Ack {
 pub struct Route {
     /// The row's shard.
     pub shard: ShardId,
-    /// The shard's group.
+    /// The group that owns the shard.
     pub group: GroupId,
-    /// The name of the node that leads the group, as far as is known.
+    /// The name of the group's leader, if this node knows it.
     pub leader: Option<String>,
 }

@@ -21,8 +21,8 @@ pub trait Monitor {
 /// One readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Its name.
+    /// The name of the check.
     pub name: &'static str,
-    /// Why it fails, if it does.
+    /// Why the check fails, or `None` if it passes.
     pub failure: Option<String>,
 }

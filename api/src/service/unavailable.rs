@@ -1,40 +1,40 @@
-//! Refusal: why a node will not serve a call now, and whether it took effect.
+//! The errors that a node returns when it cannot serve a call now.
 //!
-//! Every refusal but [`Unavailable::Unknown`] promises that nothing was proposed.
-//! A call that lost its leader or its node *after* proposing is `Unknown`.
+//! Every variant except [`Unavailable::Unknown`] guarantees that nothing was proposed. A call that
+//! loses its leader or its node *after* it was proposed fails with `Unknown`.
 
 use std::time::Duration;
 
 use crate::id::{GroupId, NodeId};
 
-/// Why a call was refused. Each variant names who acts next.
+/// Why a node cannot serve a call now. Each variant says what should happen next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    /// Nobody leads the group as far as this node knows; the client tries again soon.
+    /// This node knows of no leader for the group. The client should retry soon.
     #[error("no leader available for group {group}")]
     NoLeader {
         /// The group.
         group: GroupId,
     },
 
-    /// Another node leads the group; the router sends the call there.
+    /// Another node leads the group. The router forwards the call to it.
     #[error("group {group} is led by another node")]
     NotLeader {
         /// The group.
         group: GroupId,
-        /// Who leads it, if known.
+        /// The group's leader, if this node knows it.
         leader: Option<NodeId>,
     },
 
-    /// A queue is full; the client backs off.
+    /// A queue is full. The client should back off.
     #[error("group {group} is busy: its queue is full")]
     Busy {
         /// The group.
         group: GroupId,
     },
 
-    /// The deadline passed while the call waited for its turn; the client tries again.
-    #[error("group {group} did not take the request within {waited:?}")]
+    /// The deadline passed while the call was still queued. The client should retry.
+    #[error("group {group} did not accept the request within {waited:?}")]
     Expired {
         /// The group.
         group: GroupId,
@@ -42,9 +42,9 @@ pub enum Unavailable {
         waited: Duration,
     },
 
-    /// No answer in time. A write may yet take effect; only a retry with the same
-    /// request id is safe.
-    #[error("outcome unknown: group {group} did not answer within {waited:?}")]
+    /// The group did not respond in time. A write may still take effect, so it is only safe to
+    /// retry with the same request id.
+    #[error("outcome unknown: group {group} did not respond within {waited:?}")]
     Unknown {
         /// The group.
         group: GroupId,
@@ -52,49 +52,49 @@ pub enum Unavailable {
         waited: Duration,
     },
 
-    /// No majority of the voters has room for writes on its disks; the operator frees space.
-    /// Reads and deletes go on.
+    /// No majority of the voters has enough free disk space for writes. The operator must free
+    /// some. Reads and deletes still work.
     #[error("disk nearly full: {free_bytes} bytes free, writes need {reserve_bytes}")]
     DiskFull {
-        /// Free bytes where the data of one without room lies.
+        /// The free space in the data directory of one node that is short of it.
         free_bytes: u64,
-        /// Its reserve, below which it has no room.
+        /// The free space that writes require on that node.
         reserve_bytes: u64,
     },
 
-    /// The log or a state has almost filled its map; the operator raises
-    /// `storage.map_size` on every node. Reads and deletes go on.
+    /// The log or a state has almost filled its LMDB map. The operator must raise
+    /// `storage.map_size` on every node. Reads and deletes still work.
     #[error("map nearly full: {used_bytes} of {map_bytes} bytes; raise storage.map_size")]
     MapFull {
-        /// What the fullest holds.
+        /// The bytes that are used in the fullest map.
         used_bytes: u64,
-        /// The most that it may ever hold.
+        /// The size limit of a map.
         map_bytes: u64,
     },
 
-    /// The node is not part of a running cluster (yet); the operator reads the reason.
+    /// The node is not part of a running cluster, or not yet.
     #[error("node not ready: {reason}")]
     NotReady {
-        /// What it waits for and what to do.
+        /// What the node is waiting for, and what the operator can do about it.
         reason: String,
     },
 
-    /// The node is stopping; the client tries another one.
+    /// The node is stopping. The client should try another one.
     #[error("node is stopping")]
     Stopping,
 }
 
-/// Whether a refused write may have taken effect.
+/// Whether a failed write may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// Certainly not, and it never will.
+    /// The write did not take effect, and never will.
     No,
-    /// It may have, or may yet.
+    /// The write may have taken effect, or may still do so.
     Unknown,
 }
 
 impl Unavailable {
-    /// Whether the refused write may have taken effect.
+    /// Returns whether the failed write may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
@@ -110,13 +110,13 @@ impl Unavailable {
         }
     }
 
-    /// Whether the cause is a lack of space. Requests that need none still work.
+    /// Returns whether the cause is a lack of space. Requests that need no space still work.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::MapFull { .. })
     }
 
-    /// The refusal's stable name in answers, logs and metrics.
+    /// Returns the error's stable code, as used in responses, logs and metrics.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {

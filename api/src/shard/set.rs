@@ -1,4 +1,4 @@
-//! Set: some shards, written as `17,40-63` for people and in JSON.
+//! A set of shards, stored as a bitmap. Its text and JSON format is a list such as `17,40-63`.
 
 use std::fmt;
 use std::ops::{BitAnd, BitOr, BitXor, Sub};
@@ -13,64 +13,67 @@ use crate::limits::SHARDS;
 
 const WORDS: usize = SHARDS as usize / 64;
 
-/// A set of shards. Numbers beyond [`SHARDS`] are in none.
+/// A set of shards. It never contains a number outside of `0..SHARDS`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ShardSet([u64; WORDS]);
 
-/// A part of a list that names no shards.
+/// The error for an item in a shard list that is neither a shard number nor a range of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} names no shards: they go from 0 to {last}, as in 17,40-63", last = SHARDS - 1)]
+#[error(
+    "invalid shard range {0:?}: shards are numbered from 0 to {last}, as in 17,40-63",
+    last = SHARDS - 1
+)]
 pub struct BadShards(String);
 
 impl ShardSet {
-    /// Every shard.
+    /// The set of all shards.
     pub const ALL: Self = Self([u64::MAX; WORDS]);
 
-    /// Whether the shard is in it.
+    /// Returns whether the set contains `shard`.
     #[must_use]
     pub fn contains(&self, shard: ShardId) -> bool {
         self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)
     }
 
-    /// Adds a shard.
+    /// Adds `shard` to the set. A number outside of `0..SHARDS` is ignored.
     pub fn insert(&mut self, shard: ShardId) {
         if let Some(word) = self.0.get_mut(usize::from(shard.0 / 64)) {
             *word |= 1 << (shard.0 % 64);
         }
     }
 
-    /// How many it has.
+    /// Returns the number of shards in the set.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether it has none.
+    /// Returns whether the set contains no shard.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether both have some shard.
+    /// Returns whether the two sets have a shard in common.
     #[must_use]
     pub fn overlaps(&self, other: Self) -> bool {
         !(*self & other).is_empty()
     }
 
-    /// Its shards, in order.
+    /// Iterates over the shards in ascending order.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = ShardId> {
         let words = (0..SHARDS / 64).zip(self.0).filter(|(_, word)| *word != 0);
         let near = words.flat_map(|(at, _)| at * 64..(at + 1) * 64);
         near.map(ShardId).filter(move |shard| self.contains(*shard))
     }
 
-    /// Appends its binary form: 16 words of 64 bits; shard 0 is the first one's lowest bit.
+    /// Appends the binary encoding: 16 words of 64 bits. Shard 0 is the lowest bit of the first.
     pub fn encode(&self, form: &mut impl BufMut) {
         self.0.iter().for_each(|word| form.put_u64(*word));
     }
 
-    /// Takes that form off the front of `reader`.
+    /// Decodes a set from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let mut set = Self::default();
         for word in &mut set.0 {
@@ -119,7 +122,7 @@ impl FromStr for ShardSet {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let range = number(first).zip(number(last)).filter(|(first, last)| first <= last);
             let (first, last) = range.ok_or_else(|| BadShards(format!("{part:.40}")))?;
-            // By words: a request may name all shards a million times.
+            // Set whole words at once, because a request may list all shards a million times.
             for (word, from) in set.0.iter_mut().zip((0..).step_by(64)) {
                 let upwards = |at: u16| u64::MAX.unbounded_shl(at.saturating_sub(from).into());
                 *word |= upwards(first) & !upwards(last + 1);

@@ -1,4 +1,4 @@
-//! Condition: what must hold of a row for a write to happen, and its log form.
+//! The conditions of conditional writes, and their encoding in the log.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -12,10 +12,10 @@ const CONDITION_VALUE: u8 = 3;
 const CONDITION_AMONG: u8 = 4;
 const CONDITION_NOT_AMONG: u8 = 5;
 
-/// What must hold of the present row for a conditional write to happen.
+/// What must be true of the current row for a write to happen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing: always write.
+    /// The write is unconditional.
     Always,
     /// There is no row.
     Absent,
@@ -23,14 +23,16 @@ pub enum Condition {
     Version(u64),
     /// The row holds exactly these bytes.
     Value(Bytes),
-    /// The row has one of these versions. From level 3 on.
+    /// The row has one of these versions, where 0 matches an absent row. Requires cluster
+    /// version 3.
     Among(Vec<u64>),
-    /// It has none of them; with 0 among them, there is a row. From level 3 on.
+    /// The row has none of these versions. If they include 0, the row must exist. Requires cluster
+    /// version 3.
     NotAmong(Vec<u64>),
 }
 
 impl Condition {
-    /// That the row has this version. 0 is the version of no row.
+    /// Creates the condition that the row has this version. Version 0 means that it is absent.
     #[must_use]
     pub fn version(version: u64) -> Self {
         match version {
@@ -39,7 +41,7 @@ impl Condition {
         }
     }
 
-    /// Whether it holds of a row with this version and value, or of none.
+    /// Evaluates the condition for a row's version and value, or for `None` if the row is absent.
     #[must_use]
     pub fn holds(&self, row: Option<(u64, &[u8])>) -> bool {
         let version = row.map_or(0, |(version, _)| version);

@@ -8,7 +8,7 @@ use crate::{auth, topology};
 
 /// A meta operation whose result has a type of its own.
 pub trait MetaRequest: Into<MetaOperation> {
-    /// What the meta group returns for it.
+    /// The type that the operation's outcome is decoded to.
     type Result: From<Outcome>;
 }
 
@@ -34,7 +34,7 @@ pub struct CollectionResult {
 pub struct TopologyResult {
     /// How the operation ended.
     pub verdict: Verdict,
-    /// The topology's version afterwards.
+    /// The topology's version after the operation.
     pub topology_version: u64,
 }
 
@@ -43,7 +43,7 @@ pub struct TopologyResult {
 pub struct ReshardResult {
     /// How the operation ended.
     pub verdict: Verdict,
-    /// The configuration's number afterwards.
+    /// The config version after the operation.
     pub config: ConfigVersion,
     /// The group that was added, if one was.
     pub added: Option<GroupId>,
@@ -54,7 +54,7 @@ pub struct ReshardResult {
 pub struct AuthResult {
     /// How the operation ended.
     pub verdict: Verdict,
-    /// The auth store's version afterwards.
+    /// The auth store's version after the operation.
     pub auth_version: u64,
 }
 

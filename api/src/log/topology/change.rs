@@ -1,7 +1,7 @@
-//! Change: what can happen to the topology, and under which conditions. Pure.
+//! Changes of the topology, and the pure functions that validate and apply them.
 //!
-//! These rules are part of the log's format: replicas of the meta group must agree on them.
-//! Which changes are worth making is policy, and the proposer's to decide.
+//! These rules are part of the log's format, because all replicas of the meta group must agree on
+//! them. Choosing which changes to make is policy, and is left to the proposer.
 
 use std::collections::BTreeSet;
 
@@ -16,50 +16,52 @@ use crate::{GroupId, Member, NodeId, Verdict, version};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// Changes settings.
+    /// Changes cluster settings.
     Set(Vec<Setting>),
-    /// Gives a node the next id, unless its incarnation has one.
+    /// Assigns the next id to a node, unless its incarnation already has one.
     Register {
-        /// The node.
+        /// The node to register.
         member: Member,
-        /// The newest node of its name, whose id ends and whose replicas it takes.
+        /// The newest node of the same name, if any. That node leaves, and the new one takes over
+        /// its replicas.
         replaces: Option<NodeId>,
     },
-    /// Drains a node, takes that back, or has it leave.
+    /// Drains a node, cancels its drain, or starts removing it.
     Mark {
         /// The node.
         node: NodeId,
-        /// Its new state.
+        /// The node's new state.
         state: State,
     },
-    /// Drains a node even if groups are left with fewer than [`VOTERS_MIN`] voters. Level 3.
+    /// Drains a node even if that leaves groups with fewer than [`VOTERS_MIN`] voters. Requires
+    /// cluster version 3.
     Shrink(NodeId),
-    /// Makes a node a controller, or takes that back. Level 3.
+    /// Makes a node a controller, or an ordinary node again. Requires cluster version 3.
     Control {
         /// The node.
         node: NodeId,
-        /// See [`Node::controller`].
+        /// The new value of [`Node::controller`].
         controller: bool,
     },
-    /// Changes where a group shall be.
+    /// Changes the desired replicas and voters of a group.
     Place(Move),
-    /// A group's committed membership is what its placement of this version wants.
+    /// Reports that a group's committed membership matches its placement.
     Settled {
         /// The group.
         group: GroupId,
-        /// Of the placement.
+        /// The [version of the placement](Placement::version) that the membership matches.
         version: u64,
     },
-    /// A replica gets its turn, gives it back, has caught up, or is deleted.
+    /// Reports that a replica starts copying, returns to waiting, has caught up, or was deleted.
     Advance {
-        /// Its group.
+        /// The replica's group.
         group: GroupId,
-        /// Its node.
+        /// The replica's node.
         node: NodeId,
         /// The replica's [id](Replica::id).
         #[serde(rename = "stay")]
         id: u64,
-        /// Its new phase; `None`: deleted.
+        /// The replica's new phase, or `None` if it was deleted.
         to: Option<Phase>,
     },
     /// Raises the [cluster version](crate::version).
@@ -67,7 +69,7 @@ pub enum Change {
     RaiseTo(u32),
 }
 
-/// Encodes [`Change::RaiseTo`]. Versions up to 3 have names, which older releases must find.
+/// Encodes [`Change::RaiseTo`]. Versions up to 3 use the fixed names that older releases expect.
 mod raise {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -107,32 +109,35 @@ mod raise {
     }
 }
 
-/// One step from a placement to the next.
+/// One change of a group's placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     /// The group.
     pub group: GroupId,
-    /// The version of the placement that it was computed from.
+    /// The version of the placement that this change was computed from.
     pub version: u64,
-    /// Who shall vote.
+    /// The desired voters.
     pub voters: BTreeSet<NodeId>,
-    /// Who gets a replica.
+    /// The nodes that get a replica.
     pub add: BTreeSet<NodeId>,
-    /// Who loses one.
+    /// The nodes that lose their replica.
     pub drop: BTreeSet<NodeId>,
 }
 
 type Checked = Result<(), Verdict>;
 
-/// What the change was computed from must still hold.
+/// Fails with `Mismatch` unless an assumption that the change was computed from still holds.
 fn require(holds: bool) -> Checked {
     holds.then_some(()).ok_or(Verdict::Mismatch)
 }
 
 impl Topology {
-    /// Makes the change (`Done`), or nothing: it is made already (`Already`), it is out of date
-    /// (`Mismatch`, `NotFound`), it would leave too few voters (`Conflict`) or too many nodes
-    /// (`TooLarge`).
+    /// Applies the change, and returns `Done`. Any other verdict leaves the topology unchanged:
+    ///
+    /// * `Already`: the change has no effect.
+    /// * `Mismatch` or `NotFound`: the change is out of date.
+    /// * `Conflict`: it would leave too few voters.
+    /// * `TooLarge`: it would exceed the limit on nodes or controllers.
     pub fn apply(&mut self, change: &Change) -> Verdict {
         let mut next = Self {
             cluster_version: self.cluster_version.max(version::NODE_CHANGES),
@@ -168,7 +173,7 @@ impl Topology {
         Verdict::Done
     }
 
-    /// Forgets a data group. Nodes that leave need not wait for it any more.
+    /// Removes a data group. Leaving nodes no longer wait for it to drop their replicas.
     pub fn end_group(&mut self, group: GroupId) {
         self.groups.remove(&group);
         self.last_ended = self.last_ended.max(Some(group));
@@ -211,13 +216,13 @@ impl Topology {
         Ok(())
     }
 
-    /// How many nodes must stay.
+    /// Returns how many nodes must remain available to each group.
     fn nodes_min(&self) -> usize {
         let has_enough = self.groups.values().any(|group| group.voters.len() >= VOTERS_MIN);
         if has_enough { VOTERS_MIN } else { 1 }
     }
 
-    /// Whether one of the groups would be left with fewer than `least` nodes that may hold it.
+    /// Returns whether losing the node would leave one of `groups` with fewer than `least` hosts.
     fn needs(&self, id: NodeId, mut groups: impl Iterator<Item = GroupId>, least: usize) -> bool {
         groups.any(|gid| self.may_host(id, gid) && self.hosts(gid).count() <= least)
     }
@@ -297,7 +302,8 @@ impl Topology {
         Ok(())
     }
 
-    /// A node that leaves deletes nothing, so nobody waits for that (M5).
+    /// Removes the leaving nodes that no group has a replica on (M5). A leaving node does not
+    /// delete its replicas, so those that have left are forgotten without its report.
     fn end_ids(&mut self) {
         for (id, node) in self.nodes.iter_mut().filter(|(_, node)| node.state == State::Leaving) {
             for placement in self.groups.values_mut() {
