@@ -25,7 +25,7 @@ pub(crate) struct Bootstrap<'a> {
 }
 
 impl Bootstrap<'_> {
-    /// Acts whenever this node leads the meta group.
+    /// Runs the bootstrap step whenever this node leads the meta group.
     pub(crate) async fn run(self, meta: &Group) {
         ControlLoop::on_leader(self.cluster, meta).run(|| self.step()).await;
     }
@@ -34,18 +34,20 @@ impl Bootstrap<'_> {
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(Step::Idle);
         }
-        // The state may only be behind its log, and settings must not be set a second time.
+        // The state may merely lag behind the log, and the settings must not be written twice.
         self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(Step::Idle);
         }
-        // Restores and clusters without groups need the newest level, so every founder's answer.
+        // A restore, or a cluster without groups, needs the latest cluster version. Every initial
+        // member must therefore have reported that it supports it.
         let restoring = self.cluster.topology().restoring;
         if restoring.is_some() || self.adopted.groups == 0 {
             // A backup may hold anything that this build can store.
             self.cluster.check_supported(version::LATEST)?;
         }
-        // First, or a crash in between would leave a cluster that looks like an older release's.
+        // The settings come first. Otherwise a crash between the two writes would leave a cluster
+        // that looks as if an older release had bootstrapped it.
         self.set_first_settings().await?;
         if let Some(backup) = restoring {
             self.tell_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
@@ -60,18 +62,19 @@ impl Bootstrap<'_> {
         CrashPoint::ClusterRegistering.reached();
         self.tell_meta(operation).await?;
         CrashPoint::ClusterRegistered.reached();
-        tracing::info!(cluster = %self.adopted.cluster_id, "the cluster is founded");
+        tracing::info!(cluster = %self.adopted.cluster_id, "bootstrapped the cluster");
         Ok(Step::Again)
     }
 
-    /// Unless a founder may run an older release. One that just missed a hello does not.
+    /// Writes the initial cluster version and settings, unless an initial member may run an older
+    /// release. It goes by each member's last hello, so one missed hello does not count as old.
     async fn set_first_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
         let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
         if let Some(peer) = peers.values().find(|peer| level(peer) < version::NODE_CHANGES) {
             tracing::warn!(
-                "{} may run an older release, so cluster.replicas and cluster.replace_after are \
-                 not taken from the settings; give them with `rdbctl cluster set`",
+                "{} may run an older release, so the configured cluster.replicas and \
+                 cluster.replace_after are ignored; set them with `rdbctl cluster set`",
                 peer.name
             );
             return Ok(());

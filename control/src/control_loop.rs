@@ -74,7 +74,7 @@ enum Events {
     },
     /// Changes of this node's view of the cluster.
     View(watch::Receiver<Arc<View>>),
-    /// None.
+    /// No events: the loop runs only at its interval.
     Timer,
 }
 
@@ -102,7 +102,7 @@ impl ControlLoop {
         Self { throttle_percent, ..self }
     }
 
-    /// Runs `step` again and again.
+    /// Runs `step` repeatedly.
     pub(crate) async fn run<F: Future<Output = StepResult>>(mut self, step: impl Fn() -> F) {
         let mut backoff = self.first_backoff;
         while self.events.ready().await {

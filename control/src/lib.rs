@@ -1,8 +1,8 @@
-//! The control plane: decides what the cluster should look like, and takes it there.
+//! The control plane: decides the cluster's desired state, and drives the cluster towards it.
 //!
-//! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the server
-//! calls. Requests for rows pass straight through to the node's router. All other work is done by
-//! control loops, which read replicated state and take the next missing step:
+//! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the
+//! server calls. Requests for rows pass straight through to the node's router. All other work is
+//! done by control loops, which read replicated state and take the next missing step:
 //!
 //! * `placement` chooses the nodes that hold each group, and moves replicas.
 //! * `sharding` chooses the group that owns each shard, and moves shards.
@@ -46,7 +46,7 @@ impl Control {
         Arc::new(Self { node, router, auth: AuthState::default(), spools })
     }
 
-    /// The node.
+    /// Returns the wrapped node.
     #[must_use]
     pub fn node(&self) -> &Arc<Node> {
         &self.node

@@ -1,21 +1,20 @@
-//! Reconciler: brings a group to what the meta group has decided.
+//! Applies the meta group's decisions about shards and collections in one data group.
 //!
-//! Its leader has three duties here, and none waits for another:
+//! The group's leader runs three independent control loops:
 //!
-//! * To decide: data groups start to
-//!   own the shards that the map gives them, fence collections that are being dropped, and
-//!   report that. Clients wait for it.
-//! * To sweep the rows of dropped collections, and report when none is left.
-//! * To index the values of collections that are searched by value.
+//! * The first takes ownership of the shards that the map assigns to the group, fences collections
+//!   that are being dropped, and reports the fences. Clients wait for this work.
+//! * The second sweeps the rows of dropped collections, and reports when none are left.
+//! * The third builds the value indexes of collections that are searched by value.
 //!
-//! The last two take processors, disks and the threads that change states from clients'
-//! requests, on all nodes. So they go in small steps and rest in between, for longer the
-//! longer a step took: whatever makes steps slow also makes them rare.
+//! Sweeping and indexing compete with client requests for CPU, disk and the apply thread on every
+//! replica. They therefore run in small steps, and are throttled in proportion to the duration of
+//! each step.
 //!
 //! # Limits
 //!
-//! `FENCES_AT_ONCE` fences; `SWEPT_ROWS` rows of `SWEPT_AT_ONCE` collections are
-//! swept, [`ROWS_PER_STEP`] indexed.
+//! One step fences up to `FENCES_AT_ONCE` collections, sweeps `SWEPT_ROWS` rows from up to
+//! `SWEPT_AT_ONCE` collections, or indexes [`ROWS_PER_STEP`] rows.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,14 +34,14 @@ use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
 
-/// Collections that are fenced together: their entries share syncs, and so do the reports.
+/// How many collections are fenced together. Their entries share syncs, and so do their reports.
 const FENCES_AT_ONCE: usize = 64;
 
-/// Rows that are swept in one step: fewer than may be, since requests wait for a step and
-/// nobody for the end of a sweep.
+/// How many rows one step sweeps. It is below [`ROWS_PER_STEP`], because client requests wait
+/// behind each step, while nothing waits for the sweep to finish.
 const SWEPT_ROWS: u32 = 250;
 
-/// Collections that are swept together: most are small.
+/// How many collections are swept together. Most collections are small.
 const SWEPT_AT_ONCE: usize = 8;
 
 /// The reconciler of one data group on one node.
@@ -53,7 +52,7 @@ pub(crate) struct Reconciler<'a> {
 }
 
 impl Reconciler<'_> {
-    /// Acts whenever this node leads the group.
+    /// Runs the three loops whenever this node leads the group.
     pub(crate) async fn run(self) {
         let on_leader = || ControlLoop::on_leader(self.cluster, self.group);
         let (assigned, indexed) = (AtomicU64::new(0), AtomicU64::new(0));
@@ -61,14 +60,14 @@ impl Reconciler<'_> {
         tokio::join!(
             biased;
             on_leader().run(decide),
-            // Nobody waits for it.
+            // No client waits for a sweep, so it is throttled the most.
             on_leader().throttled(400).run(|| self.sweep()),
             on_leader().throttled(100).run(|| self.index(&indexed)),
         );
     }
 
-    /// Starts to own the shards that the map gives this group from no other. `assigned` is the
-    /// config as of which none was left.
+    /// Takes ownership of the shards that the map assigns to this group without a move. `assigned`
+    /// caches the last config version in which there were none.
     async fn assign(&self, assigned: &AtomicU64) -> StepResult {
         let (view, gid) = (self.cluster.meta()?, self.group.gid);
         if view.config.0 == assigned.load(Relaxed)
@@ -83,7 +82,7 @@ impl Reconciler<'_> {
             assigned.store(view.config.0, Relaxed);
             return Ok(Step::Idle);
         };
-        // One that has moved here may only not be visible yet.
+        // A shard that moved here may seem missing only because its entries are not visible yet.
         self.group.catch_up(INTERNAL_CALL.timeout).await?;
         if self.group.read(state::View::known_shards)? != known {
             return Ok(Step::Again);
@@ -96,7 +95,7 @@ impl Reconciler<'_> {
         Ok(Step::Again)
     }
 
-    /// Fences the next dropping collections, and reports them.
+    /// Fences the next collections that are being dropped, and reports them to the meta group.
     async fn fence(&self) -> StepResult {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
@@ -113,7 +112,7 @@ impl Reconciler<'_> {
         self.report(unfenced.into_iter().map(fenced).collect()).await.map(Step::after)
     }
 
-    /// Deletes some rows of the next dropped collections, and reports those that have none.
+    /// Deletes some rows of the next dropped collections, and reports those that are now empty.
     async fn sweep(&self) -> StepResult {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
@@ -128,7 +127,8 @@ impl Reconciler<'_> {
         Ok(Step::after(self.report(swept.collect()).await? || !left.is_empty()))
     }
 
-    /// Those of the collections that are fenced here, and whose rows are gone or not.
+    /// Returns the collections that are fenced in this group, and whose sweep is complete or
+    /// incomplete, as `swept` selects.
     fn fenced(
         &self,
         collections: &[CollectionId],
@@ -144,8 +144,8 @@ impl Reconciler<'_> {
         Ok(found)
     }
 
-    /// Indexes some rows of the next collection that is searched by value. `indexed` is
-    /// the config as of which none was left: there may be thousands to look at.
+    /// Indexes some rows of the next collection that is searched by value. `indexed` caches the
+    /// last config version in which all indexes were complete, which saves checking thousands.
     async fn index(&self, indexed: &AtomicU64) -> StepResult {
         let view = self.cluster.meta()?;
         if view.config.0 == indexed.load(Relaxed) {
@@ -156,7 +156,8 @@ impl Reconciler<'_> {
             indexed.store(view.config.0, Relaxed);
             return Ok(Step::Idle);
         };
-        // What it writes is little beside the room that maps have beyond their bound.
+        // A step counts as 0 bytes, because it writes little compared to the headroom that LMDB
+        // maps have beyond their limit.
         self.group.admit_bytes(0)?;
         self.group.take_step(Content::Index { collection, rows_max: ROWS_PER_STEP }).await?;
         Ok(Step::Again)
@@ -167,7 +168,7 @@ impl Reconciler<'_> {
         searched: impl Iterator<Item = CollectionId>,
     ) -> Result<Option<CollectionId>, disk::Fault> {
         for collection in searched {
-            // A fence may be here before its drop is in this node's view of the meta group.
+            // The fence may be applied here before this node's meta state shows the drop.
             if !state.is_indexed(collection)? && state.fence(collection)?.is_none() {
                 return Ok(Some(collection));
             }
@@ -175,20 +176,20 @@ impl Reconciler<'_> {
         Ok(None)
     }
 
-    /// Proposes several steps at once. When it fails, some may have been taken.
+    /// Proposes several entries concurrently. If it fails, some of them may have been applied.
     async fn propose_all(&self, contents: Vec<Content>) -> Result<(), RequestError> {
         let proposed = join_all(contents.into_iter().map(|content| self.group.take_step(content)));
         Ok(proposed.await.into_iter().try_for_each(|taken| taken.map(drop))?)
     }
 
-    /// Tells the meta group what was done here. Returns whether that was anything.
+    /// Reports completed work to the meta group. Returns whether there was any.
     async fn report(&self, done: Vec<MetaOperation>) -> Result<bool, RequestError> {
         if done.is_empty() {
             return Ok(false);
         }
         let told = join_all(done.into_iter().map(|operation| self.tell_meta(operation)));
         told.await.into_iter().collect::<Result<(), _>>()?;
-        // The next look must find it, or it is reported again and again.
+        // The next step must see these reports in the meta state, or it would repeat them.
         self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
         Ok(true)
     }

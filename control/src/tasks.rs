@@ -60,7 +60,8 @@ impl Control {
             });
         };
         let replicas = async {
-            // These include groups that ended while this node was down, and must be deleted.
+            // The stored groups include any that ended while this node was down, which it must
+            // delete.
             let stored = node.stored_groups().await.into_iter().collect();
             cluster.for_each_group(stored, reconcile).await;
         };
@@ -88,7 +89,7 @@ impl Control {
                 tokio::join!(biased; Bootstrap { router, cluster, adopted }.run(group), mover);
                 return;
             }
-            // A restore gives the data groups their shards by itself.
+            // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
             tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover);
         };

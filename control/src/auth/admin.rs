@@ -1,4 +1,4 @@
-//! Orders: changes of the rights, and reads of them and of the audit log.
+//! Serves the admin calls that change or read the auth store, and that read the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,14 @@ use api::{NodeId, Verdict};
 use raft::group::view::Cluster;
 use raft::request::router::Router;
 
-/// How long a change waits for the nodes to say that they have it, plus three round trips.
+/// How long a change waits for all nodes to confirm that they enforce it, plus three round trips.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
-/// Between two questions to a node that lacks it.
+/// How often a node is polled until it has the change.
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
+/// Commits a change, and waits briefly for all nodes to enforce it. The result names the nodes that
+/// did not confirm in time.
 pub(crate) async fn change(
     router: &Router,
     call: Call,
@@ -42,7 +44,8 @@ pub(crate) async fn change(
     Ok(Changed { version, unconfirmed: unconfirmed.collect() })
 }
 
-/// Waits until the node judges by this version. False if it does not answer.
+/// Waits until the node enforces this version of the auth store. Returns false if the node does not
+/// respond.
 async fn has_auth_version(router: &Router, cluster: &Cluster, node: NodeId, version: u64) -> bool {
     loop {
         let has = match cluster.peer(node) {

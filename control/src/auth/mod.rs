@@ -1,13 +1,14 @@
-//! Rights: what does this node judge requests by, and how fresh is that?
+//! Tracks which auth store this node enforces, and how fresh that copy is.
 //!
-//! The meta group keeps the rights, and every node applies its log. No request asks another node,
-//! so a meta group without a majority stops no data group. `admin` are what administrators ask
-//! for. The judging itself is the `server` crate's.
+//! The meta group stores the roles, tokens and certificates, and every node applies its log.
+//! Requests are authorized against the local copy, so data groups keep serving while the meta group
+//! has no majority. The `server` crate does the authorization itself, and `admin` serves the calls
+//! that manage the store.
 //!
 //! # Invariants
 //!
-//! * Z1: a node that knows that rights are on never acts as if they were off, whatever its copy
-//!   of the meta group's state lacks.
+//! * Z1: a node that knows that auth is enabled never acts as if it were disabled, even if its copy
+//!   of the meta group's state is incomplete.
 
 pub(crate) mod admin;
 
@@ -28,33 +29,34 @@ use raft::group::view::Cluster;
 use raft::node::Node;
 use raft::request::INTERNAL_CALL;
 
-/// How often a node makes sure of the meta group, and reports the tokens that it has seen.
+/// How often a node catches up with the meta group, and reports which tokens were used.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a node that has started waits for the meta group, before it judges by what it has.
+/// How long a starting node waits for the meta group before it enforces its local auth store.
 const START_PATIENCE: Duration = Duration::from_secs(3);
 
-/// What a node keeps in memory about rights. Each lock is held for a look-up only.
+/// A node's in-memory auth state. Each lock is held only for a lookup or a small update.
 #[derive(Default)]
 pub(crate) struct AuthState {
     contact: Mutex<Contact>,
-    /// The tokens whose use is not reported yet.
+    /// The tokens whose use has not been reported to the meta group yet.
     used: Mutex<BTreeSet<TokenId>>,
 }
 
-/// What this process has heard from a majority of the meta group.
+/// This process's last contact with a majority of the meta group.
 #[derive(Clone, Copy, Default)]
 enum Contact {
-    /// It is about to ask.
+    /// The process has just started, and is still waiting for its first contact.
     #[default]
     Starting,
+    /// There was no contact before the startup timeout, and none since.
     Never,
-    /// It has everything that was decided before this time.
+    /// The node has applied everything that was committed before this time.
     Since(Instant),
 }
 
 impl AuthState {
-    /// The rules that this node enforces now.
+    /// Returns the rules that this node enforces now.
     pub(crate) fn enforcement(&self, node: &Node) -> Enforcement {
         let Some(cluster) = node.member.get() else { return Enforcement::Unknown };
         let auth = cluster.meta().ok().map(|meta| meta.auth.clone());
@@ -62,7 +64,7 @@ impl AuthState {
             let is_on = cluster.topology().auth_enabled;
             return if is_on { Enforcement::Pending } else { Enforcement::Off };
         };
-        // A new replica passes through all earlier rights.
+        // A new replica replays old versions of the auth store, which must not be enforced.
         let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
         let may_be_old = match *self.contact.lock() {
             Contact::Since(at) => at.elapsed() >= AUTH_STALE_AFTER,
@@ -76,13 +78,13 @@ impl AuthState {
         self.used.lock().insert(token);
     }
 
-    /// This node has applied all that the meta group had decided at this time.
+    /// Records that this node has applied everything that the meta group had committed by `as_of`.
     pub(crate) fn caught_up(&self, asked: Instant) {
         *self.contact.lock() = Contact::Since(asked);
     }
 }
 
-/// Keeps in touch with the meta group while rights are on.
+/// Periodically catches up with the meta group while auth is enabled, and reports used tokens.
 pub(crate) async fn run(control: &Control, cluster: &Cluster) {
     let (upkeep, started) = (&control.auth, Instant::now());
     let step = || async {
@@ -90,7 +92,8 @@ pub(crate) async fn run(control: &Control, cluster: &Cluster) {
         let contact = *upkeep.contact.lock();
         let travel = ROUND_TRIPS * cluster.round_trip();
         let is_fresh = match (contact, cluster.group(GroupId::META)) {
-            // Rights that are switched on come from the meta group at that moment.
+            // While auth is disabled there is nothing to refresh. The entry that enables it comes
+            // from the meta group, so the store is fresh at that moment.
             (Contact::Since(_), _) if !is_on => true,
             (_, Ok(meta)) if is_on => meta.catch_up(LOOK_EVERY + travel).await.is_ok(),
             _ => false,

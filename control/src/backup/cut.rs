@@ -1,15 +1,17 @@
-//! Cut: finds one instant at which the state of every group is known.
+//! Takes the cut of a backup, which is the state of all groups at one instant.
 //!
-//! Each data group's leader takes a view. Then the meta group is read, and then each leader
-//! confirms by a read round that its group has committed nothing since. If all do, the views
-//! are the cluster as it was when the meta group was read. Otherwise it is tried again.
+//! Each data group's leader opens a view of its state. The coordinating node then reads the meta
+//! group, and each leader confirms with a read round that its group has committed nothing since it
+//! opened the view. If all of them confirm, the views show the cluster as it was when the meta
+//! group was read. Otherwise the cut is retried.
 //!
-//! Leaders hold their proposals back meanwhile. That only makes success likely: safety depends on
-//! no timer. At any instant, the owner that the map names has all rows of a shard, whatever moves.
+//! Leaders hold back their proposals during the cut. That only makes success likely; safety does
+//! not depend on any timer. Shard moves need no special handling, because at every instant the
+//! owner in the shard map has all rows of the shard.
 //!
 //! # Invariants
 //!
-//! * Y2: a backup is the state of all groups at one instant after it was asked for.
+//! * Y2: a backup is the state of all groups at one instant after it was requested.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,28 +33,29 @@ use crate::Control;
 use raft::group::view::Cluster;
 use raft::node::Node;
 
-/// The round trips for which a leader may have to hold its proposals: two until all leaders hold,
-/// up to seven to read the meta group behind other rounds, and three to confirm. Six are usual.
+/// For how many round trips a leader may have to hold back proposals: two until all leaders hold,
+/// up to seven to read the meta group behind other read rounds, and three to confirm. Six is
+/// typical.
 const HOLD_TRIPS: u32 = 12;
 
-/// The time limits of a cut, which grow with the distance between nodes.
+/// The timeouts of a cut. They grow with the round-trip time between nodes.
 pub(super) struct Timeouts {
     /// How long a leader waits for the proposals in flight.
     pub(super) drain: Duration,
-    /// How long it then holds the next ones back, unless it is asked to confirm sooner.
+    /// How long it then holds back new proposals, unless the confirm step arrives sooner.
     pub(super) hold: Duration,
-    /// How long a step waits for the group, and a view for its next step.
+    /// How long a step waits for the group, and how long a view is kept for its next step.
     pub(super) step: Duration,
-    /// How long a node may take for a step, or for frames.
+    /// How long a node may take to respond to a step, or to a fetch of frames.
     response: Duration,
-    /// Between two attempts, so that writes get through.
+    /// The pause between two attempts, which lets writes through.
     pause: Duration,
 }
 
 impl Timeouts {
     pub(super) fn of(node: &Node) -> Self {
         let (round_trip, ms) = (node.peers.round_trips().cluster, Duration::from_millis);
-        // A view also waits while the others confirm, and for the request to copy it.
+        // A view must also last while the other groups confirm, and until the copy request arrives.
         let step = ms(2_000) + (HOLD_TRIPS + 2) * round_trip;
         Self {
             drain: ms(200) + 2 * round_trip,
@@ -64,7 +67,7 @@ impl Timeouts {
     }
 }
 
-/// One attempt.
+/// One attempt at a cut, with a fixed leader for each data group.
 struct Attempt<'a> {
     control: &'a Control,
     cluster: &'a Cluster,
@@ -73,16 +76,17 @@ struct Attempt<'a> {
 }
 
 impl Control {
+    /// Attempts a cut until one succeeds or the call times out.
     pub(crate) async fn take_cut(&self, call: Call) -> Result<Cut, RequestError> {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
         cluster.check_supported(api::version::BACKUPS)?;
         self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
-        let mut failure = again("it took too long");
+        let mut failure = again("timed out");
         while Instant::now() < deadline {
             match tokio::time::timeout_at(deadline, self.try_cut(&cluster)).await {
                 Ok(Ok(cut)) => {
                     let by = call.actor.as_ref().map(|actor| &actor.principal);
-                    tracing::info!(backup = %cut.manifest.id, by, "took a backup's cut");
+                    tracing::info!(backup = %cut.manifest.id, by, "started a backup");
                     return Ok(cut);
                 }
                 Ok(Err(RequestError::NoGroups)) => return Err(RequestError::NoGroups),
@@ -105,7 +109,7 @@ impl Control {
         let id = BackupId(self.node.world.entropy.id());
         let attempt = Attempt { control: self, cluster, id, leaders };
         let bare = |_| peer::CutRequest::default();
-        // Nothing is held back for a group that cannot answer.
+        // Check first that every group responds, so that no writes are held back in vain.
         attempt.all(Step::CatchUp, bare).await?;
         let read = async {
             attempt.all(Step::Hold, bare).await?;
@@ -114,14 +118,14 @@ impl Control {
             Ok::<_, RequestError>(cluster.meta()?)
         };
         let read = read.await;
-        // Also after a failure, since it ends the holds.
+        // Confirm even after a failure, because that step releases the held proposals.
         let confirmed = attempt.all(Step::Confirm, bare).await;
         let meta = read.and_then(|meta| confirmed.map(|()| meta))?;
         let owners = meta.owners();
         if meta.groups != groups
             || owners.values().map(ShardSet::len).sum::<usize>() < SHARDS.into()
         {
-            return Err(again("groups come or go"));
+            return Err(again("groups are being added or removed"));
         }
         let selection = |gid| peer::CutRequest {
             shards: owners.get(&gid).map(ToString::to_string),
@@ -137,6 +141,7 @@ impl Control {
         Ok(Cut { manifest: meta.manifest(id, self.node.wall_ms()), spools: spools.collect() })
     }
 
+    /// Reads the frames of a spool from `offset`, on the node that holds the spool.
     pub(crate) async fn fetch_frames(
         &self,
         id: BackupId,
@@ -144,7 +149,8 @@ impl Control {
         offset: u64,
     ) -> Result<Bytes, RequestError> {
         let (cluster, node) = (self.node.cluster()?, NodeId(node));
-        // By the meta group, which every node has: the replica may have left since.
+        // Route by the meta group, which every node has. The node may have lost its replica of the
+        // data group since the cut.
         let route = Some(cluster.route(GroupId::META, node));
         let request = peer::FetchRequest { route, id: id.0.to_vec().into(), group, offset };
         let fetch = async {
@@ -162,7 +168,7 @@ impl Control {
 }
 
 impl Attempt<'_> {
-    /// Has all leaders take a step at once.
+    /// Runs one step of the cut on all leaders concurrently.
     async fn all(
         &self,
         step: Step,
@@ -191,7 +197,7 @@ async fn in_time<T>(
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let limit = Timeouts::of(node).response;
-    timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("it did not answer")))
+    timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("the node did not respond")))
 }
 
 fn of_group(gid: GroupId, status: &Status) -> RequestError {

@@ -1,8 +1,8 @@
-//! Backup: how does the whole cluster get out as of one instant, and into a new one?
+//! Backs up the whole cluster as of one instant, and restores such a backup into a new cluster.
 //!
-//! * `cut`: any node finds an instant at which it knows the state of every group.
-//! * `spool`: each group's leader copies that state to its disk, where the client fetches it.
-//! * `restore`: a founder gives the groups of a new cluster their shards, as a move would.
+//! * `cut`: any node coordinates the groups to capture their states at one instant.
+//! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
+//! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
 
 mod cut;
 mod restore;
@@ -26,10 +26,10 @@ use self::spool::Spools;
 use raft::group::view::Cluster;
 use raft::transport::peers::{MESSAGE_BYTES_MAX, Peer};
 
-/// How long a release waits for a node. One that misses it lets its spools expire.
+/// How long a release waits for the other nodes. A node that misses it lets its spools expire.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Answers other nodes about backups.
+/// Serves the backup and restore requests of other nodes.
 pub(crate) struct BackupService(pub(crate) Arc<Spools>);
 
 #[tonic::async_trait]
@@ -83,19 +83,19 @@ pub(crate) async fn release(spools: &Spools, id: BackupId) {
     let _best_effort = timeout(RELEASE_TIMEOUT, join_all(releases)).await;
 }
 
-/// The way to another node, over one of its connections.
+/// Returns a client for another node, on the connection that `channel` selects.
 fn client(
     cluster: &Cluster,
     node: NodeId,
     channel: fn(&Peer) -> &Channel,
 ) -> Result<BackupClient<Channel>, Status> {
-    let peer = cluster.peer(node).ok_or_else(|| Status::not_found("it is no member"))?;
+    let peer = cluster.peer(node).ok_or_else(|| Status::not_found("the node is not a member"))?;
     Ok(BackupClient::new(channel(&peer).clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
 
 fn leader(cluster: &Cluster, gid: GroupId) -> Result<NodeId, Status> {
     let leader = cluster.access(gid).map_err(unavailable)?.leader();
-    leader.ok_or_else(|| unavailable("it has no leader"))
+    leader.ok_or_else(|| unavailable("the group has no leader"))
 }
 
 fn unavailable(why: impl ToString) -> Status {

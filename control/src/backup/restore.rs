@@ -1,12 +1,13 @@
-//! Restore: one founder has the file, and gives it to a new cluster.
+//! Restores a backup into a new cluster, from the initial member that has the file.
 //!
-//! The catalogue and the rights go to the meta group. Each data group receives all its shards
-//! in one move without a source, and compares them with the counts and digests of the old
-//! cluster. The same file gives the same parts, so a second run skips those that are in.
+//! The catalogue and the auth store go to the meta group. Each data group receives all its shards
+//! in one move without a source, and verifies them against the counts and digests of the old
+//! cluster. The same file always yields the same parts, so a restarted restore skips those that
+//! were already imported.
 //!
 //! # Invariants
 //!
-//! * Y3: a cluster that is founded from a backup serves nothing until all of it is in.
+//! * Y3: a cluster that is bootstrapped from a backup serves nothing until the restore is complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,34 +34,39 @@ use raft::group::view::Cluster;
 use raft::node::Node;
 use raft::request::INTERNAL_CALL;
 
-/// Every real move has a higher id: the founding is config 1.
+/// The id of the restore's move. The bootstrap is config 1, so every real move has a higher id.
 const MOVE: MoveId = MoveId(1);
 
-/// Collections, tokens or certificates in one entry, and roles, which are far longer.
+/// How many collections, tokens or certificates go into one entry.
 const ITEMS_PER_ENTRY: usize = 1_000;
+
+/// How many roles go into one entry. Roles are far larger than the other items.
 const ROLES_PER_ENTRY: usize = 8;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A step that fails for so long is reported, and again after as long.
+/// How often a warning is logged while a step keeps failing.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 
-/// One group's move.
+/// The progress of the move that loads one group.
 struct Load {
     gid: GroupId,
     shards: ShardSet,
-    /// Parts of the file so far, and how many the group had before.
+    /// The number of parts that this run has produced for the group.
     parts: u64,
+    /// The number of parts that the group had imported before this run.
     had: u64,
-    /// What the shards add up to.
+    // The fields of the move's `End`, accumulated over the group's shards.
     floors_ms: [u64; 2],
     sequences: BTreeMap<ShardId, u64>,
     counts: BTreeMap<CollectionId, (Size, u128)>,
 }
 
 impl Control {
-    /// Fills the cluster that this node founds, and opens it. `parts` are those of the file,
-    /// and end early with an error. Waits for as long as nodes are missing or have no room.
+    /// Loads a backup into the cluster that this node bootstraps, and then lets the cluster serve.
+    ///
+    /// `parts` yields the parts of the backup file, or an error that aborts the restore. This waits
+    /// indefinitely while nodes are missing or out of space.
     pub async fn restore(
         &self,
         manifest: &Manifest,
@@ -79,7 +85,7 @@ impl Control {
         let mut meta = MetaState::clone(&*cluster.meta().map_err(|it| it.to_string())?);
         Arc::make_mut(&mut meta.sharding).watermark = manifest.watermark;
         if meta.groups.is_empty() {
-            return Err("the cluster was founded without groups; set cluster.groups".to_owned());
+            return Err("the cluster has no data groups; set cluster.groups".to_owned());
         }
         let begin = |(gid, shards)| self.begin_load(cluster, &meta, gid, shards);
         let mut loads = try_join_all(meta.owners().into_iter().map(begin)).await?;
@@ -97,7 +103,7 @@ impl Control {
             let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
             let activate = Content::Move(MOVE, Step::Activate(epoch));
             if self.send(cluster, load.gid, activate).await? != u64::MAX {
-                return Err(format!("group {} has not got all its parts", load.gid));
+                return Err(format!("group {} has not received all its parts", load.gid));
             }
         }
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
@@ -118,7 +124,8 @@ impl Control {
         Ok(Load { gid, shards, parts: 0, had, floors_ms, sequences, counts })
     }
 
-    /// Returns when this node's view has the step. Out of turn, the restore is finished already.
+    /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
+    /// ignored, because a step is rejected only if the restore has already finished.
     async fn restore_meta(&self, cluster: &Cluster, step: Restore) -> Result<(), String> {
         let write = async || {
             let step = MetaOperation::Restore(step.clone());
@@ -128,7 +135,7 @@ impl Control {
         insist(GroupId::META, write).await
     }
 
-    /// Has the group's leader take a step. Returns [`peer::Restored::parts`].
+    /// Sends a step to the group's leader until it is applied. Returns [`peer::Restored::parts`].
     async fn send(&self, cluster: &Cluster, gid: GroupId, step: Content) -> Result<u64, String> {
         let Payload(payload) = Payload::encode(0, &step);
         let send = async || {
@@ -145,20 +152,20 @@ impl Control {
     }
 }
 
-/// Repeats a call until it works, or says that it never will.
+/// Retries a call until it succeeds. Only `DataLoss` is a permanent error.
 async fn insist<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Result<T, String> {
     let mut reported = Instant::now();
     loop {
         let status = match timeout(2 * INTERNAL_CALL.timeout, call()).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) => status,
-            Err(_) => unavailable("it did not answer"),
+            Err(_) => unavailable("the leader did not respond"),
         };
         if status.code() == Code::DataLoss {
             return Err(format!("group {gid}: {}", status.message()));
         }
         if reported.elapsed() > REPORT_EVERY {
-            tracing::warn!(group = %gid, why = status.message(), "the restore waits");
+            tracing::warn!(group = %gid, why = status.message(), "the restore is blocked");
             reported = Instant::now();
         }
         sleep(RETRY_PAUSE).await;
@@ -179,7 +186,8 @@ fn meta_steps(manifest: &Manifest) -> Vec<Restore> {
 }
 
 impl Load {
-    /// The step that brings this group its share of a part, if it needs one.
+    /// Returns the entry that imports this group's share of `part`, unless the share is empty or
+    /// was imported before.
     fn piece(&mut self, part: &Part) -> Option<(GroupId, Content)> {
         let shards = self.shards;
         let is_own = |end: &&End| end.sequences.iter().all(|(shard, _)| shards.contains(*shard));
@@ -222,20 +230,21 @@ impl Load {
     }
 }
 
-/// Takes a step as the group's leader. Once the shards are active, none changes anything.
+/// Applies a step of a restore on the group's leader. Once the shards are active, steps have no
+/// effect.
 pub(super) async fn take_step(
     node: &Node,
     group: &Group,
     request: peer::RestoreRequest,
 ) -> Result<peer::Restored, Status> {
-    let cluster = node.groups.cluster().ok_or_else(|| unavailable("it stops"))?;
+    let cluster = node.groups.cluster().ok_or_else(|| unavailable("the node is stopping"))?;
     let bytes = request.payload.len() as u64;
     let step = Payload(request.payload).decode().map(|(_, step)| step).ok().filter(|step| {
         matches!(step, Content::Prepare(_) | Content::Move(MOVE, _))
             && group.gid != GroupId::META
             && bytes < api::limits::ENTRY_BYTES_MAX as u64
     });
-    let step = step.ok_or_else(|| Status::invalid_argument("it is no step of a restore"))?;
+    let step = step.ok_or_else(|| Status::invalid_argument("invalid restore step"))?;
     if cluster.topology().restoring.is_none() {
         return Ok(peer::Restored { parts: u64::MAX });
     }
@@ -246,7 +255,7 @@ pub(super) async fn take_step(
     let look = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
     match look.map_err(unavailable)? {
         (Some(side), _) if side.stage == Stage::Failed => {
-            Err(Status::data_loss("its rows do not add up to the digests in the backup"))
+            Err(Status::data_loss("the restored rows do not match the digests in the backup"))
         }
         (Some(side), _) => Ok(peer::Restored { parts: side.cursor.parts }),
         (None, known) => Ok(peer::Restored { parts: if known.is_empty() { 0 } else { u64::MAX } }),

@@ -1,8 +1,8 @@
-//! Spool: a group's share of a backup, from its view to a file without a name.
+//! Copies one group's share of a backup from a state view into a spool, which is an unlinked file.
 //!
-//! An open view keeps the state from reusing pages. So it is copied at the disk's pace, not at
-//! the client's. The file goes when the client releases it, nobody reads it or the disk runs
-//! short: that ends the backup, and never the writes.
+//! An open view keeps LMDB from reusing pages, so the view is copied at the speed of the disk
+//! rather than that of the client. The file is dropped when the client releases it or stops reading
+//! it, or when the disk runs low. In that case the backup fails, and writes continue.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -36,17 +36,18 @@ use raft::node::Node;
 /// How long a read waits for frames that are not written yet.
 const READ_PATIENCE: Duration = Duration::from_secs(1);
 
-/// One read gives frames until it has so many bytes.
+/// A read stops adding frames once it has this many bytes.
 const READ_BYTES: usize = 1 << 20;
 
-/// A spool that was read to its end stays so long, in case that answer is lost.
+/// How long a spool is kept after it was read to its end, in case the last response was lost.
 const READ_AGAIN_WITHIN: Duration = Duration::from_secs(15);
 
+/// How often a spool is checked for expiry.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 type Key = (BackupId, GroupId);
 
-/// What a node keeps of backups.
+/// This node's views and spool files, for all running backups.
 pub(crate) struct Spools {
     pub(super) node: Arc<Node>,
     views: Mutex<BTreeMap<Key, Held>>,
@@ -59,32 +60,34 @@ impl Spools {
     }
 }
 
-/// A view that waits for its next step.
+/// A view that waits for the next step of its cut.
 struct Held {
     view: View,
-    /// Holds the group's proposals back, until its time is up or it is dropped.
+    /// The task that holds back the group's proposals, until it times out or is dropped.
     hold: Option<AbortOnDropHandle<()>>,
 }
 
 struct Spool {
     file: File,
-    /// The bytes of whole frames in it, or why there will be no more.
+    /// The length of the complete frames in the file, or the error that stopped the copy.
     written: watch::Receiver<Result<u64, String>>,
     read_at: Mutex<Instant>,
     is_read: AtomicBool,
 }
 
-/// Takes a step of a cut, as the group's leader.
+/// Runs one step of a cut on the group's leader.
 pub(super) async fn take_step(
     spools: &Arc<Spools>,
     group: Arc<Group>,
     request: peer::CutRequest,
 ) -> Result<(), Status> {
     let (key, views) = ((id(&request.id)?, group.gid), &spools.views);
-    let too_late = || unavailable("it has waited too long for the other groups");
+    let too_late = || unavailable("timed out waiting for the other groups");
     let timeouts = Timeouts::of(&spools.node);
     match request.step() {
-        _ if group.gid == GroupId::META => Err(Status::invalid_argument("it has no shards")),
+        _ if group.gid == GroupId::META => {
+            Err(Status::invalid_argument("the meta group has no shards"))
+        }
         Step::CatchUp => {
             admit(spools, &group)?;
             group.catch_up(timeouts.step).await.map_err(unavailable)
@@ -120,7 +123,8 @@ pub(super) async fn take_step(
     }
 }
 
-/// Refuses a spool that would be one too many, or leave too little of the disk.
+/// Rejects a new spool if too many backups are running, or if it would leave too little disk space.
+/// An abandoned backup is cancelled to free its slot.
 fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     let mut files = spools.files.lock();
     files.retain(|key, it| key.1 != group.gid || !it.is_read.load(Ordering::Relaxed));
@@ -130,7 +134,7 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     if others.len() >= BACKUPS_MAX {
         let abandoned = others.iter().max().filter(|(idle, _)| *idle > ABANDONED_AFTER);
         if let Some(&(_, id)) = abandoned {
-            tracing::warn!(backup = %id, why = "another one needs its slot", "ended a backup");
+            tracing::warn!(backup = %id, why = "a new backup needs its slot", "cancelled a backup");
             release(spools, id);
         }
         if others.len() - usize::from(abandoned.is_some()) >= BACKUPS_MAX {
@@ -141,7 +145,8 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     let disk = disks::with_margin(spools.node.space.metrics());
     if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
         let name = &spools.node.options.name;
-        return Err(unavailable(format!("{name} needs {bytes} bytes of disk above its reserve")));
+        let why = format!("{name} needs {bytes} bytes of free disk space above its reserve");
+        return Err(unavailable(why));
     }
     Ok(())
 }
@@ -150,25 +155,27 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
 pub(super) fn release(spools: &Spools, id: BackupId) {
     let files = Vec::from_iter(spools.files.lock().extract_if(.., |key, _| key.0 == id));
     if !files.is_empty() {
-        // Closing a large file takes long.
+        // Closing a large file is slow.
         tokio::spawn(disk::blocking::run(move || drop(files)));
     }
 }
 
-/// Lets the proposals that are under way end, holds the next ones back, and takes a view.
+/// Waits for the proposals in flight, holds back new ones, and opens a view.
 async fn hold(group: &Group, timeouts: &Timeouts) -> Result<Held, Status> {
     let quiet = timeout(timeouts.drain, Arc::clone(&group.proposals).write_owned()).await;
-    let quiet = quiet.map_err(|_| unavailable("its entries take too long"))?;
+    let quiet = quiet.map_err(|_| unavailable("timed out waiting for proposals in flight"))?;
     let longest = timeouts.hold;
     let hold = Some(AbortOnDropHandle::new(tokio::spawn(async move {
         sleep(longest).await;
         drop(quiet);
     })));
     group.store.settle().await.map_err(unavailable)?;
-    let view = group.state().map_err(unavailable)?.ok_or_else(|| unavailable("it has left"))?;
+    let view = group.state().map_err(unavailable)?;
+    let view = view.ok_or_else(|| unavailable("the replica is closed"))?;
     Ok(Held { view, hold })
 }
 
+/// Creates the spool, and starts the tasks that copy the view into it and that expire it.
 async fn start(
     spools: &Arc<Spools>,
     group: Arc<Group>,
@@ -191,7 +198,7 @@ async fn start(
     let copy = move || {
         let write = |frame: &[u8]| -> Result<(), Box<dyn std::error::Error>> {
             let spool = weak.upgrade().filter(|_| !store.waits_for_views());
-            (&spool.ok_or("its replica was closed or replaced")?.file).write_all(frame)?;
+            (&spool.ok_or("the replica was closed or replaced")?.file).write_all(frame)?;
             tell.send_modify(|it| it.iter_mut().for_each(|bytes| *bytes += frame.len() as u64));
             Ok(())
         };
@@ -204,7 +211,7 @@ async fn start(
     Ok(())
 }
 
-/// Drops the spool when it is of no use, or in the way.
+/// Drops the spool once it has been read or is idle for too long, or when the disk runs low.
 async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
     let why = loop {
         sleep(LOOK_EVERY).await;
@@ -214,30 +221,31 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
         if is_read && idle > READ_AGAIN_WITHIN {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
-            break Some("nobody reads it");
+            break Some("the client stopped reading it");
         } else if disks::with_margin(spools.node.space.metrics()).is_short() {
             break Some("the disk is nearly full");
         }
     };
     if let Some(why) = why {
-        tracing::warn!(backup = %key.0, group = %key.1, why, "ended a backup");
+        tracing::warn!(backup = %key.0, group = %key.1, why, "cancelled a backup");
     }
     let spool = spools.files.lock().remove(&key);
-    // Closing a large file takes long.
+    // Closing a large file is slow.
     let _closed = disk::blocking::run(move || drop(spool)).await;
 }
 
-/// The next whole frames; none if they are not written yet. `NotFound`: they never will be.
+/// Reads the next complete frames. The result is empty if they are not written yet, and `NotFound`
+/// if they never will be.
 pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Result<Bytes, Status> {
     let (key, offset) = ((id(&request.id)?, GroupId(request.group)), request.offset);
     let spool = spools.files.lock().get(&key).cloned().ok_or_else(|| {
         Status::not_found(format!(
-            "its share is gone: it was released, it was not read for {BACKUP_IDLE_MAX:?} (for \
-             {ABANDONED_AFTER:?} while another backup waited), or the node restarted or ran \
-             short of disk"
+            "the spool is gone: the backup was released, or was not read for {BACKUP_IDLE_MAX:?} \
+             ({ABANDONED_AFTER:?} if another backup was waiting), or the node restarted or ran \
+             low on disk space"
         ))
     })?;
-    // A client reads one spool at a time, and still needs the unfinished others.
+    // A client reads one spool at a time, so keep the backup's other unfinished spools alive too.
     for (other, it) in spools.files.lock().iter().filter(|(other, _)| other.0 == key.0) {
         if *other == key || !it.is_read.load(Ordering::Relaxed) {
             *it.read_at.lock() = Instant::now();
@@ -271,5 +279,5 @@ impl Spool {
 }
 
 pub(super) fn id(bytes: &[u8]) -> Result<BackupId, Status> {
-    BackupId::try_from(bytes).map_err(|_| Status::invalid_argument("no valid id of a backup"))
+    BackupId::try_from(bytes).map_err(|_| Status::invalid_argument("invalid backup id"))
 }

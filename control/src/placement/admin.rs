@@ -1,6 +1,7 @@
-//! Orders: may the cluster do what an operator asks for, and what would come of it?
+//! Validates and executes admin operations on nodes, settings and leaders.
 //!
-//! An order is tried on a copy of the topology first. That is all that a dry run does.
+//! A change is first applied to a copy of the topology, to check it and to forecast its effect. A
+//! dry run stops there. Operations on groups and shards are passed on to `sharding::admin`.
 
 use failpoints::CrashPoint;
 use tokio::time::Instant;
@@ -28,7 +29,7 @@ pub(crate) async fn execute(
 ) -> Result<Plan, RequestError> {
     let (cluster, begun) = (router.node.cluster()?, Instant::now());
     let mut topology = Topology::clone(&*router.topology(&cluster, call.clone()).await?);
-    // A node that was killed a moment ago counts as dead.
+    // Refresh the nodes' health, so that a node that was just killed counts as unreachable.
     router.node.greet_all().await;
     let health = Health::observe(&router.node, &cluster, &topology);
     let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
@@ -69,7 +70,7 @@ pub(crate) async fn execute(
         }
         let (outcome, _) = router.meta_write(&cluster, call, change).await?;
         judge(outcome.verdict, &name)?;
-        tracing::info!(?order, "took an operator's order");
+        tracing::info!(?order, "accepted an admin operation");
         CrashPoint::OrderTaken.reached();
         version = outcome.topology_version;
     }
@@ -91,7 +92,7 @@ async fn balance(
     Ok(Plan { version: topology.version, dry_run, handovers, ..Plan::default() })
 }
 
-/// The change that gives the node of this name a state, and its id.
+/// Returns the change that sets the state of the named node, and the node's id.
 fn mark(
     topology: &Topology,
     name: &str,
@@ -120,7 +121,8 @@ fn check(setting: Setting) -> Result<(), RequestError> {
     }))
 }
 
-/// Makes the change, which may be about the node `name`. Returns where that would end.
+/// Applies the change to `topology`, and checks that the cluster can complete it. Returns the
+/// topology that it would converge to. `name` is the affected node, if any, for error messages.
 pub(super) fn try_out(
     topology: &mut Topology,
     health: &Health,
@@ -145,8 +147,8 @@ pub(super) fn try_out(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
         )));
     }
-    // Only a leader can replace a voter, and only the missing voters' data can restore one.
-    // A forming group has no data, and is replaced as a whole.
+    // Only a leader can replace a voter, and a group without a majority needs the missing voters'
+    // data to elect one. A forming group is exempt: it has no data, and is replaced as a whole.
     let lost = before.groups.iter().find(|(_, group)| {
         let voters = &group.settled_voters;
         group.state != GroupState::Forming && voters.contains(&node) && !health.has_majority(voters)
@@ -160,20 +162,21 @@ pub(super) fn try_out(
     }
     if policy::is_needed(&future, node) {
         return Err(RequestError::ChangeRefused(format!(
-            "no node can take the place of {name}: those that could do not answer, or have no \
-             room; start or remove dead nodes, or add a node first"
+            "no node can take the place of {name}: the candidates are unreachable or out of \
+             space; start or remove dead nodes, or add a node first"
         )));
     }
     Ok(future)
 }
 
+/// Turns the verdict of a change of the node `name` into an error for the operator.
 fn judge(verdict: Verdict, name: &str) -> Result<(), RequestError> {
     Err(RequestError::ChangeRefused(match verdict {
         Verdict::Done | Verdict::Already => return Ok(()),
         Verdict::Conflict => format!(
-            "without {name} too few nodes would be left: a group keeps {VOTERS_MIN} voters if \
-             it has so many, and one in any case; add a node first"
+            "without {name} too few nodes would be left: a group that has {VOTERS_MIN} voters \
+             must keep that many, and every group needs at least one; add a node first"
         ),
-        _ => format!("{name} was removed; start it on an empty directory to have it join again"),
+        _ => format!("{name} was removed; to add it again, start it with an empty data directory"),
     }))
 }

@@ -1,4 +1,4 @@
-//! Controller: a node whose settings say that it takes no data has the meta group record that.
+//! Records this node's `node.controller` setting in the topology. A controller holds no data.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use api::version;
 use raft::group::view::Cluster;
 use raft::request::router::Router;
 
-/// After a refusal, which lasts until nodes are added.
+/// The pause after a rejected change. The cause usually lasts until an operator adds nodes.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Ends when the topology says of this node what its settings say.
+/// Proposes the change until the topology agrees with this node's setting.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let (node, controller) = (cluster.me, router.node.options.controller);
     let mut views = cluster.subscribe();
@@ -20,8 +20,9 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
         drop(views.wait_for(|view| view.topology.cluster_version >= version::NODE_ROLES).await);
         if !matches!(router.change(cluster, Change::Control { node, controller }).await, Ok(true)) {
             tracing::warn!(
-                "node.controller is not in force yet: it needs a majority, other nodes for the \
-                 data, and room among {CONTROLLERS_MAX} controllers and {NODES_MAX} nodes"
+                "node.controller has not taken effect yet: it needs a meta group majority, enough \
+                 other nodes for the data, and a cluster within the limits of {CONTROLLERS_MAX} \
+                 controllers and {NODES_MAX} nodes"
             );
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -1,14 +1,14 @@
-//! Driver: a group's leader changes its membership to what the placement wants.
+//! Changes a group's Raft membership to match its placement. It runs on the group's leader.
 //!
-//! One step is one entry: learners come and go, a joint membership begins, or it ends. Entries
-//! are appended with `append_membership`, which waits until the leader has committed an entry
-//! of its own term.
+//! Each step appends one entry, which adds or removes learners, or enters or leaves a joint
+//! membership. Entries are appended with `append_membership`, which waits until the leader has
+//! committed an entry of its own term.
 //!
 //! # Invariants
 //!
-//! * C4: only voters are handed leadership or keep it, and no leader takes its own vote away.
-//! * M8: a leader acts only on a placement that it read in its own term, and reports one only
-//!   if it still led after that. So no later membership follows an earlier placement.
+//! * C4: only voters receive or keep leadership, and a leader never removes its own vote.
+//! * M8: a leader acts only on a placement that it read in its own term, and reports it as settled
+//!   only if it still led afterwards. So a later membership never follows an earlier placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,21 +32,21 @@ pub(crate) struct Driver<'a> {
     pub(crate) group: &'a Group,
 }
 
-/// What a membership needs next.
+/// The next step from a group's membership towards its placement.
 #[derive(Debug, PartialEq)]
 pub(super) enum Next {
-    /// An entry with these voters and members, after which this point is reached.
+    /// Append a membership with these voter sets and members, and then reach the crash point.
     Append(Vec<BTreeSet<NodeId>>, BTreeSet<NodeId>, CrashPoint),
-    /// One of these must lead.
+    /// Transfer leadership to one of these nodes.
     HandOver(BTreeSet<NodeId>),
-    /// Too few of the new voters keep up: with them the group would stand still.
+    /// Wait, because so many of the new voters lag that the group would stall with them.
     Wait,
-    /// It is as wanted.
+    /// Report to the meta group that the membership matches the placement.
     Report,
 }
 
 impl Driver<'_> {
-    /// Acts whenever this node leads the group.
+    /// Runs the loop, whose steps act only while this node leads the group.
     pub(crate) async fn run(self) {
         let is_settled = |it: &Placement| {
             it.settled
@@ -70,7 +70,8 @@ impl Driver<'_> {
             return Ok(Step::Idle);
         };
         if let Some(turn) = self.next_turn(&topology, placement) {
-            // A group without a majority must not take the node's turn from others.
+            // Confirm leadership first. A node copies one replica at a time, and a group without a
+            // majority must not block the copies of other groups.
             group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
             return router.change(cluster, turn).await.map(Step::after);
         }
@@ -78,7 +79,8 @@ impl Driver<'_> {
         if is_done { Ok(Step::Idle) } else { self.settle().await }
     }
 
-    /// Lets a waiting replica begin, if its node is free (M7).
+    /// Returns the change that starts copying a waiting replica, if its node is reachable and is
+    /// not copying another one (M7).
     fn next_turn(&self, topology: &Topology, placement: &Placement) -> Option<Change> {
         let (&node, replica) = placement.replicas.iter().find(|(node, replica)| {
             replica.phase == Phase::Waiting
@@ -108,7 +110,7 @@ impl Driver<'_> {
                 let names: Vec<_> = voters.iter().map(|set| cluster.names(set)).collect();
                 let record = |id: &NodeId| Some((*id, topology.nodes.get(id)?.member.clone()));
                 let nodes: BTreeMap<_, _> = members.iter().filter_map(record).collect();
-                let next = Membership::new(voters, nodes).expect("M5: all voters are on record");
+                let next = Membership::new(voters, nodes).expect("M5: the topology has all voters");
                 group.handle.append_membership(group.gid, leader, &now, next).await?;
                 let (voters, members) = (names.join(" and "), cluster.names(&members));
                 tracing::info!(group = %group.gid, voters, members, "changed the membership");
@@ -130,7 +132,8 @@ impl Driver<'_> {
     }
 }
 
-/// The next step of `leader`. `near` are the other members that keep up. Pure.
+/// Computes the next step for `leader`, without side effects. `near` holds the other members that
+/// keep up with the leader's log.
 pub(super) fn next(
     leader: NodeId,
     (voters, members): (&majority::Voters, &BTreeSet<NodeId>),
@@ -138,7 +141,7 @@ pub(super) fn next(
     near: &BTreeSet<NodeId>,
 ) -> Next {
     let (voting, wanted) = (majority::ids(voters), &placement.voters);
-    // openraft elects a former voter for as long as it does not know its demotion committed.
+    // openraft can elect a former voter that does not yet know that its demotion was committed.
     if !voting.contains(&leader) {
         return Next::HandOver(&voting & near);
     }
@@ -148,7 +151,7 @@ pub(super) fn next(
         let point = if dropped { CrashPoint::LearnerDropped } else { CrashPoint::LearnerAdded };
         return Next::Append(voters.to_vec(), all, point);
     }
-    // A joint membership ends before the next one begins.
+    // A joint membership must end before the next one begins.
     let goal = match voters {
         [now] if now == wanted => return Next::Report,
         [old, new] if old != wanted => new,

@@ -1,4 +1,4 @@
-//! Health: which nodes answer, have room, and share a machine?
+//! This node's observations of which nodes are reachable, have free space, and share a machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,28 +9,28 @@ use raft::Node;
 use raft::group::view::Cluster;
 use raft::host::disks;
 
-/// How long a copy waits for a silent node if another one could take it.
+/// How long a copy waits for an unreachable node before another node may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
 
-/// What one node has heard of the others. It is in no log.
+/// The health of all nodes, as one node has observed it. It is not replicated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
-    /// The nodes that answer, and the bytes that each has free above its reserve.
+    /// The reachable nodes, each with its free disk space above the reserve.
     pub(super) room: BTreeMap<NodeId, u64>,
-    /// Those that have been silent for longer than a restart takes.
+    /// The nodes that have been unreachable for longer than a restart takes.
     pub(super) away: BTreeSet<NodeId>,
-    /// Those that have been silent for `cluster.replace_after`.
+    /// The nodes that have been unreachable for `cluster.replace_after`.
     pub(super) dead: BTreeSet<NodeId>,
     /// The size of each group's state.
     pub(crate) bytes: BTreeMap<GroupId, u64>,
-    /// The boot id of each node's machine, as it was heard last.
+    /// The last known boot id of each node's machine.
     pub(super) machines: BTreeMap<NodeId, String>,
-    /// The nodes that answer, and whose disks are neither nearly full nor slow.
+    /// The reachable nodes whose disks are neither nearly full nor slow.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
 }
 
 impl Health {
-    /// What this node has heard of the nodes and groups of `topology`.
+    /// Collects this node's latest observations of the nodes and groups in `topology`.
     pub(crate) fn observe(node: &Node, cluster: &Cluster, topology: &Topology) -> Self {
         let view = cluster.view();
         let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
@@ -67,18 +67,20 @@ impl Health {
         majority::agrees(std::slice::from_ref(voters), |id| self.answers(id))
     }
 
-    /// Whether a majority of the group's voters answers.
+    /// Returns whether a majority of the group's settled voters is reachable.
     pub(crate) fn serves(&self, topology: &Topology, group: GroupId) -> bool {
         topology.groups.get(&group).is_some_and(|it| self.has_majority(&it.settled_voters))
     }
 
-    /// Whether too many of these voters are dead, wiped or removed to wait for a majority.
+    /// Returns whether so many of these voters are dead, wiped or removed that waiting for a
+    /// majority is pointless.
     pub(crate) fn has_lost(&self, topology: &Topology, voters: &BTreeSet<NodeId>) -> bool {
         let stays = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
         !majority::agrees(std::slice::from_ref(voters), |id| self.answers(id) || stays(id))
     }
 
-    /// How many of `others` are on the node's machine. One that was never heard is alone on its.
+    /// Counts the nodes among `others` that run on the same machine as `node`. A node whose machine
+    /// is unknown shares it with no other node.
     pub(super) fn beside(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) -> usize {
         let machine = self.machines.get(&node);
         let is_beside =
@@ -86,8 +88,8 @@ impl Health {
         others.into_iter().filter(is_beside).count()
     }
 
-    /// The best `count` of the nodes, one after the other. `rank` is told how many were chosen
-    /// on a node's machine.
+    /// Greedily picks the `count` nodes with the lowest rank. `rank` receives a node, and the
+    /// number of nodes already picked on its machine.
     pub(super) fn choose<R: Ord>(
         &self,
         mut nodes: Vec<NodeId>,

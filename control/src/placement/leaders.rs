@@ -1,7 +1,8 @@
-//! Leaders: which nodes should lead the data groups?
+//! Balances the leaders of the data groups across machines.
 //!
-//! Leaders are spread until machines differ by at most one. Within a machine they stay where they
-//! are, or join the others: groups that are led from one process share syncs and messages.
+//! Leaders move until the machines' leader counts differ by at most one. They do not move between
+//! the nodes of one machine. A leader that moves to a machine prefers the node that already leads
+//! the most groups, because groups that are led from one process share syncs and messages.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,12 +23,14 @@ use raft::campaign::handover;
 use raft::group::view::Cluster;
 use raft::node::Node;
 
-/// A handover stops a group for a moment, so leaders must have been uneven for so long.
+/// How long leaders must have been unbalanced before they move, because a leadership transfer
+/// briefly pauses the group.
 const WORTH_AFTER: Duration = Duration::from_secs(30);
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The groups that other nodes should lead, each with that node. Pure.
+/// Computes the groups whose leader should change, each with its new leader. `now` holds the
+/// current leaders.
 pub(super) fn spread(
     topology: &Topology,
     health: &Health,
@@ -55,7 +58,8 @@ pub(super) fn spread(
     leaders
 }
 
-/// The same for the leaders that this node knows: groups, their leaders, and who should be.
+/// Applies [`spread`] to the leaders that this node knows. Returns each transfer as the group, its
+/// current leader and its new leader.
 pub(super) fn wanted(
     cluster: &Cluster,
     topology: &Topology,
@@ -67,7 +71,7 @@ pub(super) fn wanted(
     changes.filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()
 }
 
-/// The same with names.
+/// Converts transfers to their API type, which has node names instead of ids.
 pub(super) fn named(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) -> Vec<Handover> {
     let named = |&(gid, from, to): &(GroupId, _, _)| Handover {
         gid: gid.0,
@@ -77,12 +81,12 @@ pub(super) fn named(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) -> 
     wanted.iter().map(named).collect()
 }
 
-/// Asks the leaders to hand over.
+/// Requests each of the leadership transfers from the group's current leader.
 pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) {
     join_all(wanted.iter().map(|&(gid, from, to)| handover::ask(cluster, gid, from, to))).await;
 }
 
-/// Does that when it is worth it, while this node leads the meta group.
+/// Balances leaders that stay unbalanced for `BALANCE_AFTER`, while this node leads the meta group.
 pub(crate) async fn run(node: &Node, cluster: &Cluster) {
     let even_at = Mutex::new(Instant::now());
     let step = || async {

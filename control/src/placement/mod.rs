@@ -1,16 +1,17 @@
-//! Placement: which nodes hold a group, and how do replicas get there?
+//! Chooses the nodes that hold each group, and moves replicas to them.
 //!
-//! The meta group keeps the [`Topology`](api::topology::Topology). Three loops act on it. Each
-//! looks at replicated state, takes the one step that is missing, and looks again, so whoever
-//! takes over after a crash goes on from there.
+//! The meta group stores the [`Topology`](api::topology::Topology), and three control loops act on
+//! it. Each reads replicated state and takes the one step that is missing, so after a crash another
+//! node can continue from there.
 //!
-//! * `planner`, on the meta group's leader, says where replicas shall be, by the rules of
+//! * `planner` runs on the meta group's leader. It decides where replicas belong, from the rules in
 //!   `policy` and the nodes' `health`.
-//! * `driver`, on each group's leader, changes the group's membership to that.
-//! * `replica`, on every node, opens, closes and deletes that node's replicas.
+//! * `driver` runs on each group's leader. It changes the group's membership to match.
+//! * `replica` runs on every node. It opens, closes and deletes that node's replicas.
 //!
-//! `leaders` spreads the leaders over the machines.
-//! `admin` are what operators ask for, and `overview` is what they see.
+//! `leaders` spreads the leaders over the machines, and `controller` records in the topology
+//! whether this node is a controller. `admin` executes admin operations, and `overview` reports the
+//! cluster's state to operators.
 
 pub(crate) mod admin;
 pub(crate) mod controller;

@@ -1,4 +1,4 @@
-//! Overview: nodes, replicas, what is left to do and what is amiss, as this node knows them.
+//! Builds the cluster overview from this node's state: nodes, replicas, pending work and warnings.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::sharding::progress;
 use raft::group::view::Cluster;
 use raft::node::Node;
 
-/// Asks nobody, and does not touch the disk.
+/// Builds the overview without contacting other nodes or touching the disk.
 pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     let (meta, known) = (&*cluster.meta().unwrap_or_default(), cluster.topology());
     let is_newer = meta.founding.is_some() && meta.topology.version > known.version;
@@ -63,7 +63,7 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     }
 }
 
-/// What happens to replicas on the way from one topology to the other.
+/// Lists the replica changes that lead from the topology `now` to the topology `future`.
 pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
     let mut steps = Vec::new();
     for ((gid, from), to) in now.groups.iter().zip(future.groups.values()) {
@@ -72,7 +72,8 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
             let (voted, votes) = (from.settled_voters.contains(&id), to.voters.contains(&id));
             let is_ready = to.phase(id) == Some(Phase::Ready);
             let drops = before != after && after.is_none_or(|it| it.phase == Phase::Left);
-            // What a node that goes still has is left to do, also while nobody can take it.
+            // The replicas of a draining or leaving node remain pending work, even while no other
+            // node can take them.
             let is_stuck = now.state(id) != Some(State::Active) && is_ready;
             let is_meta = *gid == GroupId::META;
             let actions = [
@@ -89,12 +90,13 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
     steps
 }
 
+/// The state that an overview is computed from.
 struct Look<'a> {
     cluster: &'a Cluster,
     meta: &'a MetaState,
     topology: &'a Topology,
     health: Health,
-    /// Where the topology comes to rest.
+    /// The topology that the policy converges to.
     future: Topology,
     steps: Vec<Step>,
     transfers: Vec<Transfer>,
@@ -127,7 +129,8 @@ impl Look<'_> {
         let will = |action| self.steps.iter().any(|it| it.node_id == id.0 && it.action == action);
         let takes = self.topology.replicas_of(id).any(|(_, it)| it.phase < Phase::Ready);
         let is_needed = policy::is_needed(self.topology, id);
-        // A process that has just started has not counted its silence, but sees it replaced.
+        // Just after its start, this process has not timed the node's silence yet. It can still see
+        // that the node's replicas were replaced.
         let has_lost = self.topology.replicas_of(id).any(|(_, it)| it.phase == Phase::Left);
         let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.answers(id);
         match self.topology.state(id) {
@@ -156,7 +159,7 @@ impl Look<'_> {
         all.into_iter().filter_map(|(code, text)| Some(Warning { code, message: text? })).collect()
     }
 
-    /// The names of the nodes of which this holds, if there are any.
+    /// Joins the names of the nodes that satisfy `holds`. Returns `None` if there are none.
     fn names(&self, holds: impl Fn(NodeId) -> bool) -> Option<String> {
         let ids: BTreeSet<_> =
             self.topology.members().map(|it| it.0).filter(|id| holds(*id)).collect();
@@ -171,8 +174,8 @@ impl Look<'_> {
         let silent = self.names(|id| votes(id) && !self.health.answers(id))?;
         let groups: Vec<_> = lost.iter().map(|(gid, _)| gid.to_string()).collect();
         Some(format!(
-            "no majority of voters answers in group {}, so nothing heals there: bring back \
-             {silent} with their data",
+            "no majority of voters is reachable in group {}, so it cannot recover by itself; \
+             bring back {silent} with their data",
             groups.join(", ")
         ))
     }
@@ -182,14 +185,14 @@ impl Look<'_> {
             .filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.answers(id)) {
             _ if self.topology.cluster_version >= version::NODE_CHANGES => {
-                "every change of groups waits".to_owned()
+                "every change of groups is waiting".to_owned()
             }
-            Some(silent) => format!("the replacement of {silent} waits"),
-            None => "every change of nodes waits".to_owned(),
+            Some(silent) => format!("the replacement of {silent} is waiting"),
+            None => "every change of nodes is waiting".to_owned(),
         };
         Some(format!(
-            "{waits} for {old}, which may run an older release: upgrade them; the last one can be \
-             removed if it is dead"
+            "{waits} for {old}, which may run an older release; upgrade them, or remove the last \
+             one if it is dead"
         ))
     }
 
@@ -198,8 +201,8 @@ impl Look<'_> {
             |id| self.health.dead.contains(&id) || self.topology.state(id) != Some(State::Active);
         let stuck = self.names(|id| goes(id) && policy::is_needed(&self.future, id))?;
         Some(format!(
-            "{stuck} cannot be replaced: no spare node answers and has room; add a node, or \
-             remove dead ones"
+            "{stuck} cannot be replaced: no spare node is reachable and has enough free space; \
+             add a node, or remove dead ones"
         ))
     }
 
@@ -207,8 +210,8 @@ impl Look<'_> {
         let is_alone = |id| self.future.groups.values().any(|it| it.voters.iter().eq([&id]));
         let alone = self.names(is_alone).filter(|_| self.topology.active().count() > 1)?;
         Some(format!(
-            "{alone} is the only voter of a group: if it is lost, nothing heals; it takes three \
-             nodes and three replicas to survive a loss"
+            "{alone} is the only voter of a group, which cannot recover if that node is lost; \
+             surviving a loss takes three nodes and three replicas"
         ))
     }
 
@@ -219,7 +222,7 @@ impl Look<'_> {
     fn moves_fail(&self) -> Option<String> {
         self.transfers.iter().find_map(|&Transfer { from, to, .. }| {
             let why = progress::lasting_abort(self.meta, GroupId(from), GroupId(to))?;
-            Some(format!("moves from group {from} to {to} are tried again and again, since {why}"))
+            Some(format!("moves from group {from} to {to} keep being aborted, because {why}"))
         })
     }
 
@@ -230,8 +233,8 @@ impl Look<'_> {
             false => view.answer(id).is_some_and(|hello| hello.lone_seeds),
         })?;
         Some(format!(
-            "peer.seeds of {lone} names no other node of the cluster: wiped and cut off, such a \
-             node founds a second cluster; add other nodes to it"
+            "peer.seeds of {lone} names no other node of the cluster, so the node would bootstrap \
+             a second cluster if it were wiped and cut off; add other nodes to peer.seeds"
         ))
     }
 }

@@ -1,4 +1,5 @@
-//! Planner: the meta group's leader raises the level, and proposes what the policy asks for.
+//! The meta leader's loop that raises the cluster version, and proposes the placement changes that
+//! the policy computes.
 
 use failpoints::CrashPoint;
 
@@ -12,7 +13,7 @@ use crate::control_loop::{ControlLoop, Step, StepResult};
 use raft::group::view::Cluster;
 use raft::request::router::Router;
 
-/// Acts whenever this node leads the meta group.
+/// Runs the loop, whose steps act only while this node leads the meta group.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     ControlLoop::on_view(cluster).run(|| step(router, cluster)).await;
 }
@@ -36,7 +37,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     let group = step.group;
     let placed = router.change(cluster, Change::Place(step)).await?;
     if placed {
-        tracing::info!(%group, voters, add, drop, "changed where a group shall be");
+        tracing::info!(%group, voters, add, drop, "changed a group's placement");
         CrashPoint::PlacementChanged.reached();
     }
     Ok(Step::after(placed))

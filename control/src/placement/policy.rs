@@ -1,10 +1,13 @@
-//! Policy: where should a group's replicas be, and which of them vote? Pure.
+//! Pure functions that decide which nodes should hold a group's replicas, and which of those vote.
 //!
-//! A group has `cluster.replicas` replicas, or one on every active node if those are fewer.
-//! The largest odd number of them vote. A replica moves if its node goes or is dead, or to spread
-//! replicas: first each group's over the machines, then all over the nodes until those differ by
-//! at most one. It votes until its replacement has caught up. The meta group is on every node,
-//! and has `cluster.replicas` voters too. A controller holds no other group.
+//! A group has `cluster.replicas` replicas, or one on every active node if there are fewer nodes.
+//! The largest odd number of them vote. A replica moves if its node is drained, removed or dead.
+//! Replicas also move for balance: first to spread each group over the machines, and then until the
+//! nodes' replica counts differ by at most one. A replica that moves keeps its vote until its
+//! replacement has caught up.
+//!
+//! The meta group has a replica on every node, and its number of voters also follows
+//! `cluster.replicas`. A controller holds no other group.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,13 +19,13 @@ use api::{GroupId, NodeId, majority};
 
 use super::health::Health;
 
-/// A new replica takes so many times its state's size: a snapshot lies beside it.
+/// A new replica needs this multiple of its state's size, because a snapshot is stored beside it.
 const ROOM_FACTOR: u64 = 2;
 
-/// Far more rounds than a forecast takes.
+/// A bound on the rounds of a forecast, far above what one needs.
 const ROUNDS_MAX: usize = 64;
 
-/// Stands for any data group: all may be on the same nodes.
+/// Represents any data group, because the same nodes may hold all of them.
 const DATA: GroupId = GroupId(1);
 
 /// How many replicas of data groups each node has or is about to have.
@@ -36,7 +39,8 @@ fn loads(topology: &Topology) -> Loads {
     loads
 }
 
-/// The nodes that a group counts for. Of too many replicas, learners are about to go.
+/// Returns the nodes whose load includes this group. If the group has too many replicas, learners
+/// that have caught up do not count, because they are about to be dropped.
 fn loaded(topology: &Topology, placement: &Placement) -> impl Iterator<Item = NodeId> {
     let holders = || placement.nodes(|phase| phase <= Phase::Ready);
     let too_many =
@@ -46,12 +50,13 @@ fn loaded(topology: &Topology, placement: &Placement) -> impl Iterator<Item = No
     })
 }
 
-/// How many replicas a group shall have; `None`: as many as it has.
+/// Returns the desired number of replicas of a group, or `None` to keep the number that it has.
 fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize> {
     Some(own.or(topology.settings.replicas)?.min(topology.hosts(group).count()))
 }
 
-/// The next step of some group. The meta group comes last: its voters follow the data.
+/// Returns the next placement change of any group. The meta group comes last, because its voters
+/// are chosen by where the data is.
 pub(super) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let loads = loads(topology);
     let choices = choices(topology, health, &loads);
@@ -67,10 +72,11 @@ fn choices<'a>(topology: &'a Topology, health: &'a Health, loads: &'a Loads) -> 
     groups.filter_map(|group| Choice::of(topology, health, loads, *group)).collect()
 }
 
-/// The group and the node to which moving one replica gains most: first in the group's replicas
-/// on one machine, then in all replicas on one node. `step` finds the one that is then too many.
+/// Finds the group and the node for which moving one replica improves the balance most. Fewer of
+/// the group's replicas on one machine rank first, and fewer replicas on one node second.
+/// [`Choice::step`] later drops the replica that has become surplus.
 fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
-    // It waits for all other changes, so that it goes by loads that stay.
+    // Balancing waits for all other changes, so that it works with stable loads.
     if choices.iter().any(Choice::is_changing) {
         return None;
     }
@@ -99,7 +105,8 @@ fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
     best
 }
 
-/// The first voters of a new group, if a majority of them answers and has room.
+/// Chooses the initial voters of a new group. Returns `None` unless a majority of them is reachable
+/// and has free space.
 pub(crate) fn founders(
     topology: &Topology,
     health: &Health,
@@ -113,9 +120,10 @@ pub(crate) fn founders(
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
 }
 
-/// Where the topology comes to rest if the nodes stay as they are, and groups have majorities.
+/// Predicts the topology that the policy converges to, assuming that the nodes' health does not
+/// change and that all groups have a majority.
 ///
-/// Every status request asks for it, so each round takes a step of all groups.
+/// Every status request calls this, so each round advances all groups to keep it cheap.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = topology.clone();
     future.groups.values_mut().for_each(|it| it.state = it.state.max(GroupState::Active));
@@ -141,7 +149,7 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     future
 }
 
-/// Moves one replica as `spread` and the steps after it would.
+/// Moves one replica in a single update, with the same result as `spread` and the steps after it.
 fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
     let (group, to) =
         spread(&choices(future, health, &loads(future))).map(|(it, to)| (it.group, to))?;
@@ -158,7 +166,7 @@ fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
     chosen.contains(&to).then_some(())
 }
 
-/// What leaders and nodes report next.
+/// Predicts the reports that leaders and nodes will send to the meta group next.
 pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<Change> {
     let mut reports = Vec::new();
     for (&group, placement) in &topology.groups {
@@ -180,7 +188,7 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<Change> {
     reports
 }
 
-/// Whether a group needs the node: it has a replica of a data group, or a vote.
+/// Returns whether the node has a replica of a data group, or a vote in the meta group.
 pub(super) fn is_needed(topology: &Topology, node: NodeId) -> bool {
     topology.groups.iter().any(|(gid, placement)| match *gid {
         GroupId::META => votes(placement, node),
@@ -192,19 +200,19 @@ fn votes(placement: &Placement, node: NodeId) -> bool {
     placement.voters.contains(&node) || placement.settled_voters.contains(&node)
 }
 
-/// The choice for one group.
+/// The inputs for choosing one group's replicas and voters.
 struct Choice<'a> {
     topology: &'a Topology,
     health: &'a Health,
     loads: &'a Loads,
     group: GroupId,
     placement: &'a Placement,
-    /// How many replicas it shall have.
+    /// The desired number of replicas.
     size: usize,
 }
 
 impl<'a> Choice<'a> {
-    /// `None`: the group stays as it is.
+    /// Returns `None` if the group must not change, because it is forming or has no desired size.
     fn of(
         topology: &'a Topology,
         health: &'a Health,
@@ -231,7 +239,7 @@ impl<'a> Choice<'a> {
         let voters = self.voters(&chosen);
         let add: BTreeSet<_> = chosen.iter().copied().filter(|id| !self.holds(*id)).collect();
         let is_surplus = |id: &NodeId| match group {
-            // Last, because until then the node may have to lead another group.
+            // The meta replica goes last, because until then the node may have to lead a group.
             GroupId::META => {
                 topology.state(*id) == Some(State::Leaving) && !is_needed(topology, *id)
             }
@@ -243,7 +251,8 @@ impl<'a> Choice<'a> {
         is_news.then_some(Move { group, version: placement.version, voters, add, drop })
     }
 
-    /// Whether it is a data group that has all it needs, on nodes that stay and answer.
+    /// Returns whether this is a data group with the desired replicas and voters, all caught up and
+    /// on nodes that are reachable and may keep them.
     fn is_whole(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
         let is_sound = |id| {
@@ -256,18 +265,19 @@ impl<'a> Choice<'a> {
             && self.holders().all(is_sound)
     }
 
-    /// Whether it is in the middle of a change that can go on.
+    /// Returns whether the group is in the middle of a change that can make progress.
     fn is_changing(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
         let moves = || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.answers(id));
         (!placement.settled || moves()) && health.serves(topology, self.group)
     }
 
-    /// The nodes that shall hold it in the end; of the meta group, those that may vote.
+    /// Returns the nodes that should eventually hold the group. For the meta group, these are the
+    /// nodes that may vote.
     fn chosen(&self) -> Vec<NodeId> {
         let (placement, is_meta) = (self.placement, self.group == GroupId::META);
         let mut chosen = if is_meta { self.best_for_meta() } else { self.best_for_data() };
-        // Without a replacement a drain waits, and so does a removal that would leave too few.
+        // Without a replacement, a drain waits. So does a removal that would leave too few voters.
         for (state, size) in [(State::Draining, self.size), (State::Leaving, VOTERS_MIN)] {
             let going = self.holders().filter(|id| self.topology.state(*id) == Some(state));
             let mut going: Vec<_> = going.filter(|id| !is_meta || votes(placement, *id)).collect();
@@ -278,7 +288,7 @@ impl<'a> Choice<'a> {
         chosen
     }
 
-    /// The active nodes that should hold a data group, best first.
+    /// Returns the active nodes that should hold a data group, best first.
     fn best_for_data(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
         let fit =
@@ -287,7 +297,8 @@ impl<'a> Choice<'a> {
             let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
             let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
-            // Whether to give its replica up; then, among too many holders, who stays.
+            // The first tuple decides whether a replica is replaced. The second one ranks the
+            // candidates, and decides which replicas stay if there are too many.
             (
                 (dead, stuck, !self.holds(id)),
                 (silent, beside, self.load(id), learns, Reverse(phase)),
@@ -295,7 +306,7 @@ impl<'a> Choice<'a> {
         })
     }
 
-    /// The active nodes that should vote in the meta group, best first.
+    /// Returns the active nodes that should vote in the meta group, best first.
     fn best_for_meta(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
         let is_gone = |id| health.away.contains(&id) || health.dead.contains(&id);
@@ -308,7 +319,7 @@ impl<'a> Choice<'a> {
         })
     }
 
-    /// Who shall vote next. Nobody is promoted who has not caught up, or is silent.
+    /// Returns the next voters. A replica is promoted only if it has caught up and is reachable.
     fn voters(&self, chosen: &[NodeId]) -> BTreeSet<NodeId> {
         let Self { health, placement, .. } = *self;
         let is_fit =
@@ -332,7 +343,8 @@ impl<'a> Choice<'a> {
         self.placement.phase(node).is_some_and(|phase| phase <= Phase::Ready)
     }
 
-    /// Whether the node has room for this group, beside those that it is about to take.
+    /// Returns whether the node has no replica of this group, and has space for one in addition to
+    /// the replicas that it is about to receive.
     fn can_take(&self, node: NodeId) -> bool {
         let coming = self.topology.replicas_of(node).filter(|(_, it)| it.phase < Phase::Ready);
         let groups = coming.map(|(gid, _)| gid).chain([self.group]);
@@ -341,7 +353,7 @@ impl<'a> Choice<'a> {
             && self.health.room.get(&node).is_some_and(|room| *room / ROOM_FACTOR > bytes)
     }
 
-    /// How many other data groups count for the node.
+    /// Returns the node's load without this group.
     fn load(&self, node: NodeId) -> usize {
         let is_own = self.group != GroupId::META
             && loaded(self.topology, self.placement).any(|id| id == node);
@@ -349,7 +361,7 @@ impl<'a> Choice<'a> {
     }
 }
 
-/// The largest odd number up to `count`.
+/// Returns the largest odd number up to `count`, and at least 1.
 fn odd(count: usize) -> usize {
     count.saturating_sub(1) | 1
 }

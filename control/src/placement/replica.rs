@@ -1,11 +1,11 @@
-//! Keeper: a node opens, closes and deletes its replica of a group as the topology says.
+//! Opens, closes and deletes this node's replica of a group, as the topology requires.
 //!
 //! # Invariants
 //!
-//! * C5: a new replica neither stands nor votes before it has caught up. It may have been a
-//!   voter in the old memberships that it reads, and has forgotten what it acknowledged then.
-//! * M9: a replica is deleted only while the meta group says that this very stay has left, or
-//!   that its group has ended. Its vote is kept.
+//! * C5: a new replica neither campaigns nor votes before it has caught up. The old memberships
+//!   that it replays may list its node as a voter, but it has lost what it acknowledged back then.
+//! * M9: a replica is deleted only while the meta group says that this replica id has left, or that
+//!   its group has ended. Its vote is kept.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
 use raft::supervisor::opening::OpenError;
 
-/// A replica has caught up when it gets within this time, plus the round trips of a read, what
-/// was committed before.
+/// A replica has caught up once it can apply everything committed so far within this time, plus the
+/// round trips of a read.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// How long a group without a leader may keep the node from copying another.
+/// How long the copy of a leaderless group may keep the node from copying another group.
 const TURN_KEPT: Duration = Duration::from_secs(10);
 
-/// The keeper of one group on one node.
+/// The reconciler of one group's replica on this node.
 pub(crate) struct ReplicaReconciler<'a> {
     pub(crate) router: &'a Router,
     pub(crate) cluster: &'a Cluster,
@@ -39,10 +39,10 @@ pub(crate) struct ReplicaReconciler<'a> {
 }
 
 impl ReplicaReconciler<'_> {
-    /// Acts whenever the replica's phase changes, until the group has ended and is deleted.
+    /// Follows the replica's phase until the group ends, and then deletes the group's data.
     pub(crate) async fn run(self) {
         let ended = Notify::new();
-        // Between two steps, so that none is cut short.
+        // Check for the end between steps, so that no step is cancelled halfway.
         let step = || async {
             if !self.cluster.topology().has_ended(self.gid) {
                 return self.step().await;
@@ -98,7 +98,8 @@ impl ReplicaReconciler<'_> {
             .map(Step::after)
     }
 
-    /// Waits while the replica copies. Returns its next phase.
+    /// Waits for the replica to catch up, and returns `Ready`. Returns `Waiting` instead if the
+    /// copy stalls, or if the topology changes the replica meanwhile.
     async fn copy(&self, group: &Group, replica: Replica) -> Phase {
         let mut led_at = Instant::now();
         let has_turn = |since: Instant| self.gid == GroupId::META || since.elapsed() < TURN_KEPT;

@@ -1,4 +1,4 @@
-//! Tests: the topology's rules, the policy and the driver's steps together, without a network.
+//! Tests the topology's rules, the placement policy and the driver together, without a network.
 
 mod spreading;
 
@@ -34,7 +34,7 @@ struct Model {
 }
 
 impl Model {
-    /// As release 0.1.0 founds it.
+    /// Creates a cluster as release 0.1.0 bootstraps it.
     fn old(nodes: u64, groups: u32) -> Self {
         let founders: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
         let room = founders.keys().map(|id| (*id, 1000)).collect();
@@ -42,7 +42,7 @@ impl Model {
         Self { topology: Topology::default().founded(founders, groups), health }
     }
 
-    /// With one data group, so that there is nothing to spread.
+    /// Creates a cluster with one data group, so that there is nothing to balance.
     fn new(nodes: u64, replicas: usize) -> Self {
         Self::with_groups(nodes, replicas, 1)
     }
@@ -54,7 +54,7 @@ impl Model {
         model
     }
 
-    /// An empty node of this name starts.
+    /// Starts an empty node of this name.
     fn start(&mut self, name: u64) -> Verdict {
         let id = self.topology.nodes.len() as u64 + 1;
         let replaces = self.topology.named(&format!("n{name}")).map(|(id, _)| id);
@@ -63,7 +63,7 @@ impl Model {
         self.topology.apply(&Change::Register { member: member(name, id), replaces })
     }
 
-    /// Nodes take turns at so many machines, later ones too.
+    /// Assigns all nodes, including future ones, round-robin to `count` machines.
     fn put_on_machines(&mut self, count: u64) {
         self.health.machines = (1..32).map(|id| (NodeId(id), format!("m{}", id % count))).collect();
     }
@@ -85,7 +85,7 @@ impl Model {
         Ok(())
     }
 
-    /// Lets it come to rest. Returns the voters and learners of one data group.
+    /// Converges, and returns the voters and, in parentheses, the learners of one data group.
     fn rest(&mut self) -> String {
         self.topology = policy::forecast(&self.topology, &self.health);
         assert_eq!(policy::next(&self.topology, &self.health), None, "{:?}", self.topology);
@@ -249,7 +249,7 @@ fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_comes_to_rest(
                     policy::reports(&model.topology, &model.health).into_iter().choose(&mut dice),
                 ),
             }
-            // Late, twice, or never.
+            // A proposal may be applied late, twice, or never.
             if let Some(change) = proposed.iter().rev().take(3).choose(&mut dice) {
                 model.topology.apply(change);
             }

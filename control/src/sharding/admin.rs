@@ -1,6 +1,7 @@
-//! Orders: an operator adds and removes groups, and pins shards.
+//! Executes the admin operations that add and remove groups, and that pin shards.
 //!
-//! The meta group judges an order when it applies it. A dry run applies it to a copy.
+//! The meta group validates an operation when it applies it. A dry run applies it to a copy of the
+//! meta state instead.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use raft::group::view::Cluster;
 use raft::host::maps;
 use raft::request::router::Router;
 
-/// Takes an order about groups or shards. The view is no older than the call.
+/// Executes an operation on groups or shards, or only plans it. The caller must have caught up with
+/// the meta group since the call began.
 pub(crate) async fn execute(
     router: &Router,
     cluster: &Cluster,
@@ -43,7 +45,7 @@ pub(crate) async fn execute(
     if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
         can_close(&meta.topology, &health)?;
     }
-    // A group that this view does not have is not worth an entry.
+    // A pin to an unknown group fails here, without a log entry.
     let is_void = matches!(order, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
     if !dry_run && !is_void {
         if raise == Verdict::Done {
@@ -58,30 +60,31 @@ pub(crate) async fn execute(
         }
         let call = Call { timeout: left(), ..call };
         (outcome, _) = router.meta_write(cluster, call, change).await?;
-        // If this node lags, the copy is a fair guess of what is left to do.
+        // If this node lags, the local copy is a good estimate of the remaining work.
         let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
         meta = applied.map_or(meta, Arc::unwrap_or_clone);
     }
     if named.is_none() && outcome.verdict == Verdict::Mismatch && !can_map(router, &meta.topology) {
-        let why = "a node has no addresses for another map; lower storage.map_size";
+        let why = "a node has too little address space for another group; lower storage.map_size";
         return Err(RequestError::ChangeRefused(why.to_owned()));
     }
     let group = judge(&meta.topology, order, named, &outcome)?;
     if !dry_run {
-        tracing::info!(?order, group, "took an operator's order");
+        tracing::info!(?order, group, "accepted an admin operation");
         CrashPoint::OrderTaken.reached();
     }
     let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
     Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })
 }
 
-/// Whether this process has addresses for the maps of all groups, one more, and the log.
+/// Returns whether this process has the address space for the LMDB maps of the log, of all groups,
+/// and of one more group.
 fn can_map(router: &Router, topology: &Topology) -> bool {
     let bound = router.node.options.storage.map_bytes;
     maps::fit(bound, topology.groups.len() + 2, disk::machine::addresses())
 }
 
-/// The change that an order asks for, and the group that it names.
+/// Translates an operation into its change, and the id of the group that it names.
 fn change_of(
     router: &Router,
     cluster: &Cluster,
@@ -92,10 +95,11 @@ fn change_of(
     let refuse = |why| Err(RequestError::ChangeRefused(why));
     match *order {
         AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
-            refuse(format!("a group has from 1 to {NODES_MAX} replicas, not {size}"))
+            refuse(format!("a group must have from 1 to {NODES_MAX} replicas, not {size}"))
         }
         AdminOp::AddGroup { replicas: size } => {
-            // Without voters the meta group refuses it, or replays an attempt that had some.
+            // Propose it even without voters. The meta group then rejects it, or replays the result
+            // of an earlier attempt that had voters.
             let voters =
                 policy::founders(topology, health, size).filter(|_| can_map(router, topology));
             Ok((
@@ -118,7 +122,8 @@ fn change_of(
     }
 }
 
-/// No new group gets a shard before all closing ones have said how far they got.
+/// Fails if a closing group has no majority. Such a group could not report its watermark, and no
+/// new group gets a shard until all closing groups have.
 fn can_close(topology: &Topology, health: &Health) -> Result<(), RequestError> {
     let mut closing = topology.data_groups().filter(|(_, it)| it.state == GroupState::Closing);
     let Some((gid, _)) = closing.find(|(gid, _)| !health.serves(topology, *gid)) else {
@@ -129,7 +134,7 @@ fn can_close(topology: &Topology, health: &Health) -> Result<(), RequestError> {
     )))
 }
 
-/// The group that the order has made or names, or why it is refused.
+/// Returns the group that the operation created or named, or the error for a rejected operation.
 fn judge(
     topology: &Topology,
     order: &AdminOp,
@@ -150,17 +155,17 @@ fn judge(
             format!("a cluster has at most {GROUPS_MAX} data groups; remove one first")
         }
         (Verdict::Conflict, _) => format!(
-            "group {gid} is the last that is not leaving: add another first, or delete every row \
-             with `rdbctl group remove {gid} --last --confirm CLUSTER_ID`"
+            "group {gid} is the last one that is not leaving; add another first, or delete every \
+             row with `rdbctl group remove {gid} --last --confirm CLUSTER_ID`"
         ),
         (Verdict::Mismatch, AdminOp::Pin { .. }) => format!(
             "group {gid} is leaving; choose another, or keep it with `rdbctl group keep {gid}`"
         ),
         (Verdict::Mismatch, AdminOp::KeepGroup(_)) => {
-            format!("group {gid} was among the last, and its rows are being deleted; add a group")
+            format!("group {gid} is closing, and its rows are being deleted; add a group instead")
         }
         (Verdict::Mismatch, _) => {
-            "too few nodes answer and have room; see `rdbctl status`".to_owned()
+            "too few nodes are reachable and have free space; see `rdbctl status`".to_owned()
         }
     }))
 }

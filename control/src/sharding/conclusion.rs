@@ -1,11 +1,11 @@
-//! Conclusion: source and target do what the meta group has decided of a move.
+//! Applies the meta group's decision about a move in its source and its target.
 //!
-//! A view of the meta group shows only what is committed there, so an old view only delays.
+//! This node's meta state shows only committed decisions, so a stale state can only cause a delay.
 //!
 //! # Invariants
 //!
-//! * O1: a shard is served by at most one group, and only as the meta log says. No timeout thaws
-//!   it: a source that has waited too long asks the meta group to abort.
+//! * O1: a shard is served by at most one group, and only as the meta log says. No timeout
+//!   unfreezes it: a source that has waited too long asks the meta group to abort the move.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,24 +25,26 @@ use crate::control_loop::{Step, StepResult};
 use raft::group::outbound::FROZEN_FOR;
 use raft::request::INTERNAL_CALL;
 
-/// How long frozen shards wait for their target: an election, and less than a request waits.
+/// How long a source with frozen shards waits for the target to make progress. It allows for one
+/// election, and is shorter than a request's timeout.
 const FROZEN_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long a source that still serves them waits.
+/// How long a source that still serves the shards waits for the target to make progress.
 const SENDING_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Both grow by the round trips from a pull until the source hears of the commit.
+/// The round trips from a pull until the source learns of the commit. Both timeouts grow by them.
 const COMMIT_TRIPS: u32 = 6;
 
-/// Rows that one step deletes.
+/// How many rows one step deletes.
 const CLEARED_ROWS: u32 = 2_000;
 
 impl Mover<'_> {
-    /// Takes the next step that clients may be waiting for. `caught_up` is the term in which
-    /// this node last made sure that it sees what earlier leaders did.
+    /// Takes the next step that clients may be waiting for: a release, activation or cancellation.
+    /// `caught_up` is the last term in which this node caught up with earlier leaders' entries.
     pub(super) async fn conclude(&self, caught_up: &AtomicU64, pause: &Pause) -> StepResult {
         let (meta, group) = (self.cluster.meta()?, self.group);
-        // The moves of a group that has ended are forgotten, not aborted.
+        // The meta group forgets the moves of a group that has ended. They must not be mistaken for
+        // aborted ones.
         if !meta.groups.contains(&group.gid) {
             return Ok(Step::Idle);
         }
@@ -72,7 +74,7 @@ impl Mover<'_> {
         self.watch_target(&meta).await
     }
 
-    /// Gives up a move from this group whose target has fallen silent.
+    /// Aborts a move out of this group if its target has stopped making progress.
     async fn watch_target(&self, meta: &MetaState) -> StepResult {
         let group = self.group;
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.from == group.gid) else {
@@ -86,12 +88,14 @@ impl Mover<'_> {
         if group.outbound.progress(id, 0) < patience + COMMIT_TRIPS * self.cluster.round_trip() {
             return Ok(Step::Idle);
         }
-        // In time to renew the refusal, although the meta group may have no majority.
-        let abort = self.abort(id, format!("group {} did not go on", it.to));
+        // The meta group may have no majority, so return in time to renew `set_frozen` before it
+        // expires.
+        let abort = self.abort(id, format!("group {} made no progress", it.to));
         timeout(FROZEN_FOR / 2, abort).await.unwrap_or(Ok(Step::Again))
     }
 
-    /// Reports a committed move that this group is done with, or deletes some of what one left.
+    /// Reports a committed move that this group has finished, or deletes some of the data that a
+    /// move left behind.
     pub(super) async fn clear(&self) -> StepResult {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let mut applied = group.applied.clone();
@@ -107,7 +111,7 @@ impl Mover<'_> {
             let answers = group.take_step(Content::Move(id, MoveStep::Clear(CLEARED_ROWS))).await?;
             return Ok(Step::after(is_taken(&answers, CrashPoint::MoveCleared)));
         }
-        // What is decided is about to be concluded.
+        // A decided move is about to be concluded and will need clearing, so wait for that entry.
         let is_decided = |(id, _): &(MoveId, Side)| {
             id.0 <= meta.config.0 && meta.sharding.undecided().all(|(its, _)| its != *id)
         };
@@ -118,7 +122,7 @@ impl Mover<'_> {
         Ok(Step::Idle)
     }
 
-    /// Whether the move is committed, and this group's state shows that.
+    /// Returns whether the move is committed, and this group has applied that decision.
     fn has_heard(&self, it: &Move) -> Result<bool, Unavailable> {
         let Some((epoch, shard)) = it.committed.zip(it.shards.iter().next()) else {
             return Ok(false);
@@ -133,7 +137,8 @@ impl Mover<'_> {
     }
 }
 
-/// A committed move stays on record until both groups are done with it.
+/// A move that has begun and is missing from the meta state was aborted, because a committed move
+/// stays there until both groups have finished it.
 fn is_aborted(meta: &MetaState, id: MoveId) -> bool {
     id.0 <= meta.config.0 && !meta.sharding.moves.contains_key(&id)
 }

@@ -1,5 +1,7 @@
-//! Lifecycle: a new group reports its first leader, and learns what was dropped before it. A
-//! closing one stops serving, and reports how far it got.
+//! The first and last steps of a data group.
+//!
+//! A new group reports that it has a leader, and learns which collections were dropped before it
+//! existed. A closing group stops serving, and reports its watermark.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +23,14 @@ impl Mover<'_> {
         let group = self.group.gid;
         match self.cluster.meta()?.topology.group_state(group) {
             Some(GroupState::Forming) => {
-                // Its first membership must be committed: from now on nobody writes that again.
+                // The initial membership must be committed first, because no node writes it again
+                // once the group is open.
                 self.group.catch_up(raft::request::INTERNAL_CALL.timeout).await?;
                 self.tell_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
             }
             Some(GroupState::Closing) => {
                 self.group.take_step(Content::Close).await?;
-                tracing::warn!(%group, "closed one of the last groups: its rows are deleted");
+                tracing::warn!(%group, "closed one of the last groups; its rows will be deleted");
                 CrashPoint::GroupClosed.reached();
                 let watermark = Some(self.group.read(state::View::watermark)?);
                 self.tell_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded).await
@@ -37,7 +40,8 @@ impl Mover<'_> {
     }
 }
 
-/// Must come before a group takes shards that `meta` has for it (O6).
+/// Tells a group that was added after the bootstrap about the earlier collections. It must run
+/// before the group takes any shard that `meta` assigns to it (O6).
 pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unavailable> {
     let is_added = meta.founding.is_some_and(|founding| group.gid.0 > founding.groups);
     if !is_added || !group.read(state::View::known_shards)?.is_empty() {
@@ -50,7 +54,8 @@ pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unava
     Ok(())
 }
 
-/// The entries that tell a group of all collections so far. At least one, for the watermark.
+/// Builds the entries that describe all collections so far to a new group. There is always at least
+/// one, to carry the watermark.
 pub(crate) fn preparations(meta: &MetaState) -> impl Iterator<Item = Content> {
     let live = meta.collections.values().filter(|collection| !collection.dropping);
     let live = BTreeMap::from_iter(live.map(|collection| (collection.id.0, collection.indexed)));

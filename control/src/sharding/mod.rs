@@ -1,15 +1,17 @@
-//! Sharding: which group owns a shard, and how do shards get there?
+//! Chooses the group that owns each shard, and moves shards between groups.
 //!
-//! A move takes some shards from one group to another; [`api::moves`] has its entries. The meta
-//! group begins it and decides it. Everything else is a duty of the two groups' leaders.
+//! A move takes a set of shards from a source group to a target group; [`api::moves`] lists its log
+//! entries. The meta group begins the move, and commits or aborts it. The leaders of the two groups
+//! do everything else.
 //!
-//! * `planner`, on the meta group's leader, begins the moves that `policy` asks for.
-//! * `target` pulls the shards from `source` while that serves them, has it freeze them, pulls
-//!   the rest, and asks the meta group to commit. `outbound` is what the source keeps in memory.
-//! * `conclusion`: both groups act on the decision, and delete what they do not need.
-//! * `lifecycle`: the first and the last steps of a group.
+//! * `planner` runs on the meta group's leader, and begins the moves that `policy` computes.
+//! * `target` pulls the shards from `source` while the source still serves them. It then has the
+//!   source freeze them, pulls the rest, and asks the meta group to commit. The source's in-memory
+//!   state is in [`raft::group::outbound`].
+//! * `conclusion` applies the decision in both groups, and deletes the rows that they do not own.
+//! * `lifecycle` opens new groups, and closes the last ones.
 //!
-//! `admin` are what operators ask for, and `progress` is what they see.
+//! `admin` executes admin operations, and `progress` reports moves and shard maps to operators.
 
 pub(crate) mod admin;
 mod conclusion;
@@ -36,13 +38,15 @@ use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
 
-/// Copying and deleting rest for so many percent of each step's time, which clients get.
+/// Copying and deleting pause for this percentage of each step's duration, to leave time for
+/// clients.
 const THROTTLE_PERCENT: u32 = 120;
 
-/// The move that this node last had a source freeze, and when.
+/// The last move for which this node requested a freeze, and when. It is used to log how long
+/// clients were paused.
 type Pause = parking_lot::Mutex<Option<(MoveId, tokio::time::Instant)>>;
 
-/// One group's share in moves, on one node.
+/// Runs one group's side of shard moves on this node.
 #[derive(Clone, Copy)]
 pub(crate) struct Mover<'a> {
     pub(crate) router: &'a Router,
@@ -51,7 +55,7 @@ pub(crate) struct Mover<'a> {
 }
 
 impl Mover<'_> {
-    /// Acts whenever this node leads the group.
+    /// Runs the loops whenever this node leads the group.
     pub(crate) async fn run(self) {
         let Self { cluster, group, .. } = self;
         let on_leader = || ControlLoop::on_leader(cluster, group);
@@ -70,8 +74,8 @@ impl Mover<'_> {
         );
     }
 
-    /// Proposes a change to the meta group, and waits until the view shows what came of it.
-    /// If it was made, `point` is reached and the loop continues.
+    /// Proposes a change to the meta group, and waits until this node has applied it. If the change
+    /// took effect, this reaches the crash point and returns [`Step::Again`].
     async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
         let Self { router, cluster, .. } = *self;
         let (outcome, _) = router.meta_write(cluster, INTERNAL_CALL, change).await?;
@@ -89,7 +93,7 @@ impl Mover<'_> {
     }
 }
 
-/// Whether a step of a move was taken, in which case `point` is reached.
+/// Returns whether a step of a move took effect, and reaches the crash point if it did.
 fn is_taken(answers: &CommandResults, point: CrashPoint) -> bool {
     let [CommandResult::Executed { outcome, .. }] = &answers.0[..] else { return false };
     let is_taken = outcome.verdict == Verdict::Done;

@@ -1,5 +1,5 @@
-//! Planner: the meta group's leader begins moves, ends empty groups, and replaces those that
-//! cannot form.
+//! The meta leader's loop that begins moves, ends leaving groups once they are empty, and replaces
+//! new groups that cannot form.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::control_loop::{Step, StepResult};
 use crate::placement::health::Health;
 use crate::placement::policy as placement;
 
-/// The pause after an aborted move. It doubles with each one in a row.
+/// The backoff after an aborted move. It doubles with each consecutive abort.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The longest.
+/// The maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// When this node first saw that each move was aborted.
@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Backoff(Mutex<BTreeMap<MoveId, Instant>>);
 
 impl Backoff {
-    /// The sources and targets that pause.
+    /// Returns the pairs of source and target that are still backing off.
     fn paused(&self, sharding: &Sharding) -> Vec<(GroupId, GroupId)> {
         let mut seen = self.0.lock();
         seen.retain(|id, _| sharding.aborts.iter().any(|abort| abort.id == *id));

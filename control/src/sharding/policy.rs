@@ -1,7 +1,7 @@
-//! Policy: which shards should move, and which next? Pure.
+//! Pure functions that decide which shards should move, and which move begins next.
 //!
-//! A pinned shard goes to its group. The others are spread over the groups that stay until their
-//! numbers differ by at most one, and no more of them move than that takes.
+//! A pinned shard goes to its group. The other shards are spread over the groups that are not
+//! leaving, with as few moves as possible, until the groups' shard counts differ by at most one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,19 +11,22 @@ use api::topology::GroupState;
 use api::{GroupId, ShardSet};
 use state::MetaState;
 
-/// Moves that copy at once in a cluster. A group sends one and receives one at most.
+/// The maximum number of moves that copy concurrently in a cluster. Each group sends at most one,
+/// and receives at most one.
 pub(super) const MOVES_MAX: usize = 4;
 
-/// Shards in one move. They share its entries, and one pass over the remembered requests.
+/// The maximum number of shards in one move. They share its entries, and one pass over the source's
+/// dedup items.
 pub(super) const SHARDS_MAX: usize = 32;
 
-/// Large shards go in smaller moves of about this size, so that an abort loses little.
+/// The approximate size limit of a move. Large shards move in smaller batches, so that an abort
+/// wastes little work.
 const MOVE_BYTES: u64 = 64 << 20;
 
-/// Shards by their source and their target.
+/// The shards that should move, by source and target.
 pub(super) type Wanted = BTreeMap<(GroupId, GroupId), ShardSet>;
 
-/// What is left to move once the undecided moves are committed.
+/// Computes the shards that are left to move, assuming that the undecided moves are committed.
 pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let mut held = meta.owners();
     held.retain(|gid, _| meta.topology.group_state(*gid) != Some(GroupState::Closing));
@@ -44,7 +47,7 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let count = |gid: &GroupId| held.get(gid).map_or(0, ShardSet::len);
     let staying = meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);
     let mut staying = Vec::from_iter(staying.map(|(gid, _)| gid));
-    // Those that have most keep the remainder.
+    // The groups with the most shards keep the remainder of the division.
     staying.sort_by_key(|gid| Reverse(count(gid)));
     let (free, groups) = (held.keys().map(count).sum::<usize>(), staying.len());
     let share = |(rank, gid)| (gid, free / groups + usize::from(rank < free % groups));
@@ -59,7 +62,8 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
     wanted
 }
 
-/// The next move between groups that `can` take part in one. `bytes` are their states' sizes.
+/// Chooses the next move between two groups that `can` accepts as source and target. `bytes` holds
+/// the size of each group's state.
 pub(super) fn next(
     meta: &MetaState,
     bytes: &BTreeMap<GroupId, u64>,
@@ -72,9 +76,9 @@ pub(super) fn next(
     let sends = |gid| sharding.moves.values().any(|it| it.from == gid && it.occupies(gid));
     let receives = |gid| sharding.moves.values().any(|it| it.to == gid && it.occupies(gid));
     let (mut wanted, pinned) = (Vec::from_iter(wanted(meta)), sharding.pinned());
-    // What an operator named comes first; then sources take turns.
+    // Pinned shards go first. After them the largest backlog goes, so that sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
-    // A group that leaves does not wait for a target that cannot take its share.
+    // If a leaving group's target is unavailable, its unpinned shards go to another group.
     let is = |gid, state| meta.topology.group_state(gid) == Some(state);
     let held_up =
         wanted.iter().filter(|((from, to), _)| is(*from, GroupState::Leaving) && !can(*from, *to));
@@ -92,7 +96,8 @@ pub(super) fn next(
         let shards = if shards.overlaps(pinned) { shards & pinned } else { shards };
         let each = bytes.get(&from).copied().unwrap_or(0) / owned.len().max(1) as u64;
         let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(SHARDS_MAX);
-        // Fewer shards may fit, or be caught up with.
+        // Halve the move after each abort. A smaller one may fit the target, or catch up with the
+        // writers.
         let most = fit.unbounded_shr(sharding.abort(from, to).map_or(0, |it| it.times)).max(1);
         let shards = ShardSet::from_iter(shards.iter().take(most));
         (!shards.is_empty()).then_some(Reshard::Begin { from, to, shards })

@@ -1,4 +1,4 @@
-//! Progress: what moves, how far it is, and what it waits for; and the map that has come of it.
+//! Reports the progress of shard moves and what blocks them, and reads current and past shard maps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use raft::group::access::Access;
 use raft::group::view::Cluster;
 use raft::request::router::Router;
 
-/// How long a group may take to tell its sizes, plus the round trips of connecting and asking.
+/// How long a group may take to report its shard sizes, plus the round trips to connect and call.
 const SIZES_PATIENCE: Duration = Duration::from_secs(2);
 
-/// After so many aborts in a row, their cause is taken to last.
+/// After this many consecutive aborts, their cause is reported as persistent.
 const ABORTS_TOLERATED: u32 = 2;
 
-/// The moves under way, then those that wait.
+/// Lists the moves in progress, followed by those that have not begun.
 pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
     let begun = meta.sharding.moves.values().map(|it| {
         (it.from, it.to, it.shards, it.committed.map_or(Stage::Copying, |_| Stage::Clearing))
@@ -40,14 +40,14 @@ pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
     let transfer = |(from, to, shards, stage): (GroupId, GroupId, _, _)| {
         let obstacle = match [GroupId::META, from, to].into_iter().find(is_down) {
             Some(gid) => Some(format!("a majority of group {gid}")),
-            None => lasting_abort(meta, from, to).map(|why| format!("another try, since {why}")),
+            None => lasting_abort(meta, from, to).map(|why| format!("a retry, because {why}")),
         };
         Transfer { from: from.0, to: to.0, shards, stage, obstacle }
     };
     all.map(transfer).collect()
 }
 
-/// Why moves between two groups keep being aborted, if they do.
+/// Returns why moves between two groups keep being aborted, if they do.
 pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Option<&str> {
     meta.sharding.abort(from, to).filter(|it| it.times >= ABORTS_TOLERATED).map(|it| &*it.why)
 }
@@ -129,7 +129,7 @@ fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
     Moves { moves, moved, left, per_second, seconds_left }
 }
 
-/// What some replica of the group holds of each shard.
+/// Fetches the size of each shard from any replica of the group, preferring the local one.
 async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
     if let Access::Local(group) = cluster.access(gid).ok()? {
         return measure(group).await.ok();
@@ -140,7 +140,7 @@ async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
     Some(told.rows.into_iter().zip(told.bytes).map(|(rows, bytes)| Size { rows, bytes }).collect())
 }
 
-/// What this replica does.
+/// Measures the size of each shard in this node's replica.
 pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Unavailable> {
     group.fresh().await;
     let each = ShardSet::ALL.iter().map(|shard| ShardSet::from_iter([shard]));

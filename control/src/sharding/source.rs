@@ -1,4 +1,5 @@
-//! Source: the leader of the group that owns the shards answers the target's pulls.
+//! The source's side of a move: the leader of the group that owns the shards serves the target's
+//! pulls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +24,13 @@ use raft::group::view::Cluster;
 use raft::node::Node;
 use raft::transport::peers::MESSAGE_BYTES_MAX;
 
-/// The size of a part. Clients of the target wait while one is applied.
+/// The approximate size of a part. The target's clients wait while a part is applied.
 const PART_BYTES: usize = 256 << 10;
 
-/// How long the source may take to hear of a move that its target knows, plus a round trip.
+/// How long the source may take to learn of a move that its target knows, plus a round trip.
 const NEWS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What the target asks for.
+/// The target's request for the next part.
 pub(super) struct Pull {
     pub(super) id: MoveId,
     pub(super) cursor: Cursor,
@@ -37,7 +38,8 @@ pub(super) struct Pull {
 }
 
 impl Pull {
-    /// Asks the source's leader once, and no longer than it leads.
+    /// Sends the request to the source's leader once. Returns `None` if it fails, or if the leader
+    /// changes meanwhile.
     pub(super) async fn ask(&self, node: &Node, source: GroupId) -> Option<Export> {
         let cluster = node.groups.cluster()?;
         let mut leadership = cluster.access(source).ok()?.leadership().clone();
@@ -70,7 +72,8 @@ impl Pull {
         Some(Export { part: Part::decode(&mut Reader::new(part)).ok()?, behind })
     }
 
-    /// `None`: the move is decided, or the group does not serve its shards yet.
+    /// Serves the request on the source's leader. Returns `None` if the move is already decided, or
+    /// if the group does not serve the move's shards yet.
     async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Unavailable> {
         let (id, cluster) = (self.id, node.groups.cluster().ok_or(Unavailable::Stopping)?);
         let meta = cluster.meta_from(id.0, NEWS_PATIENCE + cluster.round_trip()).await?;
@@ -92,7 +95,8 @@ impl Pull {
             Mode::Throttle => group.outbound.throttle(shards, cluster.round_trip()),
             Mode::Freeze | Mode::Serve => {}
         }
-        // What is applied and not visible would have to be copied while the shards are frozen.
+        // Make applied writes visible first. Otherwise they would have to be copied later, while
+        // the shards are frozen.
         if self.mode != Mode::Freeze {
             group.fresh().await;
         }
@@ -103,7 +107,7 @@ impl Pull {
     }
 }
 
-/// Answers other nodes about shards.
+/// Serves other nodes' requests for the parts of a move, and for shard sizes.
 pub(crate) struct ShardingService(pub(crate) Arc<Node>);
 
 #[tonic::async_trait]
@@ -119,7 +123,7 @@ impl Sharding for ShardingService {
         let pull = Pull { id: MoveId(message.id), cursor, mode: message.mode() };
         let export = pull.serve(&self.0, group).await.map_err(unavailable)?;
         let Export { part, behind } =
-            export.ok_or(Status::failed_precondition("it does not send this move"))?;
+            export.ok_or(Status::failed_precondition("the group is not sending this move"))?;
         let mut form = BytesMut::with_capacity(part.bytes());
         part.encode(&mut form);
         Ok(Response::new(peer::PullResponse { part: form.freeze(), behind }))

@@ -1,7 +1,7 @@
-//! Target: the leader of the group that shall own the shards copies them, one part at a time.
+//! The target's side of a move: the leader of the receiving group copies the shards part by part.
 //!
-//! The source serves them until the copy has caught up. Their clients then wait for four entries:
-//! the freeze, the last part, the meta group's commit, and the activation.
+//! The source serves the shards until the copy has caught up. Their clients then wait for four
+//! entries: the freeze, the last part, the meta group's commit, and the activation.
 
 use std::time::Duration;
 
@@ -23,38 +23,40 @@ use crate::control_loop::{Step, StepResult, throttle};
 use raft::group::outbound::PART_TRIPS;
 use raft::request::INTERNAL_CALL;
 
-// These limits are for a local network. They grow by the round trips of the parts that they must
-// leave time for.
+// These limits assume a local network. The code extends them by the round trips of the parts that
+// they must allow for.
 
-/// How long the source may give no part: several elections.
+/// How long the target waits for a part before it aborts the move. It allows for several elections.
 const SOURCE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Between two pulls that fail.
+/// The pause after a failed pull.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// A copy that comes no closer to the source for so long has the writers slowed down.
+/// If the copy gains no ground on the source for this long, the source throttles its writers.
 const THROTTLE_AFTER: Duration = Duration::from_millis(500);
 
-/// And after so long it is given up.
+/// If the copy gains no ground on the source for this long, the move is aborted.
 const OUTRUN_AFTER: Duration = Duration::from_secs(60);
 
-/// After a part that took longer, a freeze would be long too.
+/// A part that takes longer than this suggests that a freeze would also be slow.
 const QUICK: Duration = Duration::from_millis(12);
 
-/// So long a copy that has caught up waits for a quick part.
+/// Once caught up, the copy waits this long for a quick part before it freezes the shards, to keep
+/// the pause of their clients short.
 const QUICK_PATIENCE: Duration = Duration::from_millis(300);
 
 /// How a copy ends.
 enum Copied {
+    /// The target has imported all data, of this size.
     Whole(Size),
-    /// For this cause.
+    /// The move must be aborted for this reason.
     Failed(String),
-    /// Another leader took a step, or the move is decided: look again.
+    /// Another leader advanced the copy, or the move was decided. The state must be read again.
     Overtaken,
 }
 
 impl Mover<'_> {
-    /// Brings the oldest undecided move to this group to a decision.
+    /// Advances the oldest undecided move into this group, until it can be committed or aborted.
     pub(super) async fn receive(&self, pause: &Pause) -> StepResult {
         let (meta, group) = (self.cluster.meta()?, self.group);
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
@@ -63,7 +65,7 @@ impl Mover<'_> {
         group.catch_up(INTERNAL_CALL.timeout).await?;
         let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
-            // It is not taken while an aborted move of these shards is being cleared.
+            // This step has no effect while an aborted move of these shards is being cleared.
             let answers = group.take_step(Content::Move(id, MoveStep::Receive(it.shards))).await?;
             return Ok(Step::after(is_taken(&answers, CrashPoint::MoveReceiving)));
         };
@@ -89,6 +91,8 @@ impl Mover<'_> {
         }
     }
 
+    /// Pulls and imports parts until the copy ends. After each part, it decides whether the source
+    /// should keep serving the shards, throttle their writers or freeze them.
     async fn copy(
         &self,
         source: GroupId,
@@ -103,7 +107,7 @@ impl Mover<'_> {
             let Ok(Export { part, behind }) =
                 timeout(source_timeout, self.pull(source, &pull)).await
             else {
-                return Ok(Copied::Failed(format!("group {source} did not answer")));
+                return Ok(Copied::Failed(format!("group {source} did not respond")));
             };
             let has_new_rows = part.next.row != pull.cursor.row;
             pull.cursor = part.next.clone();
@@ -115,7 +119,8 @@ impl Mover<'_> {
             }
             match behind {
                 _ if pull.mode == Mode::Freeze => {}
-                // One pass over the remembered requests takes far less.
+                // The first pass over the rows and dedup items is still running. New rows count as
+                // progress, and one pass over the dedup items takes far less than this limit.
                 None if closest_at.elapsed() < SOURCE_PATIENCE + 20 * travel => {
                     throttle(begun, THROTTLE_PERCENT).await
                 }
@@ -127,8 +132,8 @@ impl Mover<'_> {
                     pull.mode = Mode::Freeze;
                     *pause.lock() = Some((pull.id, Instant::now()));
                 }
-                // Nothing is frozen that the meta group could not decide. One more part follows,
-                // with what changes meanwhile.
+                // Before freezing, check that the meta group is available to decide the move. One
+                // more part then copies what changed during the check.
                 Some(0) => {
                     self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
                     meta_at = Some(Instant::now());
@@ -153,14 +158,14 @@ impl Mover<'_> {
         }
     }
 
-    /// `None`: more parts follow.
+    /// Imports one part. Returns `None` if more parts follow.
     async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, RequestError> {
         let Self { router, cluster, group } = *self;
         let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
         let room =
             router.node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
         if let Err(why) = room {
-            return Ok(Some(Copied::Failed(format!("group {} has no room: {why}", group.gid))));
+            return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }
         let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());
         let point =

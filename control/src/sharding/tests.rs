@@ -1,4 +1,4 @@
-//! Tests: the policy against the meta group's own rules.
+//! Tests the sharding policy in a model that applies its moves with the meta group's real rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +26,9 @@ struct Model {
     dice: SmallRng,
     bytes: BTreeMap<GroupId, u64>,
     dead: Option<GroupId>,
-    /// How likely a move is aborted.
+    /// The probability that a move is aborted.
     aborts: f64,
-    /// Shards in committed moves.
+    /// The number of shards in committed moves.
     moved: usize,
 }
 
@@ -53,7 +53,7 @@ impl Model {
         assert_eq!(self.meta.reshard(change, 0).verdict, Verdict::Done, "{change:?}");
     }
 
-    /// So many groups join, and these leave.
+    /// Adds `joins` groups, and starts removing the groups in `leaves`.
     fn order(&mut self, joins: usize, leaves: &[u32]) {
         for _ in 0..joins {
             self.make(&Reshard::AddGroup {
@@ -73,7 +73,7 @@ impl Model {
         })
     }
 
-    /// The planner or some group takes a step. Returns whether any had one.
+    /// Takes a random pending step of the planner or a group. Returns whether there was one.
     fn step(&mut self) -> bool {
         let (mut steps, owners) = (Vec::from_iter(self.next()), self.meta.owners());
         for (group, it) in self.meta.topology.data_groups() {
@@ -122,9 +122,10 @@ impl Model {
         (0..steps).all(|_| self.step())
     }
 
-    /// Comes to rest, balanced and with its pins honoured. Returns how many shards have moved.
+    /// Runs until no step is left, and checks the balance and the pins. Returns how many shards
+    /// have moved.
     fn rest(&mut self) -> usize {
-        assert!(!self.run(10_000), "it never rests");
+        assert!(!self.run(10_000), "the model does not converge");
         let meta = &self.meta;
         assert!(policy::wanted(meta).is_empty() && meta.sharding.moves.is_empty());
         assert!(meta.shards.iter().all(|it| meta.groups.contains(&it.group.unwrap())));
@@ -137,7 +138,7 @@ impl Model {
         std::mem::take(&mut self.moved)
     }
 
-    /// The same with as few moves as any balanced map needs, and as many as were announced.
+    /// Converges, and checks that the number of moved shards is minimal and as announced.
     fn rest_minimally(&mut self) {
         let staying =
             self.meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);

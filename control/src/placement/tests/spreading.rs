@@ -1,4 +1,4 @@
-//! Spreading: replicas and leaders of many groups, over nodes and machines.
+//! Tests how the replicas and leaders of many groups are spread over nodes and machines.
 
 use api::topology::{GroupState, Placement};
 
@@ -32,7 +32,7 @@ impl Model {
         gid
     }
 
-    /// Comes to rest by single steps and reports in any order. Returns how many copies that took.
+    /// Converges by single steps and reports in random order. Returns the number of copies made.
     fn walk(&mut self, dice: &mut SmallRng) -> usize {
         let Self { topology, health } = self;
         let mut copies = 0;
@@ -54,10 +54,11 @@ impl Model {
             }
             check(topology);
         }
-        panic!("it never rests: {topology:?}");
+        panic!("the model does not converge: {topology:?}");
     }
 
-    /// No group could be on more machines, and the nodes of a machine differ by at most one.
+    /// Returns whether no group could be on more machines, and the loads of each machine's nodes
+    /// differ by at most one.
     fn is_spread(&self) -> bool {
         let Self { topology, health } = self;
         let is_apart = |it: &Placement| {
@@ -72,12 +73,12 @@ impl Model {
         topology.data_groups().all(|(_, it)| is_apart(it)) && topology.active().all(is_even)
     }
 
-    /// The handovers if node 1 leads every data group.
+    /// Returns the leadership transfers that follow if node 1 leads every data group.
     fn handovers(&self) -> BTreeMap<GroupId, NodeId> {
         let mut now = self.topology.data_groups().map(|(gid, _)| (gid, NodeId(1))).collect();
         let changes = leaders::spread(&self.topology, &self.health, &now);
         now.extend(changes.clone());
-        assert_eq!(leaders::spread(&self.topology, &self.health, &now), [].into(), "it rests");
+        assert_eq!(leaders::spread(&self.topology, &self.health, &now), [].into(), "not stable");
         changes
     }
 }
@@ -192,7 +193,7 @@ fn a_forming_group_keeps_its_founders_and_a_drain_waits_for_it() {
     assert!(!policy::is_needed(&model.topology, NodeId(4)));
 }
 
-/// What a forecast costs is the changes that it makes.
+/// The number of topology changes measures the cost of a forecast.
 #[test]
 fn a_forecast_for_64_groups_makes_one_change_for_a_replica_that_is_spread() {
     let mut model = Model::with_groups(5, 5, 64);
