@@ -17,9 +17,9 @@
 
 pub(crate) mod build;
 mod file;
-mod header;
 #[cfg(test)]
-mod hostile;
+mod fuzz;
+mod header;
 pub(crate) mod install;
 pub(crate) mod pack;
 pub(crate) mod store;

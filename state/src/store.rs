@@ -24,10 +24,10 @@
 pub(crate) mod backlog;
 mod gate;
 mod health;
+mod mailbox;
 mod meter;
 mod open;
 mod options;
-mod orders;
 pub(crate) mod thread;
 mod write_behind;
 
@@ -57,8 +57,8 @@ use crate::view::{View, begin_read};
 use backlog::Backlog;
 use gate::Gate;
 use health::Health;
+use mailbox::Orders;
 use meter::Meter;
-use orders::Orders;
 use thread::{Done, Order, StateWorker};
 
 pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};

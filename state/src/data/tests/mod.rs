@@ -4,7 +4,7 @@ mod cluster;
 mod crash;
 mod groups;
 mod harness;
-mod hostile;
+mod malformed;
 mod model;
 mod moves;
 mod order;
