@@ -10,8 +10,8 @@ use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 
-use crate::answer::Answer;
 use crate::error::{Error, RATE_LIMITED, is_throttling};
+use crate::response::Answer;
 use crate::retry::Trouble;
 use crate::trace::Step;
 

@@ -41,10 +41,10 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::answer::json;
 use crate::calls::Client;
 use crate::error::Error;
 use crate::manage::Request;
+use crate::response::json;
 
 /// A newly created token. The `Debug` output does not include the secret.
 #[derive(Clone, PartialEq, Eq)]

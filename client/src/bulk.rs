@@ -15,10 +15,10 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::answer::{Page, Row};
 use crate::calls::{Client, Range};
 use crate::error::Error;
 use crate::manage::{Request, is_dot_segment};
+use crate::response::{Page, Row};
 
 /// One page of rows from [`Client::pairs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

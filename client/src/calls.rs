@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use reqwest::Url;
 
-use crate::answer::{Answer, Page, Row, Written};
 use crate::attempt::{Attempt, Failed, command, judge};
 use crate::builder::{Builder, Settings};
 use crate::error::Error;
 use crate::execute::{Shared, random_key};
 use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
+use crate::response::{Answer, Page, Row, Written};
 
 /// The `consistency` value of a stale read.
 const STALE: &str = "stale";

@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::{Instant, sleep};
 
-use crate::answer::Answer;
 use crate::attempt::{Attempt, Failed, Received, command, judge, send};
 use crate::builder::Settings;
 use crate::calls::Client;
 use crate::error::Error;
 use crate::leaders::Leaders;
 use crate::request::{Payload, Request};
+use crate::response::Answer;
 use crate::retry::{Budget, Decision, Progress};
 use crate::trace::Step;
 

@@ -69,7 +69,6 @@
 //! * E2: a write that fails after one of its attempts got no response is never reported as not
 //!   applied.
 
-mod answer;
 mod attempt;
 pub mod auth;
 mod builder;
@@ -78,24 +77,25 @@ mod calls;
 pub mod cluster;
 mod error;
 mod execute;
-pub mod health;
 #[cfg(test)]
-mod hostile;
+mod fuzz;
+pub mod health;
 pub mod leaders;
 mod limits;
 mod locate;
 mod manage;
 mod request;
+mod response;
 pub mod retry;
 pub mod snapshots;
 pub mod status;
 pub mod stream;
 mod trace;
 
-pub use answer::{Page, Row, Written};
 pub use builder::{BuildError, Builder};
 pub use calls::{Client, Expected, Range};
 pub use error::Error;
 pub use limits::Limits;
 pub use locate::{Held, Located};
+pub use response::{Page, Row, Written};
 pub use trace::Step;

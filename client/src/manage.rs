@@ -13,11 +13,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::answer::json;
 use crate::attempt::{Failed, Received, command, refused, send};
 use crate::builder::secret;
 use crate::calls::Client;
 use crate::error::Error;
+use crate::response::json;
 use crate::retry::Trouble;
 
 /// The most attempts at one node that lacks the route. A proxy may pick another node each time.

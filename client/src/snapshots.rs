@@ -9,10 +9,10 @@ pub use api::snapshot::Noted;
 pub use api::snapshot::{Goal, SnapshotRequested};
 use reqwest::{Method, StatusCode};
 
-use crate::answer::json;
 use crate::attempt::refused;
 use crate::calls::Client;
 use crate::error::Error;
+use crate::response::json;
 
 /// One endpoint's result from [`Client::ask_snapshots`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,10 +13,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::answer::json;
 use crate::attempt::{Failed, Received, refused, wrong_status};
 use crate::calls::Client;
 use crate::error::Error;
+use crate::response::json;
 
 const PATH: &str = "/v1/status";
 

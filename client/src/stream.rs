@@ -28,7 +28,7 @@
 //! [`Error::Unknown`], it may be applied twice.
 
 mod driver;
-mod order;
+mod pending;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,11 +43,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Endpoint;
 
-use crate::answer;
 use crate::builder::Settings;
 use crate::error::Error;
+use crate::response;
 use driver::Driver;
-use order::{Order, Troubles};
+use pending::{Order, Troubles};
 
 /// The capacity of the queue to the connection's task. When it is full, new calls wait.
 const ORDERS_MAX: usize = 1024;
@@ -262,7 +262,7 @@ fn written(key: &[u8], answered: Answered) -> Result<Written, Error> {
     let Answered::Written(answer) = answered else { return Err(mixed_up()) };
     if answer.result() == Done::Mismatch {
         let text = |bytes: &[u8]| str::from_utf8(bytes).ok().map(str::to_owned);
-        let present = (answer.version != 0).then(|| answer::Row {
+        let present = (answer.version != 0).then(|| response::Row {
             key: String::from_utf8_lossy(key).into_owned(),
             value: answer.value.as_deref().and_then(text),
             version: Some(answer.version),

@@ -24,7 +24,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::attempt::Failed;
 use crate::builder::Settings;
 use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
-use crate::stream::order::{Order, Troubles};
+use crate::stream::pending::{Order, Troubles};
 use crate::trace::{Step, Trace};
 
 /// The most open calls at a time. A node executes no more than this for one stream.

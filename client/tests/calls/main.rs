@@ -7,11 +7,11 @@
 )]
 
 mod actions;
+mod admin;
 mod certificates;
 mod cluster;
 mod endpoints;
 mod names;
-mod orders;
 mod release_0_2;
 mod retries;
 mod status;

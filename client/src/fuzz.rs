@@ -10,9 +10,9 @@ use fuzz::{Taken, Target};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::answer::Answer;
 use crate::attempt::{Attempt, judge, refused};
 use crate::health::checkup;
+use crate::response::Answer;
 
 /// A list of empty strings takes eight times its JSON size, in a vector that grows by doubling.
 const JSON_MEMORY: fn(usize) -> usize = |bytes| 64 * bytes + 16_384;
