@@ -30,13 +30,13 @@
 //! The gateway neither parses nor validates requests. It uses the path only to choose the format of
 //! its own errors, and to recognize gRPC calls and routes that older nodes handle differently.
 
-mod answer;
-mod asked;
 mod buffer;
+mod error;
 mod link;
 mod nodes;
-mod refusal;
 mod relay;
+mod request;
+mod response;
 mod stream;
 
 use std::convert::Infallible;

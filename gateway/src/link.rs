@@ -23,8 +23,8 @@ use tokio_rustls::TlsConnector;
 use tracing::{info, warn};
 
 use crate::Body;
-use crate::answer::{self, Answer};
-use crate::asked::PendingRequest;
+use crate::request::PendingRequest;
+use crate::response::{self, Answer};
 use crate::stream::Stream;
 
 /// The timeout for establishing a connection, including its handshakes.
@@ -140,7 +140,7 @@ impl NodeLink {
         let budget = self.budget.clone();
         let sent = tokio::spawn(async move {
             match connection.try_send_request(request).await {
-                Ok(answer) => answer::take(answer, &budget).await.map_err(|_lost| None),
+                Ok(answer) => response::take(answer, &budget).await.map_err(|_lost| None),
                 Err(mut error) => Err(error.take_message()),
             }
         });

@@ -12,11 +12,11 @@ use linger::Arriving;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
-use crate::answer::Answer;
-use crate::asked::{self, PendingRequest};
+use crate::error::{self, Refusal};
 use crate::link::Attempt;
 use crate::nodes::Nodes;
-use crate::refusal::{self, Refusal};
+use crate::request::{self, PendingRequest};
+use crate::response::Answer;
 
 /// The memory budget for all buffered requests and responses.
 const BYTES_IN_FLIGHT: usize = 256 << 20;
@@ -35,7 +35,7 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The headers with the error code (HTTP, gRPC), and the codes of a node that is not serving.
-const ERRORS: [HeaderName; 2] = [refusal::ERROR, refusal::GRPC_ERROR];
+const ERRORS: [HeaderName; 2] = [error::ERROR, error::GRPC_ERROR];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
 /// Forwards requests to the nodes.
@@ -53,7 +53,7 @@ impl Relay {
 
     /// Returns a node's response to the request, or the gateway's own error.
     pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
-        let is_grpc = asked::is_grpc(request.uri());
+        let is_grpc = request::is_grpc(request.uri());
         let format = Format::of(request.uri().path(), request.headers());
         let answered = match PendingRequest::receive(request, &self.budget).await {
             Ok(mut asked) => self.ask(&mut asked).await,
@@ -68,7 +68,7 @@ impl Relay {
         let mut index = self.nodes.leader();
         let mut attempts = 0;
         // The result to return if no later attempt succeeds.
-        let mut last = Err(refusal::UNREACHABLE);
+        let mut last = Err(error::UNREACHABLE);
         let mut losses = 0;
         let mut unrouted = 0;
         while asked.can_be_sent() {
@@ -93,14 +93,14 @@ impl Relay {
                     return Ok(answer);
                 }
                 Attempt::Answer(refused) => last = Ok(refused),
-                Attempt::TooLong => return Err(refusal::TOO_LONG),
+                Attempt::TooLong => return Err(error::TOO_LONG),
                 Attempt::Unsent => {}
                 Attempt::Lost => {
                     asked.may_have_run();
                     losses += 1;
-                    last = Err(refusal::LOST);
+                    last = Err(error::LOST);
                 }
-                Attempt::Late => return Err(refusal::LATE),
+                Attempt::Late => return Err(error::LATE),
             }
             let patience = if losses > 0 { REPEATED_FOR } else { UNREACHABLE_MAX };
             if losses == LOSSES_MAX || start.elapsed() > patience {

@@ -19,8 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::Body;
-use crate::answer::PartialAnswer;
 use crate::link::Attempt;
+use crate::response::PartialAnswer;
 
 /// The most requests that may be queued for the connection.
 const REQUESTS_WAITING: usize = 256;

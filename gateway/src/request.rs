@@ -25,7 +25,7 @@ use tokio_stream::StreamExt;
 
 use crate::Body;
 use crate::buffer::Buffer;
-use crate::refusal::{self, Refusal};
+use crate::error::{self, Refusal};
 
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
@@ -66,8 +66,8 @@ impl PendingRequest {
         let (head, body) = request.into_parts();
         let body = match timeout(BODY_MAX, PendingBody::read(body, budget)).await {
             Ok(Ok(body)) => body,
-            Ok(Err(_)) => return Err(refusal::CUT_SHORT),
-            Err(_) => return Err(refusal::TOO_SLOW),
+            Ok(Err(_)) => return Err(error::CUT_SHORT),
+            Err(_) => return Err(error::TOO_SLOW),
         };
         let mut headers = head.headers;
         headers.remove(PROXY_HOST);

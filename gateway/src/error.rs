@@ -8,7 +8,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::Body;
-use crate::answer::Answer;
+use crate::response::Answer;
 
 /// The header that says whether the request took effect: `no` or `unknown`.
 const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
