@@ -92,7 +92,7 @@ pub mod wal;
 mod writer;
 
 #[cfg(test)]
-mod hostile;
+mod fuzz;
 
 pub use codec::Codec;
 pub use flushed::{Flushed, Waited};

@@ -19,7 +19,7 @@ pub mod subject;
 mod x509;
 
 #[cfg(test)]
-mod hostile;
+mod fuzz;
 
 pub use credentials::{Clients, Credentials};
 pub use expiry::Expiry;

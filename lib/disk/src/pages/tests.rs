@@ -2,5 +2,5 @@
 //! LMDB would act on.
 
 mod flips;
-mod made;
+mod generated;
 mod real;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::super::field::{u16_at, u64_at};
-use super::made::{Made, Rows, check, flip, options, read};
+use super::generated::{Made, Rows, check, flip, options, read};
 use crate::environment::DATA_FILE;
 use crate::{Environment, Sync};
 

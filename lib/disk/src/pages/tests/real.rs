@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use super::made::{Made, check, options, read};
+use super::generated::{Made, check, options, read};
 use crate::environment::DATA_FILE;
 use crate::pages::Start;
 use crate::{Environment, Sync};
