@@ -207,9 +207,9 @@ impl RequestId {
         Self::hashed(principal.as_bytes(), &self.0)
     }
 
-    fn hashed(maker: &[u8], name: &[u8]) -> Self {
+    fn hashed(namespace: &[u8], name: &[u8]) -> Self {
         let mut hasher = Sha256::new();
-        hasher.update(maker);
+        hasher.update(namespace);
         hasher.update([0]);
         hasher.update(name);
         let digest = hasher.finalize();

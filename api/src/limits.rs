@@ -112,7 +112,7 @@ pub const REPLAY_RESULT_BYTES_MAX: usize = 1 << 10;
 /// The limit on the bytes of values in the results of one log entry. Further values are omitted,
 /// so that small commands that return large rows cannot exhaust the memory of every replica. At
 /// least one value of the hard maximum length always fits.
-pub const ANSWER_VALUES_BYTES_MAX: usize = 2 * VALUE_BYTES_HARD_MAX;
+pub const RESULT_VALUES_BYTES_MAX: usize = 2 * VALUE_BYTES_HARD_MAX;
 
 /// How long a group remembers a request id that a node generated, in group time.
 pub const INTERNAL_ID_TTL: Duration = Duration::from_secs(60);
@@ -183,7 +183,7 @@ pub const PRINCIPAL_NAME_BYTES_MAX: usize = 128;
 pub const TOKEN_TTL_MAX_MS: u64 = 36_525 * 86_400_000;
 
 /// How often the use of a token is recorded. Each update costs an entry in the meta group's log.
-pub const TOKEN_USE_EVERY: Duration = Duration::from_secs(60);
+pub const TOKEN_USE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The share of each of a node's queues that one principal may use, unless its role sets another.
 pub const QUEUE_PERCENT_DEFAULT: u64 = 50;
@@ -194,6 +194,12 @@ pub const AUTH_STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// The number of audit records that are kept. It is part of the format.
 pub const AUDIT_RECORDS_KEPT: u64 = 100_000;
+
+// The names in release 0.2.0.
+#[doc(hidden)]
+pub use self::RESULT_VALUES_BYTES_MAX as ANSWER_VALUES_BYTES_MAX;
+#[doc(hidden)]
+pub use self::TOKEN_USE_INTERVAL as TOKEN_USE_EVERY;
 
 const _: () = assert!(KEY_BYTES_MAX + 6 <= 511, "a row's key must fit an LMDB key");
 const _: () = assert!(VALUE_BYTES_DEFAULT <= VALUE_BYTES_HARD_MAX);

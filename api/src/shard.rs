@@ -59,10 +59,14 @@ pub fn key_of_value(collection: &str, value: &[u8]) -> Bytes {
 ///
 /// If `groups` is 0.
 #[must_use]
-pub fn founding_owner(shard: ShardId, groups: u32) -> GroupId {
+pub fn initial_owner(shard: ShardId, groups: u32) -> GroupId {
     assert!(groups > 0, "a cluster has at least one data group");
     GroupId(1 + u32::from(shard.0) * groups / u32::from(SHARDS))
 }
+
+// The name in release 0.2.0.
+#[doc(hidden)]
+pub use self::initial_owner as founding_owner;
 
 #[cfg(test)]
 mod tests {
@@ -107,12 +111,12 @@ mod tests {
     }
 
     #[test]
-    fn founding_shares_shards_evenly_and_in_order() {
+    fn initial_owners_share_shards_evenly_and_in_order() {
         for groups in 1..=64 {
             let mut owned = vec![0_u32; groups as usize];
             let mut last = GroupId(1);
             for shard in 0..SHARDS {
-                let owner = founding_owner(ShardId(shard), groups);
+                let owner = initial_owner(ShardId(shard), groups);
                 assert!(owner >= last, "runs are contiguous");
                 last = owner;
                 owned[owner.0 as usize - 1] += 1;

@@ -59,8 +59,8 @@ pub struct Reader {
 impl Reader {
     /// Creates a reader at the start of `encoded`.
     #[must_use]
-    pub fn new(form: Bytes) -> Self {
-        Self { rest: form }
+    pub fn new(encoded: Bytes) -> Self {
+        Self { rest: encoded }
     }
 
     /// Reads `N` bytes.
@@ -164,14 +164,14 @@ impl Reader {
 /// # Panics
 ///
 /// If `bytes` is longer than 4 GiB, which no limit of the system allows.
-pub fn put_bytes(form: &mut BytesMut, bytes: &[u8]) {
+pub fn put_bytes(buf: &mut BytesMut, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("limits keep fields far below 4 GiB");
-    form.put_u32(length);
-    form.put_slice(bytes);
+    buf.put_u32(length);
+    buf.put_slice(bytes);
 }
 
 /// Appends the number of items, and then each item as `put` encodes it.
-pub fn put_counted<T>(form: &mut BytesMut, items: &[T], put: impl Fn(&T, &mut BytesMut)) {
-    form.put_u32(u32::try_from(items.len()).expect("limits keep lists short"));
-    items.iter().for_each(|item| put(item, form));
+pub fn put_counted<T>(buf: &mut BytesMut, items: &[T], put: impl Fn(&T, &mut BytesMut)) {
+    buf.put_u32(u32::try_from(items.len()).expect("limits keep lists short"));
+    items.iter().for_each(|item| put(item, buf));
 }

@@ -142,13 +142,13 @@ impl Header {
     pub const ENCODED_BYTES: usize = 16 + 1 + 8 + 8 + 2 + 4;
 
     /// Appends the header's encoding.
-    pub fn encode(&self, form: &mut BytesMut) {
-        form.put_slice(&self.id.0);
-        form.put_u8(self.class.tag());
-        form.put_u64(self.issued_at_ms);
-        form.put_u64(self.fingerprint.0);
-        form.put_u16(self.shard.0);
-        form.put_u32(self.collection.0);
+    pub fn encode(&self, buf: &mut BytesMut) {
+        buf.put_slice(&self.id.0);
+        buf.put_u8(self.class.tag());
+        buf.put_u64(self.issued_at_ms);
+        buf.put_u64(self.fingerprint.0);
+        buf.put_u16(self.shard.0);
+        buf.put_u32(self.collection.0);
     }
 
     /// Decodes a header from the front of `reader`.
@@ -169,15 +169,15 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let operation = &self.operation;
-        let mut form = BytesMut::with_capacity(Header::ENCODED_BYTES + operation.size() + 32);
-        self.header.encode(&mut form);
-        operation.encode(&mut form);
-        form.freeze()
+        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + operation.size() + 32);
+        self.header.encode(&mut buf);
+        operation.encode(&mut buf);
+        buf.freeze()
     }
 
     /// Decodes a command. Its key and values share memory with `encoded`.
-    pub fn decode(form: Bytes) -> Result<Self, Malformed> {
-        let mut reader = Reader::new(form);
+    pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
         let operation = Operation::decode(&mut reader)?;
         reader.end()?;
@@ -187,8 +187,8 @@ impl Command {
     /// Evaluates [`Operation::grows_state`] for an encoded command without decoding it. Returns
     /// true if the bytes are too short to be a command.
     #[must_use]
-    pub fn grows_state(form: &[u8]) -> bool {
-        form.get(Header::ENCODED_BYTES).is_none_or(|tag| grows_state(*tag))
+    pub fn grows_state(encoded: &[u8]) -> bool {
+        encoded.get(Header::ENCODED_BYTES).is_none_or(|tag| grows_state(*tag))
     }
 }
 
@@ -317,23 +317,23 @@ impl Operation {
         self.key().len() + self.value().map_or(0, Bytes::len) + expected
     }
 
-    fn encode(&self, form: &mut BytesMut) {
-        form.put_u8(self.tag());
-        put_bytes(form, self.key());
+    fn encode(&self, buf: &mut BytesMut) {
+        buf.put_u8(self.tag());
+        put_bytes(buf, self.key());
         match self {
             Self::Put { value, condition, .. } => {
-                put_bytes(form, value);
-                condition.encode(form);
+                put_bytes(buf, value);
+                condition.encode(buf);
             }
-            Self::Delete { condition, .. } => condition.encode(form),
+            Self::Delete { condition, .. } => condition.encode(buf),
             Self::PutValue { value, .. } | Self::DeleteValue { value, .. } => {
-                put_bytes(form, value);
+                put_bytes(buf, value);
             }
             Self::Append { value, bytes_max, .. } => {
-                put_bytes(form, value);
-                form.put_u32(*bytes_max);
+                put_bytes(buf, value);
+                buf.put_u32(*bytes_max);
             }
-            Self::Increment { by, .. } => form.put_i64(*by),
+            Self::Increment { by, .. } => buf.put_i64(*by),
         }
     }
 
@@ -421,32 +421,32 @@ mod tests {
         #[test]
         fn a_command_decodes_to_itself_and_no_prefix_of_it_decodes(operation in operation()) {
             let command = Command { header: Header::sample(), operation };
-            let form = command.encode();
-            prop_assert_eq!(Command::grows_state(&form), command.operation.grows_state());
-            prop_assert_eq!(Command::decode(form.clone()), Ok(command));
-            for end in 0..form.len() {
-                prop_assert!(Command::decode(form.slice(..end)).is_err());
+            let encoded = command.encode();
+            prop_assert_eq!(Command::grows_state(&encoded), command.operation.grows_state());
+            prop_assert_eq!(Command::decode(encoded.clone()), Ok(command));
+            for end in 0..encoded.len() {
+                prop_assert!(Command::decode(encoded.slice(..end)).is_err());
             }
         }
 
         #[test]
-        fn any_bytes_are_refused_or_a_command(
-            form in proptest::collection::vec(any::<u8>(), 0..200),
+        fn any_bytes_are_rejected_or_a_command(
+            encoded in proptest::collection::vec(any::<u8>(), 0..200),
         ) {
-            let form = Bytes::from(form);
-            if let Ok(command) = Command::decode(form.clone()) {
-                prop_assert_eq!(command.encode(), form);
+            let encoded = Bytes::from(encoded);
+            if let Ok(command) = Command::decode(encoded.clone()) {
+                prop_assert_eq!(command.encode(), encoded);
             }
         }
     }
 
     #[test]
-    fn an_unknown_operation_is_refused() {
-        let mut form = BytesMut::new();
-        Header::sample().encode(&mut form);
-        form.put_u8(99);
-        put_bytes(&mut form, b"key");
-        let found = Command::decode(form.freeze());
+    fn an_unknown_operation_is_rejected() {
+        let mut buf = BytesMut::new();
+        Header::sample().encode(&mut buf);
+        buf.put_u8(99);
+        put_bytes(&mut buf, b"key");
+        let found = Command::decode(buf.freeze());
         assert_eq!(found, Err(Malformed::UnknownTag { field: "operation", tag: 99 }));
     }
 

@@ -108,7 +108,7 @@ pub enum MetaOperation {
     Restore(Restore),
 }
 
-const OPERATION_FOUND: u8 = 1;
+const OPERATION_BOOTSTRAP: u8 = 1;
 const OPERATION_CREATE_COLLECTION: u8 = 2;
 const OPERATION_BEGIN_DROP: u8 = 3;
 const OPERATION_ACK_FENCE: u8 = 4;
@@ -123,16 +123,16 @@ impl MetaCommand {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut form = BytesMut::new();
-        self.header.encode(&mut form);
-        self.operation.encode(&mut form);
-        self.actor.iter().for_each(|actor| put_bytes(&mut form, &topology::encode(actor)));
-        form.freeze()
+        let mut buf = BytesMut::new();
+        self.header.encode(&mut buf);
+        self.operation.encode(&mut buf);
+        self.actor.iter().for_each(|actor| put_bytes(&mut buf, &topology::encode(actor)));
+        buf.freeze()
     }
 
     /// Decodes what [`Self::encode`] wrote.
-    pub fn decode(form: Bytes) -> Result<Self, Malformed> {
-        let mut reader = Reader::new(form);
+    pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
         let operation = MetaOperation::decode(&mut reader)?;
         let actor = (!reader.is_empty()).then(|| topology::decode(&reader.bytes("actor")?));
@@ -144,8 +144,8 @@ impl MetaCommand {
     /// Returns whether an encoded command is a client's request that may make the state larger.
     /// Drops and the commands that they depend on do not count, so they still run on a full disk.
     #[must_use]
-    pub fn grows_state(form: &[u8]) -> bool {
-        let operation = form.get(Header::ENCODED_BYTES);
+    pub fn grows_state(encoded: &[u8]) -> bool {
+        let operation = encoded.get(Header::ENCODED_BYTES);
         matches!(operation, Some(&(OPERATION_CREATE_COLLECTION | OPERATION_INDEX_VALUES)))
     }
 }
@@ -154,62 +154,62 @@ impl MetaOperation {
     /// Hashes the operation, to distinguish a retry from a reused request id.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        let mut form = BytesMut::new();
-        let mut asked = self.clone();
+        let mut buf = BytesMut::new();
+        let mut operation = self.clone();
         // The proposer chooses the voters, and may choose different ones for a retry.
-        if let Self::Reshard(Reshard::AddGroup { voters, .. }) = &mut asked {
+        if let Self::Reshard(Reshard::AddGroup { voters, .. }) = &mut operation {
             voters.clear();
         }
-        asked.encode(&mut form);
-        Fingerprint(xxh3_64(&form))
+        operation.encode(&mut buf);
+        Fingerprint(xxh3_64(&buf))
     }
 
-    fn encode(&self, form: &mut BytesMut) {
+    fn encode(&self, buf: &mut BytesMut) {
         match self {
             Self::Found { cluster, shards, groups, members } => {
-                form.put_u8(OPERATION_FOUND);
-                form.put_slice(&cluster.0);
-                form.put_u16(*shards);
-                form.put_u32(*groups);
-                encode_members(members, form);
+                buf.put_u8(OPERATION_BOOTSTRAP);
+                buf.put_slice(&cluster.0);
+                buf.put_u16(*shards);
+                buf.put_u32(*groups);
+                encode_members(members, buf);
             }
             Self::CreateCollection { name } => {
-                form.put_u8(OPERATION_CREATE_COLLECTION);
-                put_bytes(form, name.as_bytes());
+                buf.put_u8(OPERATION_CREATE_COLLECTION);
+                put_bytes(buf, name.as_bytes());
             }
             Self::BeginDrop { name } => {
-                form.put_u8(OPERATION_BEGIN_DROP);
-                put_bytes(form, name.as_bytes());
+                buf.put_u8(OPERATION_BEGIN_DROP);
+                put_bytes(buf, name.as_bytes());
             }
             Self::AckFence { collection, group } => {
-                form.put_u8(OPERATION_ACK_FENCE);
-                form.put_u32(collection.0);
-                form.put_u32(group.0);
+                buf.put_u8(OPERATION_ACK_FENCE);
+                buf.put_u32(collection.0);
+                buf.put_u32(group.0);
             }
             Self::AckSwept { collection, group } => {
-                form.put_u8(OPERATION_ACK_SWEPT);
-                form.put_u32(collection.0);
-                form.put_u32(group.0);
+                buf.put_u8(OPERATION_ACK_SWEPT);
+                buf.put_u32(collection.0);
+                buf.put_u32(group.0);
             }
             Self::Change(change) => {
-                form.put_u8(OPERATION_CHANGE);
-                put_bytes(form, &topology::encode(change));
+                buf.put_u8(OPERATION_CHANGE);
+                put_bytes(buf, &topology::encode(change));
             }
             Self::Reshard(reshard) => {
-                form.put_u8(OPERATION_RESHARD);
-                put_bytes(form, &topology::encode(reshard));
+                buf.put_u8(OPERATION_RESHARD);
+                put_bytes(buf, &topology::encode(reshard));
             }
             Self::Auth(change) => {
-                form.put_u8(OPERATION_AUTH);
-                put_bytes(form, &topology::encode(change));
+                buf.put_u8(OPERATION_AUTH);
+                put_bytes(buf, &topology::encode(change));
             }
             Self::Restore(step) => {
-                form.put_u8(OPERATION_RESTORE);
-                put_bytes(form, &topology::encode(step));
+                buf.put_u8(OPERATION_RESTORE);
+                put_bytes(buf, &topology::encode(step));
             }
             Self::IndexValues { collection } => {
-                form.put_u8(OPERATION_INDEX_VALUES);
-                form.put_u32(collection.0);
+                buf.put_u8(OPERATION_INDEX_VALUES);
+                buf.put_u32(collection.0);
             }
         }
     }
@@ -217,7 +217,7 @@ impl MetaOperation {
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let tag = reader.u8("meta operation")?;
         Ok(match tag {
-            OPERATION_FOUND => Self::Found {
+            OPERATION_BOOTSTRAP => Self::Found {
                 cluster: ClusterId(reader.array("cluster id")?),
                 shards: reader.u16("shards")?,
                 groups: reader.u32("groups")?,
@@ -250,14 +250,14 @@ impl MetaOperation {
 /// # Panics
 ///
 /// If there are 2^32 members or more, which no limit of the system allows.
-pub fn encode_members(members: &[(NodeId, Member)], form: &mut BytesMut) {
+pub fn encode_members(members: &[(NodeId, Member)], buf: &mut BytesMut) {
     let count = u32::try_from(members.len()).expect("limits keep the list of members short");
-    form.put_u32(count);
+    buf.put_u32(count);
     for (id, member) in members {
-        form.put_u64(id.0);
-        put_bytes(form, member.name.as_bytes());
-        put_bytes(form, member.peer.as_bytes());
-        form.put_slice(&member.incarnation.0);
+        buf.put_u64(id.0);
+        put_bytes(buf, member.name.as_bytes());
+        put_bytes(buf, member.peer.as_bytes());
+        buf.put_slice(&member.incarnation.0);
     }
 }
 
@@ -313,13 +313,13 @@ mod tests {
                 collection: CollectionId(0),
             };
             let command = MetaCommand { header, operation, actor: None };
-            let form = command.encode();
+            let encoded = command.encode();
             let grows = matches!(
                 command.operation,
                 MetaOperation::CreateCollection { .. } | MetaOperation::IndexValues { .. }
             );
-            assert_eq!(MetaCommand::grows_state(&form), grows);
-            assert_eq!(MetaCommand::decode(form), Ok(command));
+            assert_eq!(MetaCommand::grows_state(&encoded), grows);
+            assert_eq!(MetaCommand::decode(encoded), Ok(command));
         }
     }
 }

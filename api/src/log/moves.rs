@@ -131,13 +131,13 @@ impl Step {
         }
     }
 
-    pub(crate) fn encode(&self, form: &mut BytesMut) {
-        form.put_u8(self.kind().0);
+    pub(crate) fn encode(&self, buf: &mut BytesMut) {
+        buf.put_u8(self.kind().0);
         match self {
-            Self::Send(shards) | Self::Receive(shards) => shards.encode(form),
-            Self::Import(part) => part.encode(form),
-            Self::Activate(epoch) | Self::Release(epoch) => form.put_u64(epoch.0),
-            Self::Clear(rows_max) => form.put_u32(*rows_max),
+            Self::Send(shards) | Self::Receive(shards) => shards.encode(buf),
+            Self::Import(part) => part.encode(buf),
+            Self::Activate(epoch) | Self::Release(epoch) => buf.put_u64(epoch.0),
+            Self::Clear(rows_max) => buf.put_u32(*rows_max),
             Self::Freeze | Self::Cancel => {}
         }
     }
@@ -159,10 +159,10 @@ impl Step {
 
 impl Cursor {
     /// Appends the cursor's encoding.
-    pub fn encode(&self, form: &mut BytesMut) {
+    pub fn encode(&self, buf: &mut BytesMut) {
         let Self { parts, row, requests: [internal, client], change } = self;
-        form.put_u64(*parts);
-        [row, internal, client, change].into_iter().for_each(|key| put_bytes(form, key));
+        buf.put_u64(*parts);
+        [row, internal, client, change].into_iter().for_each(|key| put_bytes(buf, key));
     }
 
     /// Decodes a cursor from the front of `reader`.
@@ -185,20 +185,20 @@ impl Part {
     }
 
     /// Appends the part's encoding.
-    pub fn encode(&self, form: &mut BytesMut) {
-        self.next.encode(form);
-        form.put_u64(self.time_ms);
-        put_counted(form, &self.rows, |row, form| {
-            put_bytes(form, &row.key);
-            form.put_u64(row.version);
-            put_bytes(form, &row.value);
+    pub fn encode(&self, buf: &mut BytesMut) {
+        self.next.encode(buf);
+        buf.put_u64(self.time_ms);
+        put_counted(buf, &self.rows, |row, buf| {
+            put_bytes(buf, &row.key);
+            buf.put_u64(row.version);
+            put_bytes(buf, &row.value);
         });
-        put_counted(form, &self.requests, |(header, outcome), form| {
-            header.encode(form);
-            outcome.encode(form);
+        put_counted(buf, &self.requests, |(header, outcome), buf| {
+            header.encode(buf);
+            outcome.encode(buf);
         });
-        form.put_u8(self.end.is_some().into());
-        self.end.iter().for_each(|end| end.encode(form));
+        buf.put_u8(self.end.is_some().into());
+        self.end.iter().for_each(|end| end.encode(buf));
     }
 
     /// Decodes a part from the front of `reader`.
@@ -219,17 +219,17 @@ impl Part {
 }
 
 impl End {
-    fn encode(&self, form: &mut BytesMut) {
-        self.floors_ms.iter().for_each(|floor| form.put_u64(*floor));
-        put_counted(form, &self.sequences, |(shard, sequence), form| {
-            form.put_u16(shard.0);
-            form.put_u64(*sequence);
+    fn encode(&self, buf: &mut BytesMut) {
+        self.floors_ms.iter().for_each(|floor| buf.put_u64(*floor));
+        put_counted(buf, &self.sequences, |(shard, sequence), buf| {
+            buf.put_u16(shard.0);
+            buf.put_u64(*sequence);
         });
-        put_counted(form, &self.counts, |(collection, size, digest), form| {
-            form.put_u32(collection.0);
-            form.put_u64(size.rows);
-            form.put_u64(size.bytes);
-            form.put_u128(*digest);
+        put_counted(buf, &self.counts, |(collection, size, digest), buf| {
+            buf.put_u32(collection.0);
+            buf.put_u64(size.rows);
+            buf.put_u64(size.bytes);
+            buf.put_u128(*digest);
         });
     }
 

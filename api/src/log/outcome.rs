@@ -98,13 +98,13 @@ pub enum ApplyError {
     },
 }
 
-const ANSWER_EXECUTED: u8 = 0;
-const ANSWER_REPLAYED: u8 = 1;
-const ANSWER_NOT_OWNER: u8 = 2;
-const ANSWER_DROPPING: u8 = 3;
-const ANSWER_ID_REUSED: u8 = 4;
-const ANSWER_STALE: u8 = 5;
-const ANSWER_FROM_FUTURE: u8 = 6;
+const RESULT_EXECUTED: u8 = 0;
+const RESULT_REPLAYED: u8 = 1;
+const RESULT_NOT_OWNER: u8 = 2;
+const RESULT_DROPPING: u8 = 3;
+const RESULT_ID_REUSED: u8 = 4;
+const RESULT_STALE: u8 = 5;
+const RESULT_FROM_FUTURE: u8 = 6;
 
 const VALUE_NONE: u8 = 0;
 const VALUE_BYTES: u8 = 1;
@@ -146,16 +146,16 @@ impl Outcome {
     }
 
     /// Appends the outcome's encoding.
-    pub fn encode(&self, form: &mut BytesMut) {
-        form.put_u8(self.verdict.tag());
-        form.put_u64(self.number);
+    pub fn encode(&self, buf: &mut BytesMut) {
+        buf.put_u8(self.verdict.tag());
+        buf.put_u64(self.number);
         match &self.value {
-            Value::None => form.put_u8(VALUE_NONE),
+            Value::None => buf.put_u8(VALUE_NONE),
             Value::Bytes(bytes) => {
-                form.put_u8(VALUE_BYTES);
-                put_bytes(form, bytes);
+                buf.put_u8(VALUE_BYTES);
+                put_bytes(buf, bytes);
             }
-            Value::Omitted => form.put_u8(VALUE_OMITTED),
+            Value::Omitted => buf.put_u8(VALUE_OMITTED),
         }
     }
 
@@ -174,40 +174,40 @@ impl Outcome {
 }
 
 impl CommandResult {
-    fn encode(&self, form: &mut BytesMut) {
+    fn encode(&self, buf: &mut BytesMut) {
         match self {
             Self::Executed { outcome, replay } => {
-                form.put_u8(if *replay { ANSWER_REPLAYED } else { ANSWER_EXECUTED });
-                outcome.encode(form);
+                buf.put_u8(if *replay { RESULT_REPLAYED } else { RESULT_EXECUTED });
+                outcome.encode(buf);
             }
             Self::Rejected(ApplyError::NotOwner { epoch }) => {
-                form.put_u8(ANSWER_NOT_OWNER);
-                form.put_u64(epoch.0);
+                buf.put_u8(RESULT_NOT_OWNER);
+                buf.put_u64(epoch.0);
             }
-            Self::Rejected(ApplyError::Dropping) => form.put_u8(ANSWER_DROPPING),
-            Self::Rejected(ApplyError::IdReused) => form.put_u8(ANSWER_ID_REUSED),
+            Self::Rejected(ApplyError::Dropping) => buf.put_u8(RESULT_DROPPING),
+            Self::Rejected(ApplyError::IdReused) => buf.put_u8(RESULT_ID_REUSED),
             Self::Rejected(ApplyError::Stale { group_time_ms }) => {
-                form.put_u8(ANSWER_STALE);
-                form.put_u64(*group_time_ms);
+                buf.put_u8(RESULT_STALE);
+                buf.put_u64(*group_time_ms);
             }
             Self::Rejected(ApplyError::FromFuture { group_time_ms }) => {
-                form.put_u8(ANSWER_FROM_FUTURE);
-                form.put_u64(*group_time_ms);
+                buf.put_u8(RESULT_FROM_FUTURE);
+                buf.put_u64(*group_time_ms);
             }
         }
     }
 
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         Ok(Self::Rejected(match reader.u8("result")? {
-            tag @ (ANSWER_EXECUTED | ANSWER_REPLAYED) => {
+            tag @ (RESULT_EXECUTED | RESULT_REPLAYED) => {
                 let outcome = Outcome::decode(reader)?;
-                return Ok(Self::Executed { outcome, replay: tag == ANSWER_REPLAYED });
+                return Ok(Self::Executed { outcome, replay: tag == RESULT_REPLAYED });
             }
-            ANSWER_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
-            ANSWER_DROPPING => ApplyError::Dropping,
-            ANSWER_ID_REUSED => ApplyError::IdReused,
-            ANSWER_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
-            ANSWER_FROM_FUTURE => {
+            RESULT_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
+            RESULT_DROPPING => ApplyError::Dropping,
+            RESULT_ID_REUSED => ApplyError::IdReused,
+            RESULT_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
+            RESULT_FROM_FUTURE => {
                 ApplyError::FromFuture { group_time_ms: reader.u64("group time")? }
             }
             tag => return Err(Malformed::UnknownTag { field: "result", tag: tag.into() }),
@@ -219,14 +219,14 @@ impl CommandResults {
     /// Encodes the results for another node.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut form = BytesMut::new();
-        self.0.iter().for_each(|answer| answer.encode(&mut form));
-        form.freeze()
+        let mut buf = BytesMut::new();
+        self.0.iter().for_each(|result| result.encode(&mut buf));
+        buf.freeze()
     }
 
     /// Decodes what [`Self::encode`] wrote.
-    pub fn decode(form: Bytes) -> Result<Self, Malformed> {
-        let mut reader = Reader::new(form);
+    pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(encoded);
         reader.list("results", BATCH_COMMANDS_MAX, CommandResult::decode).map(Self)
     }
 }
@@ -244,12 +244,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_decode_to_themselves() {
+    fn results_decode_to_themselves() {
         let executed = |value, replay| CommandResult::Executed {
             outcome: Outcome { verdict: Verdict::Mismatch, number: 3, value },
             replay,
         };
-        let answers = CommandResults(vec![
+        let results = CommandResults(vec![
             executed(Value::None, false),
             executed(Value::Bytes(Bytes::from_static(b"v")), true),
             executed(Value::Omitted, true),
@@ -259,16 +259,16 @@ mod tests {
             CommandResult::Rejected(ApplyError::Stale { group_time_ms: 1 }),
             CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ]);
-        assert_eq!(CommandResults::decode(answers.encode()), Ok(answers));
+        assert_eq!(CommandResults::decode(results.encode()), Ok(results));
     }
 
     #[test]
-    fn more_answers_than_an_entry_has_commands_are_refused() {
-        let answers = |count| {
+    fn more_results_than_an_entry_has_commands_are_rejected() {
+        let results = |count| {
             CommandResults(vec![CommandResult::Rejected(ApplyError::Dropping); count]).encode()
         };
-        assert!(CommandResults::decode(answers(BATCH_COMMANDS_MAX)).is_ok());
+        assert!(CommandResults::decode(results(BATCH_COMMANDS_MAX)).is_ok());
         let too_many = Malformed::TooMany { field: "results", most: BATCH_COMMANDS_MAX };
-        assert_eq!(CommandResults::decode(answers(BATCH_COMMANDS_MAX + 1)), Err(too_many));
+        assert_eq!(CommandResults::decode(results(BATCH_COMMANDS_MAX + 1)), Err(too_many));
     }
 }

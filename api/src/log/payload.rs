@@ -88,12 +88,12 @@ impl Payload {
     /// Encodes `content` with the leader's timestamp.
     #[must_use]
     pub fn encode(time_ms: u64, content: &Content) -> Self {
-        let mut form = BytesMut::with_capacity(content.size_hint());
-        form.put_u8(VERSION);
-        form.put_u8(content.kind());
-        form.put_u64(time_ms);
-        content.encode_body(&mut form);
-        Self(form.freeze())
+        let mut buf = BytesMut::with_capacity(content.size_hint());
+        buf.put_u8(VERSION);
+        buf.put_u8(content.kind());
+        buf.put_u64(time_ms);
+        content.encode_body(&mut buf);
+        Self(buf.freeze())
     }
 
     /// Decodes the timestamp and the content. Commands stay encoded.
@@ -145,33 +145,33 @@ impl Content {
         }
     }
 
-    fn encode_body(&self, form: &mut BytesMut) {
+    fn encode_body(&self, buf: &mut BytesMut) {
         match self {
             Self::Commands(commands) => {
-                commands.iter().for_each(|command| put_bytes(form, command));
+                commands.iter().for_each(|command| put_bytes(buf, command));
             }
             Self::Assign { epoch, shards } => {
-                form.put_u64(epoch.0);
-                shards.iter().for_each(|shard| form.put_u16(shard.0));
+                buf.put_u64(epoch.0);
+                shards.iter().for_each(|shard| buf.put_u16(shard.0));
             }
             Self::Fence { collection, config } => {
-                form.put_u32(collection.0);
-                form.put_u64(config.0);
+                buf.put_u32(collection.0);
+                buf.put_u64(config.0);
             }
             Self::Sweep { collection, rows_max } | Self::Index { collection, rows_max } => {
-                form.put_u32(collection.0);
-                form.put_u32(*rows_max);
+                buf.put_u32(collection.0);
+                buf.put_u32(*rows_max);
             }
             Self::Move(id, step) => {
-                form.put_u64(id.0);
-                step.encode(form);
+                buf.put_u64(id.0);
+                step.encode(buf);
             }
             Self::Prepare(Prepare { config, watermark, first, collections }) => {
-                form.put_u64(config.0);
-                form.put_u64(watermark.sequence);
-                form.put_u64(watermark.time_ms);
-                form.put_u32(first.0);
-                form.extend(collections.iter().map(|indexed| indexed.map_or(2, u8::from)));
+                buf.put_u64(config.0);
+                buf.put_u64(watermark.sequence);
+                buf.put_u64(watermark.time_ms);
+                buf.put_u32(first.0);
+                buf.extend(collections.iter().map(|indexed| indexed.map_or(2, u8::from)));
             }
             Self::Close => {}
         }
@@ -179,14 +179,12 @@ impl Content {
 
     fn decode_body(kind: u8, reader: &mut Reader) -> Result<Self, Malformed> {
         Ok(match kind {
-            KIND_COMMANDS => {
-                Self::Commands(
-                    reader.list("commands", BATCH_COMMANDS_MAX, |form| form.bytes("command"))?,
-                )
-            }
+            KIND_COMMANDS => Self::Commands(
+                reader.list("commands", BATCH_COMMANDS_MAX, |it| it.bytes("command"))?,
+            ),
             KIND_ASSIGN => {
                 let epoch = Epoch(reader.u64("epoch")?);
-                let shard = |form: &mut Reader| form.u16("shard").map(ShardId);
+                let shard = |it: &mut Reader| it.u16("shard").map(ShardId);
                 Self::Assign { epoch, shards: reader.list("shards", SHARDS.into(), shard)? }
             }
             KIND_FENCE => Self::Fence {
@@ -209,8 +207,8 @@ impl Content {
                     time_ms: reader.u64("group time")?,
                 },
                 first: CollectionId(reader.u32("collection")?),
-                collections: reader.list("collections", COLLECTIONS_MAX, |form| {
-                    match form.u8("collection")? {
+                collections: reader.list("collections", COLLECTIONS_MAX, |it| {
+                    match it.u8("collection")? {
                         tag @ 0..=2 => Ok((tag < 2).then_some(tag == 1)),
                         tag => Err(Malformed::UnknownTag { field: "collection", tag: tag.into() }),
                     }
@@ -254,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_versions_and_kinds_are_refused() {
+    fn unknown_versions_and_kinds_are_rejected() {
         let version = Payload(Bytes::from_static(b"\x02\x01\0\0\0\0\0\0\0\0"));
         let kind = Payload(Bytes::from_static(b"\x01\x63\0\0\0\0\0\0\0\0"));
         let unknown = |field, tag| Err(Malformed::UnknownTag { field, tag });
@@ -263,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn more_commands_than_an_entry_may_have_are_refused_and_take_no_memory() {
+    fn more_commands_than_an_entry_may_have_are_rejected_and_take_no_memory() {
         let batch = |count| Payload::encode(1, &Content::Commands(vec![Bytes::new(); count]));
         assert!(batch(BATCH_COMMANDS_MAX).decode().is_ok());
         let too_many = Malformed::TooMany { field: "commands", most: BATCH_COMMANDS_MAX };

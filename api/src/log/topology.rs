@@ -184,11 +184,11 @@ impl Topology {
     /// Sets the nodes and groups of a new cluster. All initial members vote in the meta group and
     /// in each of the `groups` data groups.
     #[must_use]
-    pub fn founded(self, founders: BTreeMap<NodeId, Member>, groups: u32) -> Self {
-        let placement = Placement::founded(founders.keys().copied().collect(), 0);
+    pub fn founded(self, members: BTreeMap<NodeId, Member>, groups: u32) -> Self {
+        let placement = Placement::founded(members.keys().copied().collect(), 0);
         let node = |(id, member)| (id, Node { member, state: State::Active, controller: false });
         Self {
-            nodes: founders.into_iter().map(node).collect(),
+            nodes: members.into_iter().map(node).collect(),
             groups: (0..=groups.min(GROUPS_MAX))
                 .map(|gid| (GroupId(gid), placement.clone()))
                 .collect(),
@@ -304,8 +304,8 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 
 /// Decodes what [`encode`] wrote. It fails unless the value encodes to the same bytes again, so no
 /// unknown field is skipped (A1).
-pub fn decode<T: Serialize + DeserializeOwned>(form: &[u8]) -> Result<T, Malformed> {
-    let value = serde_json::from_slice(form).ok().filter(|value| encode(value) == form);
+pub fn decode<T: Serialize + DeserializeOwned>(encoded: &[u8]) -> Result<T, Malformed> {
+    let value = serde_json::from_slice(encoded).ok().filter(|value| encode(value) == encoded);
     value.ok_or(Malformed::UnknownForm { field: "topology" })
 }
 

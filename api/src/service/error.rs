@@ -143,7 +143,7 @@ impl RequestError {
     #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
-            Self::Unavailable(refusal) => refusal.applied(),
+            Self::Unavailable(cause) => cause.applied(),
             Self::NotANumber
             | Self::Overflow
             | Self::ValueKeyConflict
@@ -172,7 +172,7 @@ impl RequestError {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Unavailable(refusal) => refusal.code(),
+            Self::Unavailable(cause) => cause.code(),
             Self::NotANumber => "not_a_number",
             Self::Overflow => "overflow",
             Self::ValueKeyConflict => "value_key_conflict",

@@ -64,13 +64,13 @@ impl ShardSet {
     /// Iterates over the shards in ascending order.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = ShardId> {
         let words = (0..SHARDS / 64).zip(self.0).filter(|(_, word)| *word != 0);
-        let near = words.flat_map(|(at, _)| at * 64..(at + 1) * 64);
-        near.map(ShardId).filter(move |shard| self.contains(*shard))
+        let candidates = words.flat_map(|(at, _)| at * 64..(at + 1) * 64);
+        candidates.map(ShardId).filter(move |shard| self.contains(*shard))
     }
 
     /// Appends the binary encoding: 16 words of 64 bits. Shard 0 is the lowest bit of the first.
-    pub fn encode(&self, form: &mut impl BufMut) {
-        self.0.iter().for_each(|word| form.put_u64(*word));
+    pub fn encode(&self, buf: &mut impl BufMut) {
+        self.0.iter().for_each(|word| buf.put_u64(*word));
     }
 
     /// Decodes a set from the front of `reader`.
@@ -90,7 +90,7 @@ macro_rules! operators {
 
             fn $method(mut self, other: Self) -> Self {
                 let combine: fn(u64, u64) -> u64 = $combine;
-                self.0.iter_mut().zip(other.0).for_each(|(own, its)| *own = combine(*own, its));
+                self.0.iter_mut().zip(other.0).for_each(|(lhs, rhs)| *lhs = combine(*lhs, rhs));
                 self
             }
         }
@@ -101,7 +101,7 @@ operators! {
     BitAnd bitand u64::bitand;
     BitOr bitor u64::bitor;
     BitXor bitxor u64::bitxor;
-    Sub sub |own, its| own.bitand(!its);
+    Sub sub |lhs, rhs| lhs.bitand(!rhs);
 }
 
 impl FromIterator<ShardId> for ShardSet {

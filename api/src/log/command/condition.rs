@@ -56,27 +56,27 @@ impl Condition {
     }
 
     pub(super) fn encoded(&self) -> BytesMut {
-        let mut form = BytesMut::new();
-        self.encode(&mut form);
-        form
+        let mut buf = BytesMut::new();
+        self.encode(&mut buf);
+        buf
     }
 
-    pub(super) fn encode(&self, form: &mut BytesMut) {
+    pub(super) fn encode(&self, buf: &mut BytesMut) {
         match self {
-            Self::Always => form.put_u8(CONDITION_ALWAYS),
-            Self::Absent => form.put_u8(CONDITION_ABSENT),
+            Self::Always => buf.put_u8(CONDITION_ALWAYS),
+            Self::Absent => buf.put_u8(CONDITION_ABSENT),
             Self::Version(version) => {
-                form.put_u8(CONDITION_VERSION);
-                form.put_u64(*version);
+                buf.put_u8(CONDITION_VERSION);
+                buf.put_u64(*version);
             }
             Self::Value(value) => {
-                form.put_u8(CONDITION_VALUE);
-                put_bytes(form, value);
+                buf.put_u8(CONDITION_VALUE);
+                put_bytes(buf, value);
             }
             Self::Among(versions) | Self::NotAmong(versions) => {
                 let is_among = matches!(self, Self::Among(_));
-                form.put_u8(if is_among { CONDITION_AMONG } else { CONDITION_NOT_AMONG });
-                put_counted(form, versions, |version, form| form.put_u64(*version));
+                buf.put_u8(if is_among { CONDITION_AMONG } else { CONDITION_NOT_AMONG });
+                put_counted(buf, versions, |version, buf| buf.put_u64(*version));
             }
         }
     }

@@ -161,7 +161,7 @@ impl Topology {
         if let Err(verdict) = checked {
             return verdict;
         }
-        next.end_ids();
+        next.remove_departed_nodes();
         if next.nodes != self.nodes {
             next.settings.replicas = next.settings.replicas.or(Settings::default().replicas);
         }
@@ -177,7 +177,7 @@ impl Topology {
     pub fn end_group(&mut self, group: GroupId) {
         self.groups.remove(&group);
         self.last_ended = self.last_ended.max(Some(group));
-        self.end_ids();
+        self.remove_departed_nodes();
     }
 
     fn set(&mut self, setting: Setting) -> Checked {
@@ -200,7 +200,7 @@ impl Topology {
         let inherited = old.map(|old| std::mem::replace(&mut old.state, State::Leaving));
         let state = inherited.unwrap_or(State::Active);
         self.nodes.insert(id, Node { member: member.clone(), state, controller });
-        self.has_room()?;
+        self.check_capacity()?;
         let (version, replaces) =
             (self.version, replaces.filter(|_| inherited == Some(State::Active)));
         for (gid, placement) in &mut self.groups {
@@ -245,13 +245,13 @@ impl Topology {
             return Err(Verdict::Conflict);
         }
         self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.controller = controller;
-        self.has_room()
+        self.check_capacity()
     }
 
-    fn has_room(&self) -> Checked {
-        let staying = || self.nodes.values().filter(|node| node.state < State::Leaving);
-        let controllers = staying().filter(|node| node.controller).count();
-        let fits = controllers <= CONTROLLERS_MAX && staying().count() - controllers <= NODES_MAX;
+    fn check_capacity(&self) -> Checked {
+        let remaining = || self.nodes.values().filter(|node| node.state < State::Leaving);
+        let controllers = remaining().filter(|node| node.controller).count();
+        let fits = controllers <= CONTROLLERS_MAX && remaining().count() - controllers <= NODES_MAX;
         fits.then_some(()).ok_or(Verdict::TooLarge)
     }
 
@@ -304,7 +304,7 @@ impl Topology {
 
     /// Removes the leaving nodes that no group has a replica on (M5). A leaving node does not
     /// delete its replicas, so those that have left are forgotten without its report.
-    fn end_ids(&mut self) {
+    fn remove_departed_nodes(&mut self) {
         for (id, node) in self.nodes.iter_mut().filter(|(_, node)| node.state == State::Leaving) {
             for placement in self.groups.values_mut() {
                 placement.replicas.retain(|of, replica| of != id || replica.phase != Phase::Left);
