@@ -48,9 +48,9 @@ impl Bootstrap<'_> {
         }
         // The settings come first. Otherwise a crash between the two writes would leave a cluster
         // that looks as if an older release had bootstrapped it.
-        self.set_first_settings().await?;
+        self.write_initial_settings().await?;
         if let Some(backup) = restoring {
-            self.tell_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
+            self.propose_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
         }
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
         let operation = MetaOperation::Found {
@@ -60,7 +60,7 @@ impl Bootstrap<'_> {
             members,
         };
         CrashPoint::ClusterRegistering.reached();
-        self.tell_meta(operation).await?;
+        self.propose_meta(operation).await?;
         CrashPoint::ClusterRegistered.reached();
         tracing::info!(cluster = %self.adopted.cluster_id, "bootstrapped the cluster");
         Ok(Step::Again)
@@ -68,10 +68,10 @@ impl Bootstrap<'_> {
 
     /// Writes the initial cluster version and settings, unless an initial member may run an older
     /// release. It goes by each member's last hello, so one missed hello does not count as old.
-    async fn set_first_settings(&self) -> Result<(), RequestError> {
+    async fn write_initial_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
-        let level = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
-        if let Some(peer) = peers.values().find(|peer| level(peer) < version::NODE_CHANGES) {
+        let version_of = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
+        if let Some(peer) = peers.values().find(|peer| version_of(peer) < version::NODE_CHANGES) {
             tracing::warn!(
                 "{} may run an older release, so the configured cluster.replicas and \
                  cluster.replace_after are ignored; set them with `rdbctl cluster set`",
@@ -79,15 +79,15 @@ impl Bootstrap<'_> {
             );
             return Ok(());
         }
-        let supported = peers.values().map(|peer| level(peer)).fold(version::LATEST, u32::min);
-        self.tell_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
+        let supported = peers.values().map(|peer| version_of(peer)).fold(version::LATEST, u32::min);
+        self.propose_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
         let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
         let settings = replicas.map(Setting::Replicas).into_iter();
         let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
-        self.tell_meta(MetaOperation::Change(Change::Set(settings))).await
+        self.propose_meta(MetaOperation::Change(Change::Set(settings))).await
     }
 
-    async fn tell_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
+    async fn propose_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
         self.router.meta_write(self.cluster, INTERNAL_CALL, operation).await.map(drop)
     }
 }

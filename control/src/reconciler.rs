@@ -13,8 +13,8 @@
 //!
 //! # Limits
 //!
-//! One step fences up to `FENCES_AT_ONCE` collections, sweeps `SWEPT_ROWS` rows from up to
-//! `SWEPT_AT_ONCE` collections, or indexes [`ROWS_PER_STEP`] rows.
+//! One step fences up to `FENCE_BATCH` collections, sweeps `SWEEP_ROWS` rows from up to
+//! `SWEEP_BATCH` collections, or indexes [`ROWS_PER_STEP`] rows.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,14 +35,14 @@ use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
 
 /// How many collections are fenced together. Their entries share syncs, and so do their reports.
-const FENCES_AT_ONCE: usize = 64;
+const FENCE_BATCH: usize = 64;
 
 /// How many rows one step sweeps. It is below [`ROWS_PER_STEP`], because client requests wait
 /// behind each step, while nothing waits for the sweep to finish.
-const SWEPT_ROWS: u32 = 250;
+const SWEEP_ROWS: u32 = 250;
 
 /// How many collections are swept together. Most collections are small.
-const SWEPT_AT_ONCE: usize = 8;
+const SWEEP_BATCH: usize = 8;
 
 /// The reconciler of one data group on one node.
 pub(crate) struct Reconciler<'a> {
@@ -100,7 +100,7 @@ impl Reconciler<'_> {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unfenced = view.unfenced(group);
-        unfenced.truncate(FENCES_AT_ONCE);
+        unfenced.truncate(FENCE_BATCH);
         let mut missing = Vec::new();
         for &(collection, config) in &unfenced {
             if self.group.read(|state| state.fence(collection))?.is_none() {
@@ -117,9 +117,9 @@ impl Reconciler<'_> {
         let view = self.cluster.meta()?;
         let group = self.group.gid;
         let mut unswept = view.unswept(group);
-        unswept.truncate(SWEPT_AT_ONCE);
+        unswept.truncate(SWEEP_BATCH);
         let left = self.fenced(&unswept, false)?;
-        let rows_max = SWEPT_ROWS / u32::try_from(left.len().max(1)).unwrap_or(u32::MAX);
+        let rows_max = SWEEP_ROWS / u32::try_from(left.len().max(1)).unwrap_or(u32::MAX);
         let sweep = |&collection: &_| Content::Sweep { collection, rows_max };
         self.propose_all(left.iter().map(sweep).collect()).await?;
         let swept = self.fenced(&unswept, true)?.into_iter();
@@ -187,14 +187,14 @@ impl Reconciler<'_> {
         if done.is_empty() {
             return Ok(false);
         }
-        let told = join_all(done.into_iter().map(|operation| self.tell_meta(operation)));
-        told.await.into_iter().collect::<Result<(), _>>()?;
+        let reports = join_all(done.into_iter().map(|operation| self.propose_meta(operation)));
+        reports.await.into_iter().collect::<Result<(), _>>()?;
         // The next step must see these reports in the meta state, or it would repeat them.
         self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
         Ok(true)
     }
 
-    async fn tell_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
+    async fn propose_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {
         self.router.meta_write(self.cluster, INTERNAL_CALL, operation).await?;
         Ok(())
     }

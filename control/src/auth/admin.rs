@@ -15,10 +15,10 @@ use raft::group::view::Cluster;
 use raft::request::router::Router;
 
 /// How long a change waits for all nodes to confirm that they enforce it, plus three round trips.
-const SPREAD_MAX: Duration = Duration::from_secs(1);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a node is polled until it has the change.
-const SPREAD_PAUSE: Duration = Duration::from_millis(20);
+const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Commits a change, and waits briefly for all nodes to enforce it. The result names the nodes that
 /// did not confirm in time.
@@ -34,13 +34,13 @@ pub(crate) async fn change(
     if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
         return Err(change.refusal(outcome.verdict));
     }
-    let spread = SPREAD_MAX + 3 * cluster.round_trip();
-    let (version, end) = (outcome.auth_version, end.min(Instant::now() + spread));
+    let propagation = PROPAGATION_TIMEOUT + 3 * cluster.round_trip();
+    let (version, end) = (outcome.auth_version, end.min(Instant::now() + propagation));
     let nodes = cluster.view().nodes.clone();
-    let asked =
+    let polls =
         nodes.keys().map(|id| timeout_at(end, has_auth_version(router, &cluster, *id, version)));
-    let answers = nodes.values().zip(join_all(asked).await);
-    let unconfirmed = answers.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
+    let results = nodes.values().zip(join_all(polls).await);
+    let unconfirmed = results.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
     Ok(Changed { version, unconfirmed: unconfirmed.collect() })
 }
 
@@ -53,7 +53,7 @@ async fn has_auth_version(router: &Router, cluster: &Cluster, node: NodeId, vers
             None => cluster.meta().ok().map(|meta| meta.auth.version()),
         };
         match has {
-            Some(has) if has < version => sleep(SPREAD_PAUSE).await,
+            Some(has) if has < version => sleep(PROPAGATION_POLL_INTERVAL).await,
             has => return has.is_some(),
         }
     }

@@ -30,10 +30,10 @@ use raft::node::Node;
 use raft::request::INTERNAL_CALL;
 
 /// How often a node catches up with the meta group, and reports which tokens were used.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a starting node waits for the meta group before it enforces its local auth store.
-const START_PATIENCE: Duration = Duration::from_secs(3);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's in-memory auth state. Each lock is held only for a lookup or a small update.
 #[derive(Default)]
@@ -65,10 +65,10 @@ impl AuthState {
             return if is_on { Enforcement::Pending } else { Enforcement::Off };
         };
         // A new replica replays old versions of the auth store, which must not be enforced.
-        let is_copy = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
+        let is_new_replica = cluster.group(GroupId::META).is_ok_and(|meta| !meta.has_caught_up());
         let may_be_old = match *self.contact.lock() {
             Contact::Since(at) => at.elapsed() >= AUTH_STALE_AFTER,
-            Contact::Never if !is_copy => true,
+            Contact::Never if !is_new_replica => true,
             Contact::Never | Contact::Starting => return Enforcement::Pending,
         };
         Enforcement::On { auth, may_be_old }
@@ -79,38 +79,38 @@ impl AuthState {
     }
 
     /// Records that this node has applied everything that the meta group had committed by `as_of`.
-    pub(crate) fn caught_up(&self, asked: Instant) {
-        *self.contact.lock() = Contact::Since(asked);
+    pub(crate) fn caught_up(&self, as_of: Instant) {
+        *self.contact.lock() = Contact::Since(as_of);
     }
 }
 
 /// Periodically catches up with the meta group while auth is enabled, and reports used tokens.
 pub(crate) async fn run(control: &Control, cluster: &Cluster) {
-    let (upkeep, started) = (&control.auth, Instant::now());
+    let (auth, started) = (&control.auth, Instant::now());
     let step = || async {
-        let (asked, is_on) = (Instant::now(), cluster.topology().auth_enabled);
-        let contact = *upkeep.contact.lock();
-        let travel = ROUND_TRIPS * cluster.round_trip();
+        let (as_of, is_on) = (Instant::now(), cluster.topology().auth_enabled);
+        let contact = *auth.contact.lock();
+        let latency = ROUND_TRIPS * cluster.round_trip();
         let is_fresh = match (contact, cluster.group(GroupId::META)) {
             // While auth is disabled there is nothing to refresh. The entry that enables it comes
             // from the meta group, so the store is fresh at that moment.
             (Contact::Since(_), _) if !is_on => true,
-            (_, Ok(meta)) if is_on => meta.catch_up(LOOK_EVERY + travel).await.is_ok(),
+            (_, Ok(meta)) if is_on => meta.catch_up(POLL_INTERVAL + latency).await.is_ok(),
             _ => false,
         };
         if is_fresh {
-            upkeep.caught_up(asked);
+            auth.caught_up(as_of);
             report_use(control, cluster).await;
-        } else if started.elapsed() >= START_PATIENCE + travel {
-            let mut contact = upkeep.contact.lock();
+        } else if started.elapsed() >= STARTUP_TIMEOUT + latency {
+            let mut contact = auth.contact.lock();
             if matches!(*contact, Contact::Starting) {
                 *contact = Contact::Never;
             }
         }
         Ok(Step::Idle)
     };
-    sleep(LOOK_EVERY).await;
-    ControlLoop::every(LOOK_EVERY).run(step).await;
+    sleep(POLL_INTERVAL).await;
+    ControlLoop::every(POLL_INTERVAL).run(step).await;
 }
 
 async fn report_use(control: &Control, cluster: &Cluster) {

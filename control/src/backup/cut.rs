@@ -81,7 +81,7 @@ impl Control {
         let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
         cluster.check_supported(api::version::BACKUPS)?;
         self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
-        let mut failure = again("timed out");
+        let mut failure = retryable_error("timed out");
         while Instant::now() < deadline {
             match tokio::time::timeout_at(deadline, self.try_cut(&cluster)).await {
                 Ok(Ok(cut)) => {
@@ -104,28 +104,28 @@ impl Control {
         if groups.is_empty() {
             return Err(RequestError::NoGroups);
         }
-        let led = |&gid| Ok((gid, leader(cluster, gid).map_err(|it| of_group(gid, &it))?));
-        let leaders = groups.iter().map(led).collect::<Result<_, RequestError>>()?;
+        let leader_of = |&gid| Ok((gid, leader(cluster, gid).map_err(|it| group_error(gid, &it))?));
+        let leaders = groups.iter().map(leader_of).collect::<Result<_, RequestError>>()?;
         let id = BackupId(self.node.world.entropy.id());
         let attempt = Attempt { control: self, cluster, id, leaders };
-        let bare = |_| peer::CutRequest::default();
+        let empty = |_| peer::CutRequest::default();
         // Check first that every group responds, so that no writes are held back in vain.
-        attempt.all(Step::CatchUp, bare).await?;
+        attempt.all(Step::CatchUp, empty).await?;
         let read = async {
-            attempt.all(Step::Hold, bare).await?;
+            attempt.all(Step::Hold, empty).await?;
             let call = Call::within(Timeouts::of(&self.node).response);
             self.router.catch_up_with_meta(cluster, call).await?;
             Ok::<_, RequestError>(cluster.meta()?)
         };
         let read = read.await;
         // Confirm even after a failure, because that step releases the held proposals.
-        let confirmed = attempt.all(Step::Confirm, bare).await;
+        let confirmed = attempt.all(Step::Confirm, empty).await;
         let meta = read.and_then(|meta| confirmed.map(|()| meta))?;
         let owners = meta.owners();
         if meta.groups != groups
             || owners.values().map(ShardSet::len).sum::<usize>() < SHARDS.into()
         {
-            return Err(again("groups are being added or removed"));
+            return Err(retryable_error("groups are being added or removed"));
         }
         let selection = |gid| peer::CutRequest {
             shards: owners.get(&gid).map(ToString::to_string),
@@ -160,7 +160,7 @@ impl Control {
             let mut client = client(&cluster, node, |peer| &peer.bulk)?;
             Ok(client.fetch(request).await?.into_inner().frames)
         };
-        in_time(&self.node, fetch).await.map_err(|status| RequestError::BackupFailed {
+        bounded(&self.node, fetch).await.map_err(|status| RequestError::BackupFailed {
             why: format!("group {group} on {}: {}", cluster.name(node), status.message()),
             retryable: status.code() != Code::NotFound,
         })
@@ -185,14 +185,14 @@ impl Attempt<'_> {
                 }
                 client(cluster, leader, |peer| &peer.read)?.cut(request).await.map(drop)
             };
-            async move { in_time(&control.node, taken).await.map_err(|why| of_group(gid, &why)) }
+            async move { bounded(&control.node, taken).await.map_err(|why| group_error(gid, &why)) }
         };
         let steps = Vec::from_iter(leaders.iter().map(take));
         join_all(steps).await.into_iter().collect()
     }
 }
 
-async fn in_time<T>(
+async fn bounded<T>(
     node: &Node,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
@@ -200,10 +200,10 @@ async fn in_time<T>(
     timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("the node did not respond")))
 }
 
-fn of_group(gid: GroupId, status: &Status) -> RequestError {
-    again(&format!("group {gid}: {}", status.message()))
+fn group_error(gid: GroupId, status: &Status) -> RequestError {
+    retryable_error(&format!("group {gid}: {}", status.message()))
 }
 
-fn again(why: &str) -> RequestError {
+fn retryable_error(why: &str) -> RequestError {
     RequestError::BackupFailed { why: why.to_owned(), retryable: true }
 }

@@ -46,7 +46,7 @@ const ROLES_PER_ENTRY: usize = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often a warning is logged while a step keeps failing.
-const REPORT_EVERY: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The progress of the move that loads one group.
 struct Load {
@@ -55,7 +55,7 @@ struct Load {
     /// The number of parts that this run has produced for the group.
     parts: u64,
     /// The number of parts that the group had imported before this run.
-    had: u64,
+    imported: u64,
     // The fields of the move's `End`, accumulated over the group's shards.
     floors_ms: [u64; 2],
     sequences: BTreeMap<ShardId, u64>,
@@ -73,8 +73,9 @@ impl Control {
         mut parts: mpsc::Receiver<Result<Part, String>>,
     ) -> Result<(), String> {
         let cluster = &*loop {
-            let founded = |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
-            match self.node.groups.cluster().filter(|it| founded(it)) {
+            let is_bootstrapped =
+                |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
+            match self.node.groups.cluster().filter(|it| is_bootstrapped(it)) {
                 Some(cluster) => break cluster,
                 None => sleep(RETRY_PAUSE).await,
             }
@@ -119,9 +120,9 @@ impl Control {
         for prepare in lifecycle::preparations(meta) {
             self.send(cluster, gid, prepare).await?;
         }
-        let had = self.send(cluster, gid, Content::Move(MOVE, Step::Receive(shards))).await?;
+        let imported = self.send(cluster, gid, Content::Move(MOVE, Step::Receive(shards))).await?;
         let (floors_ms, sequences, counts) = Default::default();
-        Ok(Load { gid, shards, parts: 0, had, floors_ms, sequences, counts })
+        Ok(Load { gid, shards, parts: 0, imported, floors_ms, sequences, counts })
     }
 
     /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
@@ -132,7 +133,7 @@ impl Control {
             self.router.meta_write(cluster, INTERNAL_CALL, step).await.map_err(unavailable)?;
             self.router.catch_up_with_meta(cluster, INTERNAL_CALL).await.map_err(unavailable)
         };
-        insist(GroupId::META, write).await
+        retry(GroupId::META, write).await
     }
 
     /// Sends a step to the group's leader until it is applied. Returns [`peer::Restored::parts`].
@@ -148,23 +149,23 @@ impl Control {
             }
             Ok(client(cluster, leader, |peer| &peer.bulk)?.restore(request).await?.into_inner())
         };
-        Ok(insist(gid, send).await?.parts)
+        Ok(retry(gid, send).await?.parts)
     }
 }
 
 /// Retries a call until it succeeds. Only `DataLoss` is a permanent error.
-async fn insist<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Result<T, String> {
+async fn retry<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Result<T, String> {
     let mut reported = Instant::now();
     loop {
         let status = match timeout(2 * INTERNAL_CALL.timeout, call()).await {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(status)) => status,
             Err(_) => unavailable("the leader did not respond"),
         };
         if status.code() == Code::DataLoss {
             return Err(format!("group {gid}: {}", status.message()));
         }
-        if reported.elapsed() > REPORT_EVERY {
+        if reported.elapsed() > REPORT_INTERVAL {
             tracing::warn!(group = %gid, why = status.message(), "the restore is blocked");
             reported = Instant::now();
         }
@@ -206,12 +207,13 @@ impl Load {
     fn import(&mut self, part: Part) -> Option<(GroupId, Content)> {
         self.parts += 1;
         let part = Part { next: Cursor { parts: self.parts, ..Cursor::default() }, ..part };
-        (self.parts > self.had).then(|| (self.gid, Content::Move(MOVE, Step::Import(part.into()))))
+        (self.parts > self.imported)
+            .then(|| (self.gid, Content::Move(MOVE, Step::Import(part.into()))))
     }
 
     fn add(&mut self, end: &End) {
-        for (floor_ms, its) in self.floors_ms.iter_mut().zip(end.floors_ms) {
-            *floor_ms = its.max(*floor_ms);
+        for (floor_ms, other) in self.floors_ms.iter_mut().zip(end.floors_ms) {
+            *floor_ms = other.max(*floor_ms);
         }
         self.sequences.extend(end.sequences.iter().copied());
         for &(collection, size, digest) in &end.counts {
@@ -249,11 +251,11 @@ pub(super) async fn take_step(
         return Ok(peer::Restored { parts: u64::MAX });
     }
     let bytes = bytes + group.store.used_bytes().unwrap_or(0);
-    let room = node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
-    room.map_err(unavailable)?;
+    let admitted = node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
+    admitted.map_err(unavailable)?;
     group.take_step(step).await.map_err(unavailable)?;
-    let look = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
-    match look.map_err(unavailable)? {
+    let progress = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
+    match progress.map_err(unavailable)? {
         (Some(side), _) if side.stage == Stage::Failed => {
             Err(Status::data_loss("the restored rows do not match the digests in the backup"))
         }

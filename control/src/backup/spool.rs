@@ -34,16 +34,16 @@ use raft::host::disks;
 use raft::node::Node;
 
 /// How long a read waits for frames that are not written yet.
-const READ_PATIENCE: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A read stops adding frames once it has this many bytes.
 const READ_BYTES: usize = 1 << 20;
 
 /// How long a spool is kept after it was read to its end, in case the last response was lost.
-const READ_AGAIN_WITHIN: Duration = Duration::from_secs(15);
+const KEEP_AFTER_READ: Duration = Duration::from_secs(15);
 
 /// How often a spool is checked for expiry.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 type Key = (BackupId, GroupId);
 
@@ -82,7 +82,7 @@ pub(super) async fn take_step(
     request: peer::CutRequest,
 ) -> Result<(), Status> {
     let (key, views) = ((id(&request.id)?, group.gid), &spools.views);
-    let too_late = || unavailable("timed out waiting for the other groups");
+    let timed_out = || unavailable("timed out waiting for the other groups");
     let timeouts = Timeouts::of(&spools.node);
     match request.step() {
         _ if group.gid == GroupId::META => {
@@ -105,13 +105,13 @@ pub(super) async fn take_step(
         Step::Confirm => {
             let taken =
                 views.lock().get_mut(&key).map(|it| (it.view.applied_index(), it.hold.take()));
-            let (index, _hold) = taken.ok_or_else(too_late)?;
+            let (index, _hold) = taken.ok_or_else(timed_out)?;
             let read = group.reader.read_index(false, timeouts.step).await.map_err(unavailable)?;
             let is_unchanged = read.index <= index.map_err(unavailable)?;
-            is_unchanged.then_some(()).ok_or_else(too_late)
+            is_unchanged.then_some(()).ok_or_else(timed_out)
         }
         Step::Copy => {
-            let held = views.lock().remove(&key).ok_or_else(too_late)?;
+            let held = views.lock().remove(&key).ok_or_else(timed_out)?;
             let shards = request.shards.map(|list| list.parse()).transpose();
             let selection = Selection {
                 shards: shards.map_err(unavailable)?.unwrap_or_default(),
@@ -162,12 +162,12 @@ pub(super) fn release(spools: &Spools, id: BackupId) {
 
 /// Waits for the proposals in flight, holds back new ones, and opens a view.
 async fn hold(group: &Group, timeouts: &Timeouts) -> Result<Held, Status> {
-    let quiet = timeout(timeouts.drain, Arc::clone(&group.proposals).write_owned()).await;
-    let quiet = quiet.map_err(|_| unavailable("timed out waiting for proposals in flight"))?;
+    let guard = timeout(timeouts.drain, Arc::clone(&group.proposals).write_owned()).await;
+    let guard = guard.map_err(|_| unavailable("timed out waiting for proposals in flight"))?;
     let longest = timeouts.hold;
     let hold = Some(AbortOnDropHandle::new(tokio::spawn(async move {
         sleep(longest).await;
-        drop(quiet);
+        drop(guard);
     })));
     group.store.settle().await.map_err(unavailable)?;
     let view = group.state().map_err(unavailable)?;
@@ -189,7 +189,7 @@ async fn start(
         file.and_then(|file| fs::remove_file(&path).map(|()| file))
     };
     let file = disk::blocking::run(create).await.map_err(unavailable)?.map_err(unavailable)?;
-    let (tell, written) = watch::channel(Ok(0));
+    let (progress, written) = watch::channel(Ok(0));
     let (read_at, is_read) = (Mutex::new(Instant::now()), AtomicBool::new(false));
     let spool = Arc::new(Spool { file, written, read_at, is_read });
     let (weak, store) = (Arc::downgrade(&spool), group.store.clone());
@@ -199,12 +199,12 @@ async fn start(
         let write = |frame: &[u8]| -> Result<(), Box<dyn std::error::Error>> {
             let spool = weak.upgrade().filter(|_| !store.waits_for_views());
             (&spool.ok_or("the replica was closed or replaced")?.file).write_all(frame)?;
-            tell.send_modify(|it| it.iter_mut().for_each(|bytes| *bytes += frame.len() as u64));
+            progress.send_modify(|it| it.iter_mut().for_each(|bytes| *bytes += frame.len() as u64));
             Ok(())
         };
         let copied = view.back_up(&selection, |part| write(&frame(part)));
         if let Err(why) = copied.and_then(|()| write(&LAST_FRAME)) {
-            tell.send_modify(|it| *it = Err(why.to_string()));
+            progress.send_modify(|it| *it = Err(why.to_string()));
         }
     };
     tokio::spawn(disk::blocking::run(copy));
@@ -214,11 +214,11 @@ async fn start(
 /// Drops the spool once it has been read or is idle for too long, or when the disk runs low.
 async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
     let why = loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let Some(spool) = spool.upgrade() else { return };
         let (idle, is_read) =
             (spool.read_at.lock().elapsed(), spool.is_read.load(Ordering::Relaxed));
-        if is_read && idle > READ_AGAIN_WITHIN {
+        if is_read && idle > KEEP_AFTER_READ {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
             break Some("the client stopped reading it");
@@ -253,7 +253,7 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
     }
     let mut written = spool.written.clone();
     let more = written.wait_for(|it| !it.as_ref().is_ok_and(|bytes| *bytes <= offset));
-    drop(timeout(READ_PATIENCE, more).await);
+    drop(timeout(READ_TIMEOUT, more).await);
     let end = written.borrow().clone().map_err(Status::not_found)?;
     let frames = disk::blocking::run(move || spool.frames(offset, end)).await;
     frames.map_err(unavailable)?.map_err(|error| Status::not_found(error.to_string()))

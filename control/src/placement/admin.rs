@@ -24,7 +24,7 @@ use raft::request::router::Router;
 pub(crate) async fn execute(
     router: &Router,
     call: Call,
-    order: &AdminOp,
+    op: &AdminOp,
     dry_run: bool,
 ) -> Result<Plan, RequestError> {
     let (cluster, begun) = (router.node.cluster()?, Instant::now());
@@ -33,7 +33,7 @@ pub(crate) async fn execute(
     router.node.greet_all().await;
     let health = Health::observe(&router.node, &cluster, &topology);
     let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
-    let (change, node) = match order {
+    let (change, node) = match op {
         AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
         AdminOp::Shrink(name) => {
             let node = named(&topology, name)?;
@@ -47,21 +47,20 @@ pub(crate) async fn execute(
         }
         AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
         _ => {
-            return Box::pin(sharding::admin::execute(router, &cluster, call, order, dry_run))
-                .await;
+            return Box::pin(sharding::admin::execute(router, &cluster, call, op, dry_run)).await;
         }
     };
     let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-    let is_shrink = matches!(order, AdminOp::Shrink(_));
+    let is_shrink = matches!(op, AdminOp::Shrink(_));
     let required = if is_shrink { version::NODE_ROLES } else { version::NODE_CHANGES };
     let mut nodes = cluster.outdated(required);
-    if matches!(order, AdminOp::Remove(_)) && node.is_some_and(|id| !health.answers(id)) {
+    if matches!(op, AdminOp::Remove(_)) && node.is_some_and(|id| !health.is_reachable(id)) {
         nodes.retain(|other| *other != name);
     }
     if !nodes.is_empty() {
         return Err(RequestError::UpgradePending { nodes });
     }
-    let future = try_out(&mut topology, &health, &change, &name)?;
+    let future = simulate(&mut topology, &health, &change, &name)?;
     let steps = overview::steps(&topology, &future);
     let mut version = topology.version;
     if !dry_run {
@@ -69,8 +68,8 @@ pub(crate) async fn execute(
             router.require_version(&cluster, required, call.timeout).await?;
         }
         let (outcome, _) = router.meta_write(&cluster, call, change).await?;
-        judge(outcome.verdict, &name)?;
-        tracing::info!(?order, "accepted an admin operation");
+        check_verdict(outcome.verdict, &name)?;
+        tracing::info!(?op, "accepted an admin operation");
         CrashPoint::OrderTaken.reached();
         version = outcome.topology_version;
     }
@@ -123,14 +122,14 @@ fn check(setting: Setting) -> Result<(), RequestError> {
 
 /// Applies the change to `topology`, and checks that the cluster can complete it. Returns the
 /// topology that it would converge to. `name` is the affected node, if any, for error messages.
-pub(super) fn try_out(
+pub(super) fn simulate(
     topology: &mut Topology,
     health: &Health,
     change: &Change,
     name: &str,
 ) -> Result<Topology, RequestError> {
     let before = topology.clone();
-    judge(topology.apply(change), name)?;
+    check_verdict(topology.apply(change), name)?;
     let future = policy::forecast(topology, health);
     let (node, state) = match *change {
         Change::Mark { node, state } => (node, state),
@@ -142,7 +141,7 @@ pub(super) fn try_out(
     }
     let is_drained =
         before.state(node) == Some(State::Draining) && !policy::is_needed(&before, node);
-    if state == State::Leaving && health.answers(node) && !is_drained {
+    if state == State::Leaving && health.is_reachable(node) && !is_drained {
         return Err(RequestError::ChangeRefused(format!(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
         )));
@@ -170,7 +169,7 @@ pub(super) fn try_out(
 }
 
 /// Turns the verdict of a change of the node `name` into an error for the operator.
-fn judge(verdict: Verdict, name: &str) -> Result<(), RequestError> {
+fn check_verdict(verdict: Verdict, name: &str) -> Result<(), RequestError> {
     Err(RequestError::ChangeRefused(match verdict {
         Verdict::Done | Verdict::Already => return Ok(()),
         Verdict::Conflict => format!(

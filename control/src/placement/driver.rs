@@ -38,7 +38,7 @@ pub(super) enum Next {
     /// Append a membership with these voter sets and members, and then reach the crash point.
     Append(Vec<BTreeSet<NodeId>>, BTreeSet<NodeId>, CrashPoint),
     /// Transfer leadership to one of these nodes.
-    HandOver(BTreeSet<NodeId>),
+    TransferLeadership(BTreeSet<NodeId>),
     /// Wait, because so many of the new voters lag that the group would stall with them.
     Wait,
     /// Report to the meta group that the membership matches the placement.
@@ -69,11 +69,11 @@ impl Driver<'_> {
         let Some(placement) = placement.filter(|_| group.leader() == Some(cluster.me)) else {
             return Ok(Step::Idle);
         };
-        if let Some(turn) = self.next_turn(&topology, placement) {
+        if let Some(change) = self.next_copy(&topology, placement) {
             // Confirm leadership first. A node copies one replica at a time, and a group without a
             // majority must not block the copies of other groups.
             group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
-            return router.change(cluster, turn).await.map(Step::after);
+            return router.change(cluster, change).await.map(Step::after);
         }
         let is_done = placement.settled && placement.voters.contains(&cluster.me);
         if is_done { Ok(Step::Idle) } else { self.settle().await }
@@ -81,7 +81,7 @@ impl Driver<'_> {
 
     /// Returns the change that starts copying a waiting replica, if its node is reachable and is
     /// not copying another one (M7).
-    fn next_turn(&self, topology: &Topology, placement: &Placement) -> Option<Change> {
+    fn next_copy(&self, topology: &Topology, placement: &Placement) -> Option<Change> {
         let (&node, replica) = placement.replicas.iter().find(|(node, replica)| {
             replica.phase == Phase::Waiting
                 && !topology.is_copying(**node)
@@ -117,7 +117,7 @@ impl Driver<'_> {
                 point.reached();
                 Ok(Step::Again)
             }
-            Next::HandOver(candidates) => {
+            Next::TransferLeadership(candidates) => {
                 handover::to_one_of(group, cluster, &candidates).await;
                 Ok(Step::Idle)
             }
@@ -143,7 +143,7 @@ pub(super) fn next(
     let (voting, wanted) = (majority::ids(voters), &placement.voters);
     // openraft can elect a former voter that does not yet know that its demotion was committed.
     if !voting.contains(&leader) {
-        return Next::HandOver(&voting & near);
+        return Next::TransferLeadership(&voting & near);
     }
     let all: BTreeSet<_> = placement.nodes(Phase::is_member).chain(voting.clone()).collect();
     if all != *members {
@@ -161,7 +161,9 @@ pub(super) fn next(
     let is_safe =
         majority::agrees(std::slice::from_ref(goal), |id| id == leader || near.contains(&id));
     match voters {
-        _ if !goal.contains(&leader) && !candidates.is_empty() => Next::HandOver(candidates),
+        _ if !goal.contains(&leader) && !candidates.is_empty() => {
+            Next::TransferLeadership(candidates)
+        }
         [old] if is_safe => {
             Next::Append(vec![old.clone(), goal.clone()], all, CrashPoint::JointEntered)
         }

@@ -16,7 +16,7 @@ const AWAY_AFTER: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
     /// The reachable nodes, each with its free disk space above the reserve.
-    pub(super) room: BTreeMap<NodeId, u64>,
+    pub(super) usable_bytes: BTreeMap<NodeId, u64>,
     /// The nodes that have been unreachable for longer than a restart takes.
     pub(super) away: BTreeSet<NodeId>,
     /// The nodes that have been unreachable for `cluster.replace_after`.
@@ -37,11 +37,11 @@ impl Health {
         let mut health = Self { bytes: bytes.collect(), ..Self::default() };
         health.bytes.extend(node.sizes.lock().states.clone());
         let own = node.space.metrics();
-        health.room.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
+        health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());
         let is_fit = !node.has_slow_disk() && !disks::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
-        let patience = topology.settings.replace_after_ms.map(Duration::from_millis);
+        let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
             let machine = peer.contact.last_answer().map(|hello| hello.machine.clone());
@@ -49,22 +49,24 @@ impl Health {
             if let Some(hello) = view.answer(id) {
                 let is_fit = !hello.slow_disk && node.space.disks.has_plenty(id);
                 health.fit_to_lead.extend(is_fit.then_some(id));
-                health.room.insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
+                health
+                    .usable_bytes
+                    .insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
                 continue;
             }
             let silence = peer.contact.silence(member.incarnation);
             health.away.extend((silence >= AWAY_AFTER).then_some(id));
-            health.dead.extend(patience.is_some_and(|it| silence >= it).then_some(id));
+            health.dead.extend(replace_after.is_some_and(|it| silence >= it).then_some(id));
         }
         health
     }
 
-    pub(super) fn answers(&self, node: NodeId) -> bool {
-        self.room.contains_key(&node)
+    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
+        self.usable_bytes.contains_key(&node)
     }
 
     pub(super) fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
-        majority::agrees(std::slice::from_ref(voters), |id| self.answers(id))
+        majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id))
     }
 
     /// Returns whether a majority of the group's settled voters is reachable.
@@ -75,17 +77,21 @@ impl Health {
     /// Returns whether so many of these voters are dead, wiped or removed that waiting for a
     /// majority is pointless.
     pub(crate) fn has_lost(&self, topology: &Topology, voters: &BTreeSet<NodeId>) -> bool {
-        let stays = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
-        !majority::agrees(std::slice::from_ref(voters), |id| self.answers(id) || stays(id))
+        let remains = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
+        !majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id) || remains(id))
     }
 
     /// Counts the nodes among `others` that run on the same machine as `node`. A node whose machine
     /// is unknown shares it with no other node.
-    pub(super) fn beside(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) -> usize {
+    pub(super) fn colocated(
+        &self,
+        node: NodeId,
+        others: impl IntoIterator<Item = NodeId>,
+    ) -> usize {
         let machine = self.machines.get(&node);
-        let is_beside =
+        let is_colocated =
             |id: &NodeId| *id == node || machine.is_some() && self.machines.get(id) == machine;
-        others.into_iter().filter(is_beside).count()
+        others.into_iter().filter(is_colocated).count()
     }
 
     /// Greedily picks the `count` nodes with the lowest rank. `rank` receives a node, and the
@@ -98,8 +104,9 @@ impl Health {
     ) -> Vec<NodeId> {
         let mut chosen = Vec::new();
         while chosen.len() < count {
-            let best =
-                nodes.iter().min_by_key(|id| rank(**id, self.beside(**id, chosen.iter().copied())));
+            let best = nodes
+                .iter()
+                .min_by_key(|id| rank(**id, self.colocated(**id, chosen.iter().copied())));
             let Some(&best) = best else { break };
             nodes.retain(|id| *id != best);
             chosen.push(best);

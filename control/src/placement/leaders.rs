@@ -25,9 +25,9 @@ use raft::node::Node;
 
 /// How long leaders must have been unbalanced before they move, because a leadership transfer
 /// briefly pauses the group.
-const WORTH_AFTER: Duration = Duration::from_secs(30);
+const BALANCE_AFTER: Duration = Duration::from_secs(30);
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Computes the groups whose leader should change, each with its new leader. `now` holds the
 /// current leaders.
@@ -40,7 +40,7 @@ pub(super) fn spread(
     loop {
         let count = |(id, _)| {
             let own = leaders.values().filter(|leader| **leader == id).count();
-            (id, (health.beside(id, leaders.values().copied()), own))
+            (id, (health.colocated(id, leaders.values().copied()), own))
         };
         let counts = &BTreeMap::from_iter(topology.members().map(count));
         let settled = topology.data_groups().filter(|(_, it)| it.settled);
@@ -88,18 +88,18 @@ pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeI
 
 /// Balances leaders that stay unbalanced for `BALANCE_AFTER`, while this node leads the meta group.
 pub(crate) async fn run(node: &Node, cluster: &Cluster) {
-    let even_at = Mutex::new(Instant::now());
+    let balanced_at = Mutex::new(Instant::now());
     let step = || async {
         let (topology, leads) =
             (cluster.topology(), cluster.leader(GroupId::META) == Some(cluster.me));
         let wanted =
             leads.then(|| wanted(cluster, &topology, &Health::observe(node, cluster, &topology)));
         let wanted = wanted.unwrap_or_default();
-        if wanted.is_empty() || even_at.lock().elapsed() >= WORTH_AFTER {
+        if wanted.is_empty() || balanced_at.lock().elapsed() >= BALANCE_AFTER {
             balance(cluster, &wanted).await;
-            *even_at.lock() = Instant::now();
+            *balanced_at.lock() = Instant::now();
         }
         Ok(Step::Idle)
     };
-    ControlLoop::every(LOOK_EVERY).run(step).await;
+    ControlLoop::every(POLL_INTERVAL).run(step).await;
 }

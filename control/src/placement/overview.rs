@@ -25,7 +25,7 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     let future = policy::forecast(topology, &health);
     let (transfers, owners) = (progress::transfers(meta, &health), meta.owners());
     let handovers = leaders::named(cluster, &leaders::wanted(cluster, topology, &health));
-    let look = Look {
+    let inputs = Inputs {
         cluster,
         meta,
         transfers,
@@ -52,13 +52,13 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         version: topology.version,
         level: topology.cluster_version,
         settings: topology.settings,
-        nodes: topology.members().map(|(id, member)| look.node(id, member)).collect(),
+        nodes: topology.members().map(|(id, member)| inputs.node(id, member)).collect(),
         removed: removed.collect(),
         groups: groups.collect(),
-        warnings: look.warnings(),
-        steps: look.steps,
+        warnings: inputs.warnings(),
+        steps: inputs.steps,
         config: meta.config.0,
-        transfers: look.transfers,
+        transfers: inputs.transfers,
         handovers,
     }
 }
@@ -91,7 +91,7 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
 }
 
 /// The state that an overview is computed from.
-struct Look<'a> {
+struct Inputs<'a> {
     cluster: &'a Cluster,
     meta: &'a MetaState,
     topology: &'a Topology,
@@ -102,7 +102,7 @@ struct Look<'a> {
     transfers: Vec<Transfer>,
 }
 
-impl Look<'_> {
+impl Inputs<'_> {
     fn node(&self, id: NodeId, member: &Member) -> cluster::Node {
         let replica = |(gid, placement): (&GroupId, &Placement)| {
             let role = match placement.phase(id)? {
@@ -120,7 +120,7 @@ impl Look<'_> {
             address: member.peer.clone(),
             machine: self.health.machines.get(&id).cloned(),
             state: self.state(id),
-            reachable: self.health.answers(id),
+            reachable: self.health.is_reachable(id),
             replicas: self.topology.groups.iter().filter_map(replica).collect(),
         }
     }
@@ -132,7 +132,7 @@ impl Look<'_> {
         // Just after its start, this process has not timed the node's silence yet. It can still see
         // that the node's replicas were replaced.
         let has_lost = self.topology.replicas_of(id).any(|(_, it)| it.phase == Phase::Left);
-        let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.answers(id);
+        let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.is_reachable(id);
         match self.topology.state(id) {
             Some(State::Active) if is_dead => NodeState::Dead,
             Some(State::Active) if takes || will(Action::Copy) || will(Action::Promote) => {
@@ -171,7 +171,7 @@ impl Look<'_> {
         let lost: Vec<_> =
             groups.filter(|(_, it)| !self.health.has_majority(&it.settled_voters)).collect();
         let votes = |id| lost.iter().any(|(_, it)| it.settled_voters.contains(&id));
-        let silent = self.names(|id| votes(id) && !self.health.answers(id))?;
+        let silent = self.names(|id| votes(id) && !self.health.is_reachable(id))?;
         let groups: Vec<_> = lost.iter().map(|(gid, _)| gid.to_string()).collect();
         Some(format!(
             "no majority of voters is reachable in group {}, so it cannot recover by itself; \
@@ -183,7 +183,7 @@ impl Look<'_> {
     fn upgrade_pending(&self) -> Option<String> {
         let old = Some(self.cluster.outdated(version::LATEST).join(", "))
             .filter(|old| !old.is_empty())?;
-        let waits = match self.names(|id| !self.health.answers(id)) {
+        let waits = match self.names(|id| !self.health.is_reachable(id)) {
             _ if self.topology.cluster_version >= version::NODE_CHANGES => {
                 "every change of groups is waiting".to_owned()
             }
@@ -221,7 +221,7 @@ impl Look<'_> {
 
     fn moves_fail(&self) -> Option<String> {
         self.transfers.iter().find_map(|&Transfer { from, to, .. }| {
-            let why = progress::lasting_abort(self.meta, GroupId(from), GroupId(to))?;
+            let why = progress::persistent_abort(self.meta, GroupId(from), GroupId(to))?;
             Some(format!("moves from group {from} to {to} keep being aborted, because {why}"))
         })
     }

@@ -20,7 +20,7 @@ use api::{GroupId, NodeId, majority};
 use super::health::Health;
 
 /// A new replica needs this multiple of its state's size, because a snapshot is stored beside it.
-const ROOM_FACTOR: u64 = 2;
+const SPACE_FACTOR: u64 = 2;
 
 /// A bound on the rounds of a forecast, far above what one needs.
 const ROUNDS_MAX: usize = 64;
@@ -81,13 +81,14 @@ fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
         return None;
     }
     let &Choice { topology, health, loads, .. } = choices.first()?;
-    let nodes = Vec::from_iter(topology.hosts(DATA).filter(|id| health.answers(*id)).map(|id| {
-        let machine = topology.active().find(|first| health.beside(id, [*first]) > 0);
-        (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
-    }));
+    let nodes =
+        Vec::from_iter(topology.hosts(DATA).filter(|id| health.is_reachable(*id)).map(|id| {
+            let machine = topology.active().find(|first| health.colocated(id, [*first]) > 0);
+            (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
+        }));
     let (mut most, mut best) = ((0, 0), None);
     for choice in
-        choices.iter().filter(|it| it.placement.state == GroupState::Active && it.is_whole())
+        choices.iter().filter(|it| it.placement.state == GroupState::Active && it.is_complete())
     {
         let (holders, others): (Vec<_>, Vec<_>) =
             nodes.iter().copied().partition(|(id, ..)| choice.holds(*id));
@@ -107,15 +108,15 @@ fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
 
 /// Chooses the initial voters of a new group. Returns `None` unless a majority of them is reachable
 /// and has free space.
-pub(crate) fn founders(
+pub(crate) fn initial_voters(
     topology: &Topology,
     health: &Health,
     own_size: Option<usize>,
 ) -> Option<BTreeSet<NodeId>> {
     let (loads, nodes) = (loads(topology), Vec::from_iter(topology.hosts(DATA)));
     let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
-    let is_fit = |id| health.room.get(&id).is_some_and(|room| *room > 0);
-    let rank = |id, beside| (health.dead.contains(&id), !is_fit(id), beside, loads.get(&id));
+    let is_fit = |id| health.usable_bytes.get(&id).is_some_and(|free| *free > 0);
+    let rank = |id, colocated| (health.dead.contains(&id), !is_fit(id), colocated, loads.get(&id));
     let voters = BTreeSet::from_iter(health.choose(nodes, count, rank));
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
 }
@@ -173,7 +174,9 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<Change> {
         if !placement.settled {
             reports.push(Change::Settled { group, version: placement.version });
         }
-        for (&node, replica) in placement.replicas.iter().filter(|(id, _)| health.answers(**id)) {
+        for (&node, replica) in
+            placement.replicas.iter().filter(|(id, _)| health.is_reachable(**id))
+        {
             let advance = |to| Change::Advance { group, node, id: replica.id, to };
             match replica.phase {
                 Phase::Waiting => {
@@ -231,7 +234,7 @@ impl<'a> Choice<'a> {
     }
 
     fn step(&self) -> Option<Move> {
-        if self.is_whole() {
+        if self.is_complete() {
             return None;
         }
         let Self { topology, group, placement, .. } = *self;
@@ -247,28 +250,29 @@ impl<'a> Choice<'a> {
         };
         let holders = self.holders().filter(|id| placement.settled && !voters.contains(id));
         let drop: BTreeSet<_> = holders.filter(is_surplus).collect();
-        let is_news = voters != placement.voters || !add.is_empty() || !drop.is_empty();
-        is_news.then_some(Move { group, version: placement.version, voters, add, drop })
+        let has_changed = voters != placement.voters || !add.is_empty() || !drop.is_empty();
+        has_changed.then_some(Move { group, version: placement.version, voters, add, drop })
     }
 
     /// Returns whether this is a data group with the desired replicas and voters, all caught up and
     /// on nodes that are reachable and may keep them.
-    fn is_whole(&self) -> bool {
+    fn is_complete(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
-        let is_sound = |id| {
+        let is_healthy = |id| {
             placement.phase(id) == Some(Phase::Ready)
                 && topology.may_host(id, self.group)
-                && health.answers(id)
+                && health.is_reachable(id)
         };
         self.group != GroupId::META
             && (self.holders().count(), placement.voters.len()) == (self.size, odd(self.size))
-            && self.holders().all(is_sound)
+            && self.holders().all(is_healthy)
     }
 
     /// Returns whether the group is in the middle of a change that can make progress.
     fn is_changing(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
-        let moves = || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.answers(id));
+        let moves =
+            || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.is_reachable(id));
         (!placement.settled || moves()) && health.serves(topology, self.group)
     }
 
@@ -293,15 +297,15 @@ impl<'a> Choice<'a> {
         let Self { topology, health, placement, .. } = *self;
         let fit =
             Vec::from_iter(topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)));
-        health.choose(fit, self.size, |id, beside| {
-            let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
+        health.choose(fit, self.size, |id, colocated| {
+            let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
             let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
             // The first tuple decides whether a replica is replaced. The second one ranks the
             // candidates, and decides which replicas stay if there are too many.
             (
                 (dead, stuck, !self.holds(id)),
-                (silent, beside, self.load(id), learns, Reverse(phase)),
+                (silent, colocated, self.load(id), learns, Reverse(phase)),
             )
         })
     }
@@ -312,10 +316,10 @@ impl<'a> Choice<'a> {
         let is_gone = |id| health.away.contains(&id) || health.dead.contains(&id);
         let fit =
             Vec::from_iter(topology.active().filter(|id| votes(placement, *id) || !is_gone(*id)));
-        health.choose(fit, self.size, |id, beside| {
-            let (dead, silent) = (health.dead.contains(&id), !health.answers(id));
+        health.choose(fit, self.size, |id, colocated| {
+            let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
             let learns = !placement.voters.contains(&id);
-            (dead, learns && silent, beside, learns, silent, Reverse(self.load(id)))
+            (dead, learns && silent, colocated, learns, silent, Reverse(self.load(id)))
         })
     }
 
@@ -323,12 +327,12 @@ impl<'a> Choice<'a> {
     fn voters(&self, chosen: &[NodeId]) -> BTreeSet<NodeId> {
         let Self { health, placement, .. } = *self;
         let is_fit =
-            |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.answers(*id);
+            |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.is_reachable(*id);
         let mut fit: Vec<_> = placement.nodes(|it| it == Phase::Ready).filter(is_fit).collect();
         let arrived = fit.iter().filter(|id| chosen.contains(id)).count();
         fit.sort_by_key(|id| {
             let (goes, learns) = (!chosen.contains(id), !placement.voters.contains(id));
-            (goes, health.dead.contains(id), learns, !health.answers(*id))
+            (goes, health.dead.contains(id), learns, !health.is_reachable(*id))
         });
         fit.truncate(odd(chosen.len()).min(odd(arrived).max(placement.voters.len())));
         let voters = fit.into_iter().collect();
@@ -350,7 +354,7 @@ impl<'a> Choice<'a> {
         let groups = coming.map(|(gid, _)| gid).chain([self.group]);
         let bytes: u64 = groups.filter_map(|gid| self.health.bytes.get(&gid)).sum();
         self.placement.phase(node).is_none()
-            && self.health.room.get(&node).is_some_and(|room| *room / ROOM_FACTOR > bytes)
+            && self.health.usable_bytes.get(&node).is_some_and(|free| *free / SPACE_FACTOR > bytes)
     }
 
     /// Returns the node's load without this group.

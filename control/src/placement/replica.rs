@@ -26,10 +26,10 @@ use raft::supervisor::opening::OpenError;
 
 /// A replica has caught up once it can apply everything committed so far within this time, plus the
 /// round trips of a read.
-const GAP_MAX: Duration = Duration::from_secs(1);
+const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// How long the copy of a leaderless group may keep the node from copying another group.
-const TURN_KEPT: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reconciler of one group's replica on this node.
 pub(crate) struct ReplicaReconciler<'a> {
@@ -57,7 +57,7 @@ impl ReplicaReconciler<'_> {
         }
         let node = &self.router.node;
         node.close_group(self.gid).await;
-        let _reported = node.delete_ended(self.gid).await.map_err(|error| self.broken(error));
+        let _reported = node.delete_ended(self.gid).await.map_err(|error| self.fatal(error));
     }
 
     fn replica(&self) -> Option<Replica> {
@@ -67,7 +67,7 @@ impl ReplicaReconciler<'_> {
     async fn step(&self) -> StepResult {
         let (node, replica) = (&self.router.node, self.replica());
         if replica.is_some_and(|replica| replica.phase.is_member()) {
-            node.open_group(self.gid).await.map_err(|error| self.broken(error))?;
+            node.open_group(self.gid).await.map_err(|error| self.fatal(error))?;
         } else if self.gid != GroupId::META {
             node.close_group(self.gid).await;
         }
@@ -83,7 +83,7 @@ impl ReplicaReconciler<'_> {
                 if self.replica() != Some(replica) {
                     return Ok(Step::Again);
                 }
-                node.delete_group(self.gid).await.map_err(|error| self.broken(error))?;
+                node.delete_group(self.gid).await.map_err(|error| self.fatal(error))?;
                 None
             }
             Phase::Waiting | Phase::Leaving => return Ok(Step::Idle),
@@ -101,22 +101,23 @@ impl ReplicaReconciler<'_> {
     /// Waits for the replica to catch up, and returns `Ready`. Returns `Waiting` instead if the
     /// copy stalls, or if the topology changes the replica meanwhile.
     async fn copy(&self, group: &Group, replica: Replica) -> Phase {
-        let mut led_at = Instant::now();
-        let has_turn = |since: Instant| self.gid == GroupId::META || since.elapsed() < TURN_KEPT;
-        while self.replica() == Some(replica) && has_turn(led_at) {
+        let mut progress_at = Instant::now();
+        let may_continue =
+            |since: Instant| self.gid == GroupId::META || since.elapsed() < STALL_TIMEOUT;
+        while self.replica() == Some(replica) && may_continue(progress_at) {
             let mut leadership = group.leadership.clone();
             leadership.mark_unchanged();
-            let gap = GAP_MAX + ROUND_TRIPS * self.cluster.round_trip();
-            if let Ok(read) = group.reader.read_index(false, gap).await {
-                if group.wait_applied(read, Instant::now() + gap).await.is_ok() {
+            let lag = LAG_MAX + ROUND_TRIPS * self.cluster.round_trip();
+            if let Ok(read) = group.reader.read_index(false, lag).await {
+                if group.wait_applied(read, Instant::now() + lag).await.is_ok() {
                     group.set_caught_up();
                     tracing::info!(group = %self.gid, "a new replica has caught up");
                     CrashPoint::ReplicaCaughtUp.reached();
                     return Phase::Ready;
                 }
-                led_at = Instant::now();
+                progress_at = Instant::now();
             } else if group.arrival.available_permits() == 0 {
-                led_at = Instant::now();
+                progress_at = Instant::now();
             }
             tokio::select! {
                 biased;
@@ -127,7 +128,7 @@ impl ReplicaReconciler<'_> {
         Phase::Waiting
     }
 
-    fn broken(&self, error: OpenError) -> Unavailable {
+    fn fatal(&self, error: OpenError) -> Unavailable {
         (self.router.node.world.on_fatal)(error.into());
         Unavailable::Stopping
     }

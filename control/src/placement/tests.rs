@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::admin::try_out;
+use super::admin::simulate;
 use super::driver::{self, Next};
 use super::health::Health;
 use super::overview::steps;
@@ -19,8 +19,8 @@ use super::policy;
 
 const GROUP: GroupId = GroupId(1);
 
-fn member(name: u64, state: u64) -> Member {
-    let incarnation = Incarnation(u128::from(state).to_be_bytes());
+fn member(name: u64, incarnation: u64) -> Member {
+    let incarnation = Incarnation(u128::from(incarnation).to_be_bytes());
     Member { name: format!("n{name}"), peer: format!("n{name}:1"), incarnation }
 }
 
@@ -36,10 +36,10 @@ struct Model {
 impl Model {
     /// Creates a cluster as release 0.1.0 bootstraps it.
     fn old(nodes: u64, groups: u32) -> Self {
-        let founders: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
-        let room = founders.keys().map(|id| (*id, 1000)).collect();
-        let health = Health { room, ..Health::default() };
-        Self { topology: Topology::default().founded(founders, groups), health }
+        let members: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
+        let usable_bytes = members.keys().map(|id| (*id, 1000)).collect();
+        let health = Health { usable_bytes, ..Health::default() };
+        Self { topology: Topology::default().founded(members, groups), health }
     }
 
     /// Creates a cluster with one data group, so that there is nothing to balance.
@@ -50,7 +50,7 @@ impl Model {
     fn with_groups(nodes: u64, replicas: usize, groups: u32) -> Self {
         let mut model = Self::old(nodes, groups);
         model.topology.apply(&Change::Set(vec![Setting::Replicas(replicas)]));
-        model.rest();
+        model.converge();
         model
     }
 
@@ -58,8 +58,8 @@ impl Model {
     fn start(&mut self, name: u64) -> Verdict {
         let id = self.topology.nodes.len() as u64 + 1;
         let replaces = self.topology.named(&format!("n{name}")).map(|(id, _)| id);
-        self.health.room.retain(|id, _| Some(*id) != replaces);
-        self.health.room.insert(NodeId(id), 1000);
+        self.health.usable_bytes.retain(|id, _| Some(*id) != replaces);
+        self.health.usable_bytes.insert(NodeId(id), 1000);
         self.topology.apply(&Change::Register { member: member(name, id), replaces })
     }
 
@@ -69,24 +69,24 @@ impl Model {
     }
 
     fn kill(&mut self, id: u64) {
-        self.health.room.remove(&NodeId(id));
+        self.health.usable_bytes.remove(&NodeId(id));
         self.health.dead.insert(NodeId(id));
     }
 
     fn revive(&mut self, id: u64) {
-        self.health.room.insert(NodeId(id), 1000);
+        self.health.usable_bytes.insert(NodeId(id), 1000);
         self.health.dead.remove(&NodeId(id));
     }
 
     fn mark(&mut self, id: u64, state: State) -> Result<(), String> {
         let (mut next, change) = (self.topology.clone(), Change::Mark { node: NodeId(id), state });
-        try_out(&mut next, &self.health, &change, "it").map_err(|why| why.to_string())?;
+        simulate(&mut next, &self.health, &change, "it").map_err(|why| why.to_string())?;
         self.topology = next;
         Ok(())
     }
 
     /// Converges, and returns the voters and, in parentheses, the learners of one data group.
-    fn rest(&mut self) -> String {
+    fn converge(&mut self) -> String {
         self.topology = policy::forecast(&self.topology, &self.health);
         assert_eq!(policy::next(&self.topology, &self.health), None, "{:?}", self.topology);
         let placement = &self.topology.groups[&GROUP];
@@ -105,7 +105,7 @@ fn one_node_grows_by_odd_numbers_of_voters_and_then_has_spares() {
     let mut model = Model::new(1, 5);
     for (name, expected) in (2..).zip(["1 (2)", "1 2 3", "1 2 3 (4)", "1 2 3 4 5", "1 2 3 4 5"]) {
         assert_eq!(model.start(name), Verdict::Done);
-        assert_eq!(model.rest(), expected);
+        assert_eq!(model.converge(), expected);
     }
     assert!(!policy::is_needed(&model.topology, NodeId(6)));
     assert_eq!([7, 8, 9].map(|name| model.start(name)), [Verdict::Done; 3]);
@@ -117,13 +117,13 @@ fn one_node_grows_by_odd_numbers_of_voters_and_then_has_spares() {
 fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare() {
     let mut model = Model::new(5, 5);
     model.start(6);
-    model.rest();
+    model.converge();
     model.start(2);
     assert_eq!(model.topology.state(NodeId(2)), Some(State::Leaving));
-    assert_eq!(model.rest(), "1 3 4 5 7");
+    assert_eq!(model.converge(), "1 3 4 5 7");
     assert!(model.topology.groups.values().all(|it| it.voters == ids([1, 3, 4, 5, 7])));
-    for state in [2, 7] {
-        let again = Change::Register { member: member(2, state), replaces: Some(NodeId(7)) };
+    for incarnation in [2, 7] {
+        let again = Change::Register { member: member(2, incarnation), replaces: Some(NodeId(7)) };
         assert_eq!(model.topology.apply(&again), Verdict::Already);
     }
     assert!(model.mark(2, State::Active).unwrap_err().contains("was removed"));
@@ -131,21 +131,21 @@ fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare(
 }
 
 #[test]
-fn a_dead_node_is_replaced_only_by_one_with_room_and_counts_until_it_is_removed() {
+fn a_dead_node_is_replaced_only_by_one_with_space_and_counts_until_it_is_removed() {
     let mut model = Model::new(5, 5);
     model.kill(3);
-    assert_eq!(model.rest(), "1 2 3 4 5");
+    assert_eq!(model.converge(), "1 2 3 4 5");
     model.health.bytes.insert(GROUP, 600);
     model.start(6);
-    assert_eq!(model.rest(), "1 2 3 4 5");
+    assert_eq!(model.converge(), "1 2 3 4 5");
     model.health.bytes.clear();
-    assert_eq!(model.rest(), "1 2 4 5 6");
+    assert_eq!(model.converge(), "1 2 4 5 6");
     assert!(model.mark(1, State::Draining).unwrap_err().contains("remove dead nodes"));
     model.mark(3, State::Leaving).unwrap();
     model.mark(1, State::Draining).unwrap();
-    assert_eq!(model.rest(), "2 4 5 (6)");
+    assert_eq!(model.converge(), "2 4 5 (6)");
     model.kill(4);
-    assert_eq!(model.rest(), "2 (4) 5 6");
+    assert_eq!(model.converge(), "2 (4) 5 6");
 }
 
 #[test]
@@ -153,13 +153,13 @@ fn a_dead_voter_is_removed_though_the_only_spare_is_dead_too() {
     let mut model = Model::new(5, 5);
     model.start(6);
     model.kill(1);
-    model.rest();
+    model.converge();
     model.kill(2);
     model.mark(2, State::Leaving).unwrap();
-    assert_eq!(model.rest(), "3 4 5 (6)");
+    assert_eq!(model.converge(), "3 4 5 (6)");
     assert_eq!(model.topology.state(NodeId(2)), Some(State::Removed));
     model.revive(1);
-    assert_eq!(model.rest(), "1 3 4 5 6");
+    assert_eq!(model.converge(), "1 3 4 5 6");
 }
 
 #[test]
@@ -167,16 +167,16 @@ fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
     let mut model = Model::new(3, 3);
     model.start(4);
     model.start(5);
-    model.rest();
+    model.converge();
     model.mark(1, State::Draining).unwrap();
     let step = policy::next(&model.topology, &model.health).unwrap();
     assert_eq!((step.group, &step.add), (GROUP, &ids([4])));
     model.topology.apply(&Change::Place(step));
-    model.health.room.remove(&NodeId(4));
-    assert_eq!(model.rest(), "1 2 3");
+    model.health.usable_bytes.remove(&NodeId(4));
+    assert_eq!(model.converge(), "1 2 3");
     assert_ne!(steps(&model.topology, &model.topology), [], "the drain is not done");
     model.health.away.insert(NodeId(4));
-    assert_eq!(model.rest(), "2 3 5");
+    assert_eq!(model.converge(), "2 3 5");
 }
 
 #[test]
@@ -186,12 +186,12 @@ fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
     model.mark(1, State::Draining).unwrap();
     model.mark(2, State::Draining).unwrap();
     assert!(model.mark(3, State::Draining).unwrap_err().contains("too few"));
-    assert_eq!(model.rest(), "3 4 5");
+    assert_eq!(model.converge(), "3 4 5");
     model.kill(3);
     assert!(model.mark(3, State::Leaving).unwrap_err().contains("too few"));
     model.mark(1, State::Active).unwrap();
     model.mark(3, State::Leaving).unwrap();
-    assert_eq!(model.rest(), "1 4 5");
+    assert_eq!(model.converge(), "1 4 5");
     assert!(Model::new(1, 5).mark(1, State::Draining).is_err());
 }
 
@@ -199,17 +199,17 @@ fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
 fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
     let mut model = Model::old(6, 1);
     assert_eq!(model.topology.apply(&Change::RaiseTo(1)), Verdict::Done);
-    assert_eq!(model.rest(), "1 2 3 4 5 6");
+    assert_eq!(model.converge(), "1 2 3 4 5 6");
     model.start(7);
-    assert_eq!(model.rest(), "1 2 3 4 5");
+    assert_eq!(model.converge(), "1 2 3 4 5");
 }
 
 #[test]
-fn m7_a_group_takes_a_node_in_again_only_after_that_very_stay_is_deleted() {
+fn m7_a_node_rejoins_a_group_only_after_its_previous_replica_is_deleted() {
     let mut model = Model::new(3, 3);
     model.start(4);
     model.kill(1);
-    assert_eq!(model.rest(), "2 3 4");
+    assert_eq!(model.converge(), "2 3 4");
     let add = |model: &mut Model, voters| {
         let version = model.topology.groups[&GROUP].version;
         let step = Move { group: GROUP, version, voters, add: ids([1]), drop: ids([]) };
@@ -224,40 +224,40 @@ fn m7_a_group_takes_a_node_in_again_only_after_that_very_stay_is_deleted() {
 }
 
 #[test]
-fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_comes_to_rest() {
+fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_converges() {
     for seed in 0..200 {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let (nodes, replicas) = (dice.random_range(1..=7), dice.random_range(1..=6));
-        let mut model = Model::with_groups(nodes, replicas, dice.random_range(1..=4));
-        model.put_on_machines(dice.random_range(1..=9));
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let (nodes, replicas) = (rng.random_range(1..=7), rng.random_range(1..=6));
+        let mut model = Model::with_groups(nodes, replicas, rng.random_range(1..=4));
+        model.put_on_machines(rng.random_range(1..=9));
         let mut proposed = Vec::new();
         for _ in 0..200 {
-            let id = dice.random_range(1..=model.topology.nodes.len() as u64);
-            match dice.random_range(0..40) {
-                0 => drop(model.start(dice.random_range(1..=9))),
+            let id = rng.random_range(1..=model.topology.nodes.len() as u64);
+            match rng.random_range(0..40) {
+                0 => drop(model.start(rng.random_range(1..=9))),
                 1 => model.kill(id),
-                2 => drop(model.health.room.remove(&NodeId(id))),
+                2 => drop(model.health.usable_bytes.remove(&NodeId(id))),
                 3..=5 => model.revive(id),
                 6 => drop(model.mark(id, State::Draining)),
                 7 => drop(model.mark(id, State::Active)),
                 8 => drop(model.mark(id, State::Leaving)),
-                9 => proposed.push(Change::Set(vec![Setting::Replicas(dice.random_range(1..=7))])),
+                9 => proposed.push(Change::Set(vec![Setting::Replicas(rng.random_range(1..=7))])),
                 10..20 => {
                     proposed.extend(policy::next(&model.topology, &model.health).map(Change::Place))
                 }
                 _ => proposed.extend(
-                    policy::reports(&model.topology, &model.health).into_iter().choose(&mut dice),
+                    policy::reports(&model.topology, &model.health).into_iter().choose(&mut rng),
                 ),
             }
             // A proposal may be applied late, twice, or never.
-            if let Some(change) = proposed.iter().rev().take(3).choose(&mut dice) {
+            if let Some(change) = proposed.iter().rev().take(3).choose(&mut rng) {
                 model.topology.apply(change);
             }
             check(&model.topology);
         }
-        model.rest();
+        model.converge();
         (1..=model.topology.nodes.len() as u64).for_each(|id| model.revive(id));
-        model.rest();
+        model.converge();
         let Model { topology, health } = model;
         let size = topology.settings.replicas.unwrap().min(topology.active().count());
         assert_eq!(topology.groups[&GROUP].replicas.len(), size, "seed {seed}");
@@ -308,7 +308,7 @@ fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() 
                     assert!(next.iter().any(|set| voters.contains(set)));
                     (voters, members) = (next, all);
                 }
-                Next::HandOver(candidates) => leader = *candidates.first().unwrap(),
+                Next::TransferLeadership(candidates) => leader = *candidates.first().unwrap(),
                 Next::Wait => panic!("{voters:?} wait for {placement:?}"),
                 Next::Report => break,
             }
@@ -321,38 +321,38 @@ fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() 
 }
 
 #[test]
-fn c4_a_leader_that_was_elected_while_it_was_demoted_hands_over() {
+fn c4_a_leader_that_was_elected_while_it_was_demoted_transfers_leadership() {
     let placement = Model::new(4, 5).topology.groups[&GROUP].clone();
     let (voters, members) = ([ids([1, 2, 3])], ids([1, 2, 3, 4]));
     let next = driver::next(NodeId(4), (&voters, &members), &placement, &ids([2, 3]));
-    assert_eq!(next, Next::HandOver(ids([2, 3])));
+    assert_eq!(next, Next::TransferLeadership(ids([2, 3])));
 }
 
 #[test]
-fn the_stored_form_of_a_topology_is_pinned() {
+fn the_stored_format_of_a_topology_is_pinned() {
     let topology = Topology::default().founded([(NodeId(1), member(1, 1))].into(), 0);
-    let form = concat!(
+    let encoded = concat!(
         r#"{"version":0,"level":0,"settings":{"replicas":null,"replace_after_ms":600000},"#,
         r#""nodes":{"1":{"member":{"name":"n1","peer":"n1:1","#,
         r#""incarnation":"00000000000000000000000000000001"},"state":"active"}},"#,
         r#""groups":{"0":{"version":0,"settled":true,"voters":[1],"settled_voters":[1],"#,
         r#""replicas":{"1":{"stay":0,"phase":"ready"}}}}}"#,
     );
-    assert_eq!(topology::decode(form.as_bytes()), Ok(topology));
-    let later = form.replace("600000", r#"600000,"zones":2"#);
+    assert_eq!(topology::decode(encoded.as_bytes()), Ok(topology));
+    let later = encoded.replace("600000", r#"600000,"zones":2"#);
     assert!(topology::decode::<Topology>(later.as_bytes()).is_err());
 }
 
 #[test]
 fn a_voter_of_a_group_without_a_majority_is_neither_removed_nor_drained() {
     let mut model = Model::new(5, 3);
-    model.rest();
+    model.converge();
     let voters = Vec::from_iter(model.topology.groups[&GROUP].settled_voters.clone());
-    model.health.room.retain(|id, _| !voters[..2].contains(id));
+    model.health.usable_bytes.retain(|id, _| !voters[..2].contains(id));
     for (node, state) in [(voters[0], State::Leaving), (voters[2], State::Draining)] {
         let error = model.mark(node.0, state).unwrap_err();
         assert!(error.contains("no majority") && error.contains("Keep its disk"), "{error}");
     }
-    model.health.room.insert(voters[1], 1000);
+    model.health.usable_bytes.insert(voters[1], 1000);
     assert_eq!(model.mark(voters[0].0, State::Leaving), Ok(()));
 }

@@ -31,7 +31,7 @@ pub(crate) async fn execute(
     router: &Router,
     cluster: &Cluster,
     call: Call,
-    order: &AdminOp,
+    op: &AdminOp,
     dry_run: bool,
 ) -> Result<Plan, RequestError> {
     cluster.check_supported(version::RESHARDING)?;
@@ -39,15 +39,16 @@ pub(crate) async fn execute(
     let left = || call.timeout.saturating_sub(begun.elapsed());
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
-    let (change, named) = change_of(router, cluster, &meta.topology, &health, order)?;
+    let (change, named) = change_of(router, cluster, &meta.topology, &health, op)?;
     let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseTo(version::RESHARDING));
     let mut outcome = meta.reshard(&change, 0);
     if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
         can_close(&meta.topology, &health)?;
     }
     // A pin to an unknown group fails here, without a log entry.
-    let is_void = matches!(order, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
-    if !dry_run && !is_void {
+    let is_unknown_group =
+        matches!(op, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
+    if !dry_run && !is_unknown_group {
         if raise == Verdict::Done {
             let call = Call::within(left());
             router
@@ -68,9 +69,9 @@ pub(crate) async fn execute(
         let why = "a node has too little address space for another group; lower storage.map_size";
         return Err(RequestError::ChangeRefused(why.to_owned()));
     }
-    let group = judge(&meta.topology, order, named, &outcome)?;
+    let group = check_outcome(&meta.topology, op, named, &outcome)?;
     if !dry_run {
-        tracing::info!(?order, group, "accepted an admin operation");
+        tracing::info!(?op, group, "accepted an admin operation");
         CrashPoint::OrderTaken.reached();
     }
     let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
@@ -90,25 +91,25 @@ fn change_of(
     cluster: &Cluster,
     topology: &Topology,
     health: &Health,
-    order: &AdminOp,
+    op: &AdminOp,
 ) -> Result<(Reshard, Option<u32>), RequestError> {
-    let refuse = |why| Err(RequestError::ChangeRefused(why));
-    match *order {
+    let reject = |why| Err(RequestError::ChangeRefused(why));
+    match *op {
         AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
-            refuse(format!("a group must have from 1 to {NODES_MAX} replicas, not {size}"))
+            reject(format!("a group must have from 1 to {NODES_MAX} replicas, not {size}"))
         }
         AdminOp::AddGroup { replicas: size } => {
             // Propose it even without voters. The meta group then rejects it, or replays the result
             // of an earlier attempt that had voters.
-            let voters =
-                policy::founders(topology, health, size).filter(|_| can_map(router, topology));
+            let voters = policy::initial_voters(topology, health, size)
+                .filter(|_| can_map(router, topology));
             Ok((
                 Reshard::AddGroup { voters: voters.unwrap_or_default(), size, replaces: None },
                 None,
             ))
         }
         AdminOp::RemoveGroup { last: Some(ref id), .. } if id.trim().parse() != Ok(cluster.id) => {
-            refuse(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
+            reject(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
         }
         AdminOp::RemoveGroup { gid, ref last } => {
             Ok((Reshard::RemoveGroup { group: GroupId(gid), last: last.is_some() }, Some(gid)))
@@ -135,9 +136,9 @@ fn can_close(topology: &Topology, health: &Health) -> Result<(), RequestError> {
 }
 
 /// Returns the group that the operation created or named, or the error for a rejected operation.
-fn judge(
+fn check_outcome(
     topology: &Topology,
-    order: &AdminOp,
+    op: &AdminOp,
     named: Option<u32>,
     outcome: &ReshardResult,
 ) -> Result<Option<u32>, RequestError> {
@@ -145,7 +146,7 @@ fn judge(
         return Ok(Some(added.0));
     }
     let gid = named.unwrap_or_default();
-    Err(RequestError::ChangeRefused(match (outcome.verdict, order) {
+    Err(RequestError::ChangeRefused(match (outcome.verdict, op) {
         (Verdict::Done | Verdict::Already, _) => return Ok(named),
         (Verdict::NotFound, _) => {
             let groups = topology.data_groups().map(|(gid, _)| gid.0).collect();

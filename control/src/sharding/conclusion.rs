@@ -27,10 +27,10 @@ use raft::request::INTERNAL_CALL;
 
 /// How long a source with frozen shards waits for the target to make progress. It allows for one
 /// election, and is shorter than a request's timeout.
-const FROZEN_PATIENCE: Duration = Duration::from_secs(2);
+const FROZEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a source that still serves the shards waits for the target to make progress.
-const SENDING_PATIENCE: Duration = Duration::from_secs(10);
+const SENDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The round trips from a pull until the source learns of the commit. Both timeouts grow by them.
 const COMMIT_TRIPS: u32 = 6;
@@ -49,7 +49,9 @@ impl Mover<'_> {
             return Ok(Step::Idle);
         }
         for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
-            let (Some(epoch), false) = (it.committed, self.has_heard(it)?) else { continue };
+            let (Some(epoch), false) = (it.committed, self.has_applied_commit(it)?) else {
+                continue;
+            };
             if it.from == group.gid {
                 return self.take(id, MoveStep::Release(epoch), CrashPoint::MoveReleased).await;
             }
@@ -80,12 +82,12 @@ impl Mover<'_> {
         let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.from == group.gid) else {
             return Ok(Step::Idle);
         };
-        let mut patience = SENDING_PATIENCE;
+        let mut limit = SENDING_TIMEOUT;
         if group.read(|state| state.side(id))?.is_some_and(|side| side.stage == Stage::Frozen) {
             group.outbound.set_frozen(it.shards);
-            patience = FROZEN_PATIENCE;
+            limit = FROZEN_TIMEOUT;
         }
-        if group.outbound.progress(id, 0) < patience + COMMIT_TRIPS * self.cluster.round_trip() {
+        if group.outbound.progress(id, 0) < limit + COMMIT_TRIPS * self.cluster.round_trip() {
             return Ok(Step::Idle);
         }
         // The meta group may have no majority, so return in time to renew `set_frozen` before it
@@ -102,28 +104,28 @@ impl Mover<'_> {
         applied.mark_unchanged();
         let sides = group.read(state::View::sides)?;
         for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
-            if self.has_heard(it)? && group.read(|state| state.side(id))?.is_none() {
+            if self.has_applied_commit(it)? && group.read(|state| state.side(id))?.is_none() {
                 let finish = Reshard::Finish { id, group: group.gid };
-                return self.tell_meta(finish, CrashPoint::MoveFinished).await;
+                return self.propose_meta(finish, CrashPoint::MoveFinished).await;
             }
         }
         if let Some(&(id, _)) = sides.iter().find(|(_, side)| side.stage == Stage::Clearing) {
-            let answers = group.take_step(Content::Move(id, MoveStep::Clear(CLEARED_ROWS))).await?;
-            return Ok(Step::after(is_taken(&answers, CrashPoint::MoveCleared)));
+            let results = group.take_step(Content::Move(id, MoveStep::Clear(CLEARED_ROWS))).await?;
+            return Ok(Step::after(is_taken(&results, CrashPoint::MoveCleared)));
         }
         // A decided move is about to be concluded and will need clearing, so wait for that entry.
         let is_decided = |(id, _): &(MoveId, Side)| {
-            id.0 <= meta.config.0 && meta.sharding.undecided().all(|(its, _)| its != *id)
+            id.0 <= meta.config.0 && meta.sharding.undecided().all(|(other, _)| other != *id)
         };
         if sides.iter().any(is_decided) {
-            let changed = timeout(FROZEN_PATIENCE, applied.changed()).await;
+            let changed = timeout(FROZEN_TIMEOUT, applied.changed()).await;
             return Ok(Step::after(matches!(changed, Ok(Ok(())))));
         }
         Ok(Step::Idle)
     }
 
     /// Returns whether the move is committed, and this group has applied that decision.
-    fn has_heard(&self, it: &Move) -> Result<bool, Unavailable> {
+    fn has_applied_commit(&self, it: &Move) -> Result<bool, Unavailable> {
         let Some((epoch, shard)) = it.committed.zip(it.shards.iter().next()) else {
             return Ok(false);
         };
@@ -131,9 +133,9 @@ impl Mover<'_> {
     }
 
     async fn take(&self, id: MoveId, step: MoveStep, point: CrashPoint) -> StepResult {
-        let answers = self.group.take_step(Content::Move(id, step)).await?;
+        let results = self.group.take_step(Content::Move(id, step)).await?;
         self.group.outbound.concluded(id);
-        Ok(Step::after(is_taken(&answers, point)))
+        Ok(Step::after(is_taken(&results, point)))
     }
 }
 

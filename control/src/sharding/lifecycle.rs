@@ -26,14 +26,15 @@ impl Mover<'_> {
                 // The initial membership must be committed first, because no node writes it again
                 // once the group is open.
                 self.group.catch_up(raft::request::INTERNAL_CALL.timeout).await?;
-                self.tell_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
+                self.propose_meta(Reshard::OpenGroup(group), CrashPoint::GroupOpened).await
             }
             Some(GroupState::Closing) => {
                 self.group.take_step(Content::Close).await?;
                 tracing::warn!(%group, "closed one of the last groups; its rows will be deleted");
                 CrashPoint::GroupClosed.reached();
                 let watermark = Some(self.group.read(state::View::watermark)?);
-                self.tell_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded).await
+                self.propose_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded)
+                    .await
             }
             Some(GroupState::Active | GroupState::Leaving) | None => Ok(Step::Idle),
         }

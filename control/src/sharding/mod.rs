@@ -76,7 +76,7 @@ impl Mover<'_> {
 
     /// Proposes a change to the meta group, and waits until this node has applied it. If the change
     /// took effect, this reaches the crash point and returns [`Step::Again`].
-    async fn tell_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
+    async fn propose_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
         let Self { router, cluster, .. } = *self;
         let (outcome, _) = router.meta_write(cluster, INTERNAL_CALL, change).await?;
         let is_made = outcome.verdict == Verdict::Done;
@@ -89,13 +89,13 @@ impl Mover<'_> {
 
     async fn abort(&self, id: MoveId, why: String) -> StepResult {
         tracing::warn!(group = %self.group.gid, %id, why, "aborting a move");
-        self.tell_meta(Reshard::Abort { id, why }, CrashPoint::MoveAborted).await
+        self.propose_meta(Reshard::Abort { id, why }, CrashPoint::MoveAborted).await
     }
 }
 
 /// Returns whether a step of a move took effect, and reaches the crash point if it did.
-fn is_taken(answers: &CommandResults, point: CrashPoint) -> bool {
-    let [CommandResult::Executed { outcome, .. }] = &answers.0[..] else { return false };
+fn is_taken(results: &CommandResults, point: CrashPoint) -> bool {
+    let [CommandResult::Executed { outcome, .. }] = &results.0[..] else { return false };
     let is_taken = outcome.verdict == Verdict::Done;
     if is_taken {
         point.reached();

@@ -20,10 +20,10 @@ use crate::placement::health::Health;
 use crate::placement::policy as placement;
 
 /// The backoff after an aborted move. It doubles with each consecutive abort.
-const PAUSE: Duration = Duration::from_millis(250);
+const BACKOFF: Duration = Duration::from_millis(250);
 
 /// The maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// When this node first saw that each move was aborted.
 #[derive(Default)]
@@ -35,8 +35,8 @@ impl Backoff {
         let mut seen = self.0.lock();
         seen.retain(|id, _| sharding.aborts.iter().any(|abort| abort.id == *id));
         let paused = sharding.aborts.iter().filter(|abort| {
-            let pause = PAUSE.saturating_mul(2_u32.saturating_pow(abort.times)) / 2;
-            seen.entry(abort.id).or_insert_with(Instant::now).elapsed() < pause.min(PAUSE_MAX)
+            let pause = BACKOFF.saturating_mul(2_u32.saturating_pow(abort.times)) / 2;
+            seen.entry(abort.id).or_insert_with(Instant::now).elapsed() < pause.min(BACKOFF_MAX)
         });
         paused.map(|abort| (abort.from, abort.to)).collect()
     }
@@ -56,7 +56,7 @@ impl Mover<'_> {
                     Reshard::EndGroup { group, watermark: None }
                 }
                 GroupState::Forming if health.has_lost(topology, &it.voters) => {
-                    let Some(voters) = placement::founders(topology, &health, it.size) else {
+                    let Some(voters) = placement::initial_voters(topology, &health, it.size) else {
                         continue;
                     };
                     Reshard::AddGroup { voters, size: it.size, replaces: Some(group) }
@@ -64,7 +64,7 @@ impl Mover<'_> {
                 _ => continue,
             };
             tracing::info!(%group, state = ?it.state, "ending a group");
-            return self.tell_meta(change, CrashPoint::GroupEnded).await;
+            return self.propose_meta(change, CrashPoint::GroupEnded).await;
         }
         let paused = backoff.paused(&meta.sharding);
         let can = |from, to| {
@@ -72,6 +72,6 @@ impl Mover<'_> {
                 && [from, to].iter().all(|gid| health.serves(topology, *gid))
         };
         let Some(begin) = policy::next(&meta, &health.bytes, can) else { return Ok(Step::Idle) };
-        self.tell_meta(begin, CrashPoint::MoveBegun).await
+        self.propose_meta(begin, CrashPoint::MoveBegun).await
     }
 }

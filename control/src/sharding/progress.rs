@@ -23,7 +23,7 @@ use raft::group::view::Cluster;
 use raft::request::router::Router;
 
 /// How long a group may take to report its shard sizes, plus the round trips to connect and call.
-const SIZES_PATIENCE: Duration = Duration::from_secs(2);
+const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// After this many consecutive aborts, their cause is reported as persistent.
 const ABORTS_TOLERATED: u32 = 2;
@@ -40,7 +40,7 @@ pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
     let transfer = |(from, to, shards, stage): (GroupId, GroupId, _, _)| {
         let obstacle = match [GroupId::META, from, to].into_iter().find(is_down) {
             Some(gid) => Some(format!("a majority of group {gid}")),
-            None => lasting_abort(meta, from, to).map(|why| format!("a retry, because {why}")),
+            None => persistent_abort(meta, from, to).map(|why| format!("a retry, because {why}")),
         };
         Transfer { from: from.0, to: to.0, shards, stage, obstacle }
     };
@@ -48,7 +48,7 @@ pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
 }
 
 /// Returns why moves between two groups keep being aborted, if they do.
-pub(crate) fn lasting_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Option<&str> {
+pub(crate) fn persistent_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Option<&str> {
     meta.sharding.abort(from, to).filter(|it| it.times >= ABORTS_TOLERATED).map(|it| &*it.why)
 }
 
@@ -76,12 +76,12 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
     }
     let permit = router.node.scans.try_acquire();
     let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
-    let patience = (SIZES_PATIENCE + 3 * cluster.round_trip()).min(call.timeout / 2);
-    let ask = |gid| async move {
-        Some((gid, timeout(patience, sizes(cluster, GroupId(gid))).await.ok()??))
+    let sizes_timeout = (SIZES_TIMEOUT + 3 * cluster.round_trip()).min(call.timeout / 2);
+    let fetch = |gid| async move {
+        Some((gid, timeout(sizes_timeout, sizes(cluster, GroupId(gid))).await.ok()??))
     };
     let groups = BTreeSet::from_iter(transfers.iter().flat_map(|it| [it.from, it.to]));
-    let sizes = join_all(groups.into_iter().map(ask)).await.into_iter().flatten().collect();
+    let sizes = join_all(groups.into_iter().map(fetch)).await.into_iter().flatten().collect();
     let moves = transfers.into_iter().map(|it| progress(cluster, &meta, &sizes, it)).collect();
     Ok(totals(moves, &meta, router.node.wall_ms()))
 }
@@ -124,8 +124,9 @@ fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
     let passed_ms = now_ms.saturating_sub(tally.since_ms);
     let rate = |count: u64| count.saturating_mul(1000).checked_div(passed_ms).unwrap_or(0);
     let per_second = Size { rows: rate(moved.rows), bytes: rate(moved.bytes) };
-    let goes_on = per_second.bytes > 0 && open().all(|it| it.transfer.obstacle.is_none());
-    let seconds_left = left.filter(|_| goes_on).map(|left| left.bytes.div_ceil(per_second.bytes));
+    let is_advancing = per_second.bytes > 0 && open().all(|it| it.transfer.obstacle.is_none());
+    let seconds_left =
+        left.filter(|_| is_advancing).map(|left| left.bytes.div_ceil(per_second.bytes));
     Moves { moves, moved, left, per_second, seconds_left }
 }
 
@@ -136,8 +137,8 @@ async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
     }
     let holder = cluster.view().holders(gid).into_iter().find(|id| cluster.is_reachable(*id))?;
     let mut client = ShardingClient::new(cluster.peer(holder)?.read.clone());
-    let told = client.sizes(cluster.route(gid, holder)).await.ok()?.into_inner();
-    Some(told.rows.into_iter().zip(told.bytes).map(|(rows, bytes)| Size { rows, bytes }).collect())
+    let all = client.sizes(cluster.route(gid, holder)).await.ok()?.into_inner();
+    Some(all.rows.into_iter().zip(all.bytes).map(|(rows, bytes)| Size { rows, bytes }).collect())
 }
 
 /// Measures the size of each shard in this node's replica.

@@ -28,7 +28,7 @@ use raft::transport::peers::MESSAGE_BYTES_MAX;
 const PART_BYTES: usize = 256 << 10;
 
 /// How long the source may take to learn of a move that its target knows, plus a round trip.
-const NEWS_PATIENCE: Duration = Duration::from_secs(1);
+const META_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The target's request for the next part.
 pub(super) struct Pull {
@@ -40,11 +40,11 @@ pub(super) struct Pull {
 impl Pull {
     /// Sends the request to the source's leader once. Returns `None` if it fails, or if the leader
     /// changes meanwhile.
-    pub(super) async fn ask(&self, node: &Node, source: GroupId) -> Option<Export> {
+    pub(super) async fn call(&self, node: &Node, source: GroupId) -> Option<Export> {
         let cluster = node.groups.cluster()?;
         let mut leadership = cluster.access(source).ok()?.leadership().clone();
         let leader = leadership.wait_for(|now| now.leader.is_some()).await.ok()?.leader?;
-        let answer = async {
+        let response = async {
             match leader == cluster.me {
                 true => self.serve(node, cluster.group(source).ok()?).await.ok()?,
                 false => self.send(&cluster, source, leader).await,
@@ -52,7 +52,7 @@ impl Pull {
         };
         tokio::select! {
             biased;
-            answer = answer => answer,
+            response = response => response,
             _ = leadership.wait_for(|now| now.leader != Some(leader)) => None,
         }
     }
@@ -76,19 +76,20 @@ impl Pull {
     /// if the group does not serve the move's shards yet.
     async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Unavailable> {
         let (id, cluster) = (self.id, node.groups.cluster().ok_or(Unavailable::Stopping)?);
-        let meta = cluster.meta_from(id.0, NEWS_PATIENCE + cluster.round_trip()).await?;
-        let found = meta.sharding.undecided().find(|(its, it)| *its == id && it.from == group.gid);
+        let meta = cluster.meta_from(id.0, META_TIMEOUT + cluster.round_trip()).await?;
+        let found =
+            meta.sharding.undecided().find(|(other, it)| *other == id && it.from == group.gid);
         let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
         group.outbound.progress(id, self.cursor.parts);
         let stage = group.read(|state| state.side(id))?.map(|side| side.stage);
         if stage.is_none() {
-            let answers = group.take_step(Content::Move(id, Step::Send(shards))).await?;
-            is_taken(&answers, CrashPoint::MoveSending);
+            let results = group.take_step(Content::Move(id, Step::Send(shards))).await?;
+            is_taken(&results, CrashPoint::MoveSending);
         }
         match self.mode {
             Mode::Freeze if stage != Some(Stage::Frozen) => {
-                let answers = group.take_step(Content::Move(id, Step::Freeze)).await?;
-                if is_taken(&answers, CrashPoint::MoveFrozen) {
+                let results = group.take_step(Content::Move(id, Step::Freeze)).await?;
+                if is_taken(&results, CrashPoint::MoveFrozen) {
                     group.outbound.set_frozen(shards);
                 }
             }
@@ -124,9 +125,9 @@ impl Sharding for ShardingService {
         let export = pull.serve(&self.0, group).await.map_err(unavailable)?;
         let Export { part, behind } =
             export.ok_or(Status::failed_precondition("the group is not sending this move"))?;
-        let mut form = BytesMut::with_capacity(part.bytes());
-        part.encode(&mut form);
-        Ok(Response::new(peer::PullResponse { part: form.freeze(), behind }))
+        let mut buf = BytesMut::with_capacity(part.bytes());
+        part.encode(&mut buf);
+        Ok(Response::new(peer::PullResponse { part: buf.freeze(), behind }))
     }
 
     async fn sizes(

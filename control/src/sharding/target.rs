@@ -27,7 +27,7 @@ use raft::request::INTERNAL_CALL;
 // they must allow for.
 
 /// How long the target waits for a part before it aborts the move. It allows for several elections.
-const SOURCE_PATIENCE: Duration = Duration::from_secs(5);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after a failed pull.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
@@ -36,23 +36,23 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 const THROTTLE_AFTER: Duration = Duration::from_millis(500);
 
 /// If the copy gains no ground on the source for this long, the move is aborted.
-const OUTRUN_AFTER: Duration = Duration::from_secs(60);
+const ABORT_AFTER: Duration = Duration::from_secs(60);
 
 /// A part that takes longer than this suggests that a freeze would also be slow.
-const QUICK: Duration = Duration::from_millis(12);
+const QUICK_PART: Duration = Duration::from_millis(12);
 
 /// Once caught up, the copy waits this long for a quick part before it freezes the shards, to keep
 /// the pause of their clients short.
-const QUICK_PATIENCE: Duration = Duration::from_millis(300);
+const QUICK_PART_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How a copy ends.
 enum Copied {
     /// The target has imported all data, of this size.
-    Whole(Size),
+    Complete(Size),
     /// The move must be aborted for this reason.
     Failed(String),
     /// Another leader advanced the copy, or the move was decided. The state must be read again.
-    Overtaken,
+    Superseded,
 }
 
 impl Mover<'_> {
@@ -66,28 +66,28 @@ impl Mover<'_> {
         let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
             // This step has no effect while an aborted move of these shards is being cleared.
-            let answers = group.take_step(Content::Move(id, MoveStep::Receive(it.shards))).await?;
-            return Ok(Step::after(is_taken(&answers, CrashPoint::MoveReceiving)));
+            let results = group.take_step(Content::Move(id, MoveStep::Receive(it.shards))).await?;
+            return Ok(Step::after(is_taken(&results, CrashPoint::MoveReceiving)));
         };
         let mut views = self.cluster.watch_meta()?;
-        let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(its, _)| its != id);
+        let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(other, _)| other != id);
         let pull = Pull { id, cursor, mode: Mode::Serve };
         let copied = match stage {
             Stage::Receiving => tokio::select! {
                 biased;
-                _ = views.wait_for(|meta| is_decided(meta)) => Copied::Overtaken,
+                _ = views.wait_for(|meta| is_decided(meta)) => Copied::Superseded,
                 copied = self.copy(it.from, pull, pause) => copied?,
             },
-            Stage::Complete => Copied::Whole(group.read(|state| state.size(shards))?),
+            Stage::Complete => Copied::Complete(group.read(|state| state.size(shards))?),
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
             Stage::Sending | Stage::Frozen | Stage::Clearing => return Ok(Step::Idle),
         };
         match copied {
-            Copied::Whole(size) => {
-                self.tell_meta(Reshard::Commit { id, size }, CrashPoint::MoveCommitted).await
+            Copied::Complete(size) => {
+                self.propose_meta(Reshard::Commit { id, size }, CrashPoint::MoveCommitted).await
             }
             Copied::Failed(why) => self.abort(id, why).await,
-            Copied::Overtaken => Ok(Step::Again),
+            Copied::Superseded => Ok(Step::Again),
         }
     }
 
@@ -102,8 +102,8 @@ impl Mover<'_> {
         let (mut closest, mut closest_at, mut meta_at) =
             (u64::MAX, Instant::now(), None::<Instant>);
         loop {
-            let (begun, travel) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
-            let source_timeout = SOURCE_PATIENCE + 3 * travel;
+            let (begun, latency) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
+            let source_timeout = SOURCE_TIMEOUT + 3 * latency;
             let Ok(Export { part, behind }) =
                 timeout(source_timeout, self.pull(source, &pull)).await
             else {
@@ -121,12 +121,12 @@ impl Mover<'_> {
                 _ if pull.mode == Mode::Freeze => {}
                 // The first pass over the rows and dedup items is still running. New rows count as
                 // progress, and one pass over the dedup items takes far less than this limit.
-                None if closest_at.elapsed() < SOURCE_PATIENCE + 20 * travel => {
+                None if closest_at.elapsed() < SOURCE_TIMEOUT + 20 * latency => {
                     throttle(begun, THROTTLE_PERCENT).await
                 }
                 Some(0)
-                    if begun.elapsed() > QUICK + travel
-                        && closest_at.elapsed() < QUICK_PATIENCE
+                    if begun.elapsed() > QUICK_PART + latency
+                        && closest_at.elapsed() < QUICK_PART_TIMEOUT
                         && meta_at.is_some() => {}
                 Some(0) if meta_at.is_some_and(|at| at.elapsed() < source_timeout) => {
                     pull.mode = Mode::Freeze;
@@ -138,10 +138,10 @@ impl Mover<'_> {
                     self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
                     meta_at = Some(Instant::now());
                 }
-                _ if closest_at.elapsed() > OUTRUN_AFTER + 200 * travel => {
+                _ if closest_at.elapsed() > ABORT_AFTER + 200 * latency => {
                     return Ok(Copied::Failed("writers outran the copy".to_owned()));
                 }
-                _ if closest_at.elapsed() > THROTTLE_AFTER + 2 * travel => {
+                _ if closest_at.elapsed() > THROTTLE_AFTER + 2 * latency => {
                     pull.mode = Mode::Throttle
                 }
                 _ => {}
@@ -151,7 +151,7 @@ impl Mover<'_> {
 
     async fn pull(&self, source: GroupId, pull: &Pull) -> Export {
         loop {
-            match pull.ask(&self.router.node, source).await {
+            match pull.call(&self.router.node, source).await {
                 Some(export) => return export,
                 None => sleep(RETRY_PAUSE).await,
             }
@@ -162,19 +162,19 @@ impl Mover<'_> {
     async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, RequestError> {
         let Self { router, cluster, group } = *self;
         let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
-        let room =
+        let admitted =
             router.node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
-        if let Err(why) = room {
+        if let Err(why) = admitted {
             return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }
         let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());
         let point =
             if size.is_some() { CrashPoint::MoveComplete } else { CrashPoint::MoveImported };
-        let answers = group.propose(Content::Move(id, MoveStep::Import(Box::new(part)))).await?;
-        Ok(if is_taken(&answers, point) {
-            size.map(Copied::Whole)
+        let results = group.propose(Content::Move(id, MoveStep::Import(Box::new(part)))).await?;
+        Ok(if is_taken(&results, point) {
+            size.map(Copied::Complete)
         } else {
-            Some(Copied::Overtaken)
+            Some(Copied::Superseded)
         })
     }
 }

@@ -23,7 +23,7 @@ fn shards(text: &str) -> ShardSet {
 
 struct Model {
     meta: MetaState,
-    dice: SmallRng,
+    rng: SmallRng,
     bytes: BTreeMap<GroupId, u64>,
     dead: Option<GroupId>,
     /// The probability that a move is aborted.
@@ -45,8 +45,8 @@ impl Model {
             shards: Arc::new(owners.take(SHARDS.into()).collect()),
             ..MetaState::default()
         };
-        let dice = SmallRng::seed_from_u64(seed);
-        Self { meta, dice, bytes: BTreeMap::new(), dead: None, aborts: 0.0, moved: 0 }
+        let rng = SmallRng::seed_from_u64(seed);
+        Self { meta, rng, bytes: BTreeMap::new(), dead: None, aborts: 0.0, moved: 0 }
     }
 
     fn make(&mut self, change: &Reshard) {
@@ -54,7 +54,7 @@ impl Model {
     }
 
     /// Adds `joins` groups, and starts removing the groups in `leaves`.
-    fn order(&mut self, joins: usize, leaves: &[u32]) {
+    fn resize(&mut self, joins: usize, leaves: &[u32]) {
         for _ in 0..joins {
             self.make(&Reshard::AddGroup {
                 voters: [NodeId(1)].into(),
@@ -86,13 +86,13 @@ impl Model {
             let acting = [it.from, it.to].into_iter().filter(acts);
             if it.committed.is_some() {
                 steps.extend(acting.map(|group| Reshard::Finish { id, group }));
-            } else if acting.count() < 2 || self.dice.random_bool(self.aborts) {
+            } else if acting.count() < 2 || self.rng.random_bool(self.aborts) {
                 steps.push(Reshard::Abort { id, why: String::new() });
             } else {
                 steps.push(Reshard::Commit { id, size: Size::default() });
             }
         }
-        let Some(step) = steps.into_iter().choose(&mut self.dice) else { return false };
+        let Some(step) = steps.into_iter().choose(&mut self.rng) else { return false };
         self.make(&step);
         if let Reshard::Commit { id, .. } = step {
             self.moved += self.meta.sharding.moves[&id].shards.len();
@@ -124,7 +124,7 @@ impl Model {
 
     /// Runs until no step is left, and checks the balance and the pins. Returns how many shards
     /// have moved.
-    fn rest(&mut self) -> usize {
+    fn converge(&mut self) -> usize {
         assert!(!self.run(10_000), "the model does not converge");
         let meta = &self.meta;
         assert!(policy::wanted(meta).is_empty() && meta.sharding.moves.is_empty());
@@ -139,16 +139,16 @@ impl Model {
     }
 
     /// Converges, and checks that the number of moved shards is minimal and as announced.
-    fn rest_minimally(&mut self) {
+    fn converge_minimally(&mut self) {
         let staying =
             self.meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);
         let counts = Vec::from_iter(staying.map(|(gid, _)| self.meta.owned_by(gid).len()));
         let all = usize::from(SHARDS);
-        let (share, rest) = (all / counts.len(), all % counts.len());
-        let id = counts.iter().map(|count| share.min(*count)).sum::<usize>()
-            + counts.iter().filter(|count| **count > share).count().min(rest);
+        let (share, remainder) = (all / counts.len(), all % counts.len());
+        let kept = counts.iter().map(|count| share.min(*count)).sum::<usize>()
+            + counts.iter().filter(|count| **count > share).count().min(remainder);
         let announced: usize = policy::wanted(&self.meta).values().map(ShardSet::len).sum();
-        assert_eq!([announced, self.rest()], [all - id; 2], "from {counts:?}");
+        assert_eq!([announced, self.converge()], [all - kept; 2], "from {counts:?}");
     }
 
     fn groups(&self) -> Vec<u32> {
@@ -165,8 +165,8 @@ fn t02_basic_joins_and_leaves_stay_balanced_with_the_fewest_moves() {
         (0, &[3], &[1, 2], 341),
         (0, &[1], &[2], 512),
     ] {
-        model.order(joins, leaves);
-        assert_eq!((model.rest(), &*model.groups()), (moved, groups));
+        model.resize(joins, leaves);
+        assert_eq!((model.converge(), &*model.groups()), (moved, groups));
     }
 }
 
@@ -177,10 +177,10 @@ fn t02_a_move_puts_shards_exactly_there_until_they_are_unpinned() {
     for (to, shards) in halves {
         model.make(&Reshard::Pin { shards, to: Some(to) });
     }
-    model.order(1, &[]);
-    assert_eq!((model.rest(), model.meta.owners()), (512, halves.into()));
+    model.resize(1, &[]);
+    assert_eq!((model.converge(), model.meta.owners()), (512, halves.into()));
     model.make(&Reshard::Pin { shards: ShardSet::ALL, to: None });
-    model.rest_minimally();
+    model.converge_minimally();
 }
 
 #[test]
@@ -188,12 +188,12 @@ fn minimal_transfers_after_joins_and_after_leaves() {
     for groups in [5, 59] {
         let mut model = Model::new(groups, 0);
         for _ in 0..5 {
-            model.order(1, &[]);
-            model.rest_minimally();
+            model.resize(1, &[]);
+            model.converge_minimally();
         }
         for gid in [2, 7, 1, 10] {
-            model.order(0, &[gid]);
-            model.rest_minimally();
+            model.resize(0, &[gid]);
+            model.converge_minimally();
         }
     }
 }
@@ -202,8 +202,8 @@ fn minimal_transfers_after_joins_and_after_leaves() {
 fn minimal_transfers_after_multi_joins_and_multi_leaves_though_moves_abort() {
     let mut model = Model { aborts: 0.2, ..Model::new(1, 0) };
     for (joins, leaves) in [(2, &[][..]), (7, &[]), (0, &[1, 5, 9]), (3, &[2, 3, 10, 12])] {
-        model.order(joins, leaves);
-        model.rest_minimally();
+        model.resize(joins, leaves);
+        model.converge_minimally();
     }
     assert_eq!(model.groups(), [4, 6, 7, 8, 11, 13]);
 }
@@ -215,44 +215,44 @@ fn concurrent_joins_and_leaves_single_and_multi_end_with_exactly_those_that_stay
         for _ in 0..10 {
             let first = model.meta.topology.last_group().0 + 1;
             staying.push(first);
-            model.order(1 + width, &[]);
+            model.resize(1 + width, &[]);
             model.run(10);
-            model.order(0, &Vec::from_iter((first + 1..).take(width)));
+            model.resize(0, &Vec::from_iter((first + 1..).take(width)));
         }
-        model.rest();
+        model.converge();
         assert_eq!(model.groups(), staying);
     }
 }
 
 #[test]
-fn a_storm_of_orders_and_aborts_ends_balanced_with_its_pins_honoured() {
+fn a_storm_of_admin_operations_and_aborts_ends_balanced_with_its_pins_honoured() {
     for seed in 0..12 {
-        let mut dice = SmallRng::seed_from_u64(!seed);
-        let mut model = Model { aborts: 0.2, ..Model::new(dice.random_range(1..6), seed) };
+        let mut rng = SmallRng::seed_from_u64(!seed);
+        let mut model = Model { aborts: 0.2, ..Model::new(rng.random_range(1..6), seed) };
         for _ in 0..40 {
-            let (group, _) = model.meta.topology.data_groups().choose(&mut dice).unwrap();
-            let numbers = (dice.random_range(0..SHARDS)..).take(dice.random_range(1..200));
+            let (group, _) = model.meta.topology.data_groups().choose(&mut rng).unwrap();
+            let numbers = (rng.random_range(0..SHARDS)..).take(rng.random_range(1..200));
             let shards = numbers.map(ShardId).collect();
-            let orders = [
+            let changes = [
                 Reshard::RemoveGroup { group, last: false },
                 Reshard::KeepGroup(group),
                 Reshard::Pin { shards, to: Some(group) },
                 Reshard::Pin { shards, to: None },
             ];
-            match orders.get(dice.random_range(0..5)) {
-                Some(order) => drop(model.meta.reshard(order, 0)),
-                None => model.order(1, &[]),
+            match changes.get(rng.random_range(0..5)) {
+                Some(change) => drop(model.meta.reshard(change, 0)),
+                None => model.resize(1, &[]),
             }
-            model.run(dice.random_range(0..12));
+            model.run(rng.random_range(0..12));
         }
-        model.rest();
+        model.converge();
     }
 }
 
 #[test]
 fn several_moves_run_at_once_within_their_bound_and_pinned_shards_go_first() {
     let mut model = Model::new(12, 0);
-    model.order(0, &[1, 2, 3, 4, 5, 6]);
+    model.resize(0, &[1, 2, 3, 4, 5, 6]);
     model.make(&Reshard::Pin { shards: shards("11"), to: Some(GroupId(7)) });
     while let Some(begin) = model.next() {
         model.make(&begin);
@@ -264,7 +264,7 @@ fn several_moves_run_at_once_within_their_bound_and_pinned_shards_go_first() {
 #[test]
 fn a_pinned_shard_goes_before_others_on_the_same_way() {
     let mut model = Model::new(2, 0);
-    model.order(0, &[1]);
+    model.resize(0, &[1]);
     model.make(&Reshard::Pin { shards: shards("0"), to: Some(GroupId(2)) });
     let (from, to) = (GroupId(1), GroupId(2));
     assert_eq!(model.next(), Some(Reshard::Begin { from, to, shards: shards("0") }));
@@ -275,7 +275,7 @@ fn moves_are_smaller_for_large_shards_and_after_each_abort() {
     for (bytes, sizes) in [(0, [32, 16, 8, 4]), (8 << 30, [4, 2, 1, 1]), (u64::MAX, [1; 4])] {
         let mut model =
             Model { aborts: 1.0, bytes: [(GroupId(1), bytes)].into(), ..Model::new(2, 0) };
-        model.order(0, &[1]);
+        model.resize(0, &[1]);
         for size in sizes {
             assert!(
                 matches!(model.next(), Some(Reshard::Begin { shards, .. }) if shards.len() == size)
@@ -289,7 +289,7 @@ fn moves_are_smaller_for_large_shards_and_after_each_abort() {
 fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
     for dead in 1..=6 {
         let mut model = Model::new(4, dead.into());
-        model.order(2, &[1]);
+        model.resize(2, &[1]);
         model.run(15);
         model.dead = Some(GroupId(dead));
         assert!(!model.run(10_000));
@@ -298,6 +298,6 @@ fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
         let sends_to_dead = model.meta.sharding.undecided().any(|(_, it)| it.to.0 == dead);
         assert!(dead == 1 || sends_to_dead || model.meta.owned_by(GroupId(1)).is_empty());
         model.dead = None;
-        model.rest();
+        model.converge();
     }
 }

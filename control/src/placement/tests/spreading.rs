@@ -5,7 +5,7 @@ use api::topology::{GroupState, Placement};
 use super::*;
 use crate::placement::leaders;
 
-fn dice(seed: u64) -> SmallRng {
+fn rng(seed: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed)
 }
 
@@ -24,7 +24,7 @@ impl Model {
     }
 
     fn add_group(&mut self, size: Option<usize>, state: GroupState) -> GroupId {
-        let voters = policy::founders(&self.topology, &self.health, size).unwrap();
+        let voters = policy::initial_voters(&self.topology, &self.health, size).unwrap();
         let gid = GroupId(self.topology.last_group().0 + 1);
         self.topology
             .groups
@@ -33,12 +33,12 @@ impl Model {
     }
 
     /// Converges by single steps and reports in random order. Returns the number of copies made.
-    fn walk(&mut self, dice: &mut SmallRng) -> usize {
+    fn walk(&mut self, rng: &mut SmallRng) -> usize {
         let Self { topology, health } = self;
         let mut copies = 0;
         for _ in 0..10_000 {
             let mut reports = policy::reports(topology, health);
-            let plans = reports.is_empty() || dice.random_bool(0.5);
+            let plans = reports.is_empty() || rng.random_bool(0.5);
             if let Some(step) = plans.then(|| policy::next(topology, health)).flatten() {
                 let it = &topology.groups[&step.group];
                 let size = it.size.or(topology.settings.replicas).unwrap();
@@ -50,7 +50,7 @@ impl Model {
                 assert_eq!(steps(topology, &policy::forecast(topology, health)), []);
                 return copies;
             } else {
-                topology.apply(&reports.swap_remove(dice.random_range(..reports.len())));
+                topology.apply(&reports.swap_remove(rng.random_range(..reports.len())));
             }
             check(topology);
         }
@@ -62,12 +62,12 @@ impl Model {
     fn is_spread(&self) -> bool {
         let Self { topology, health } = self;
         let is_apart = |it: &Placement| {
-            let beside = |id| health.beside(id, it.nodes(Phase::is_member));
-            let most = it.nodes(Phase::is_member).map(beside).max().unwrap();
-            topology.active().all(|id| it.phase(id).is_some() || beside(id) + 1 >= most)
+            let colocated = |id| health.colocated(id, it.nodes(Phase::is_member));
+            let most = it.nodes(Phase::is_member).map(colocated).max().unwrap();
+            topology.active().all(|id| it.phase(id).is_some() || colocated(id) + 1 >= most)
         };
         let is_even = |node| {
-            let neighbours = topology.active().filter(|id| health.beside(node, [*id]) > 0);
+            let neighbours = topology.active().filter(|id| health.colocated(node, [*id]) > 0);
             differ_by(neighbours.map(|id| self.load(id))) <= 1
         };
         topology.data_groups().all(|(_, it)| is_apart(it)) && topology.active().all(is_even)
@@ -91,7 +91,7 @@ fn a_new_cluster_spreads_its_replicas_without_a_copy() {
             model
                 .topology
                 .apply(&Change::Set(vec![Setting::Replicas(replicas.try_into().unwrap())]));
-            assert_eq!(model.walk(&mut dice(nodes)), 0, "{groups} x {replicas} on {nodes}");
+            assert_eq!(model.walk(&mut rng(nodes)), 0, "{groups} x {replicas} on {nodes}");
             assert!(differ_by(model.loads()) <= 1, "{:?}", model.loads());
         }
     }
@@ -105,7 +105,7 @@ fn a_node_that_joins_takes_its_share_as_forecast_and_nothing_else_is_copied() {
             model.start(name);
             let before = model.topology.clone();
             let planned = steps(&before, &policy::forecast(&before, &model.health));
-            let (copies, loads) = (model.walk(&mut dice(name)), model.loads());
+            let (copies, loads) = (model.walk(&mut rng(name)), model.loads());
             assert_eq!(copies, loads.iter().sum::<usize>() / loads.len(), "{loads:?}");
             assert!(differ_by(loads) <= 1);
             assert_eq!(steps(&before, &model.topology), planned);
@@ -114,27 +114,27 @@ fn a_node_that_joins_takes_its_share_as_forecast_and_nothing_else_is_copied() {
 }
 
 #[test]
-fn groups_of_any_size_come_to_rest_spread_over_machines_and_then_over_nodes() {
+fn groups_of_any_size_end_up_spread_over_machines_and_then_over_nodes() {
     for seed in 0..60 {
-        let dice = &mut dice(seed);
-        let mut model = Model::new(dice.random_range(1..=9), dice.random_range(1..=6));
-        let machines = [1, 2, 3, 4, 32].into_iter().choose(dice).unwrap();
+        let rng = &mut rng(seed);
+        let mut model = Model::new(rng.random_range(1..=9), rng.random_range(1..=6));
+        let machines = [1, 2, 3, 4, 32].into_iter().choose(rng).unwrap();
         model.put_on_machines(machines);
-        for _ in 1..if seed == 0 { 64 } else { dice.random_range(1..12) } {
+        for _ in 1..if seed == 0 { 64 } else { rng.random_range(1..12) } {
             model.add_group(
-                dice.random_bool(0.5).then(|| dice.random_range(1..=9)),
+                rng.random_bool(0.5).then(|| rng.random_range(1..=9)),
                 GroupState::Active,
             );
         }
         for _ in 0..4 {
-            model.walk(dice);
+            model.walk(rng);
             assert!(model.is_spread(), "seed {seed}: {:?}", model.topology);
             assert!(machines < 32 || differ_by(model.loads()) <= 1, "seed {seed}");
-            match dice.random_range(0..3) {
+            match rng.random_range(0..3) {
                 0 => drop(
-                    model.mark(model.topology.active().choose(dice).unwrap().0, State::Draining),
+                    model.mark(model.topology.active().choose(rng).unwrap().0, State::Draining),
                 ),
-                _ => drop(model.start(dice.random_range(1..=9))),
+                _ => drop(model.start(rng.random_range(1..=9))),
             }
         }
     }
@@ -146,15 +146,15 @@ fn a_wiped_node_among_many_groups_gets_back_what_it_had() {
         let mut model = Model::with_groups(7, 3, 5);
         let had = model.load(NodeId(node));
         model.start(node);
-        assert_eq!((model.walk(&mut dice(node)), model.load(NodeId(8))), (0, had));
+        assert_eq!((model.walk(&mut rng(node)), model.load(NodeId(8))), (0, had));
     }
 }
 
 #[test]
 fn nothing_is_spread_to_a_full_node_or_while_a_holder_is_silent_or_the_group_leaves() {
     let obstacles: [fn(&mut Model); 3] = [
-        |model| model.health.room.extend([(NodeId(4), 0)]),
-        |model| model.health.room.retain(|id, _| id.0 != 2),
+        |model| model.health.usable_bytes.extend([(NodeId(4), 0)]),
+        |model| model.health.usable_bytes.retain(|id, _| id.0 != 2),
         |model| {
             model.topology.groups.values_mut().skip(1).for_each(|it| it.state = GroupState::Leaving)
         },
@@ -163,33 +163,34 @@ fn nothing_is_spread_to_a_full_node_or_while_a_holder_is_silent_or_the_group_lea
         let mut model = Model::with_groups(3, 3, 4);
         model.start(4);
         obstacle(&mut model);
-        assert_eq!(model.walk(&mut dice(0)), 0);
+        assert_eq!(model.walk(&mut rng(0)), 0);
     }
 }
 
 #[test]
-fn founders_are_apart_and_least_loaded_and_most_of_them_answer_and_have_room() {
+fn initial_voters_are_apart_and_least_loaded_and_most_are_reachable_with_free_space() {
     let mut model = Model::new(6, 3);
-    let founders = |model: &Model, size| policy::founders(&model.topology, &model.health, size);
-    assert_eq!(founders(&model, None), Some(ids([4, 5, 6])));
-    assert_eq!(founders(&model, Some(2)), Some(ids([4])));
-    assert_eq!(founders(&model, Some(9)), Some(ids([1, 2, 4, 5, 6])));
+    let initial_voters =
+        |model: &Model, size| policy::initial_voters(&model.topology, &model.health, size);
+    assert_eq!(initial_voters(&model, None), Some(ids([4, 5, 6])));
+    assert_eq!(initial_voters(&model, Some(2)), Some(ids([4])));
+    assert_eq!(initial_voters(&model, Some(9)), Some(ids([1, 2, 4, 5, 6])));
     model.health.machines = [4, 5].map(|id| (NodeId(id), "one".to_owned())).into();
-    assert_eq!(founders(&model, None), Some(ids([1, 4, 6])));
+    assert_eq!(initial_voters(&model, None), Some(ids([1, 4, 6])));
     [1, 2, 4].into_iter().for_each(|id| model.kill(id));
-    model.health.room.insert(NodeId(6), 0);
-    assert_eq!(founders(&model, None), Some(ids([3, 5, 6])));
-    assert_eq!(founders(&model, Some(5)), None);
+    model.health.usable_bytes.insert(NodeId(6), 0);
+    assert_eq!(initial_voters(&model, None), Some(ids([3, 5, 6])));
+    assert_eq!(initial_voters(&model, Some(5)), None);
 }
 
 #[test]
-fn a_forming_group_keeps_its_founders_and_a_drain_waits_for_it() {
+fn a_forming_group_keeps_its_initial_voters_and_a_drain_waits_for_it() {
     let mut model = Model::new(6, 3);
     let gid = model.add_group(None, GroupState::Forming);
     model.mark(4, State::Draining).unwrap();
     assert_eq!(policy::next(&model.topology, &model.health), None);
     model.topology.groups.get_mut(&gid).unwrap().state = GroupState::Active;
-    assert_eq!(model.walk(&mut dice(0)), 1);
+    assert_eq!(model.walk(&mut rng(0)), 1);
     assert!(!policy::is_needed(&model.topology, NodeId(4)));
 }
 
@@ -199,13 +200,13 @@ fn a_forecast_for_64_groups_makes_one_change_for_a_replica_that_is_spread() {
     let mut model = Model::with_groups(5, 5, 64);
     assert_eq!([6, 7, 8, 9].map(|name| model.start(name)), [Verdict::Done; 4]);
     let before = model.topology.version;
-    model.rest();
+    model.converge();
     assert_eq!(model.loads(), [36, 36, 36, 36, 36, 35, 35, 35, 35]);
     assert!(model.topology.version - before < 4 * 35 + 10);
 }
 
 #[test]
-fn leaders_are_spread_over_machines_by_the_fewest_handovers_and_stay_on_one_machine() {
+fn leaders_are_spread_over_machines_by_the_fewest_transfers_and_stay_on_one_machine() {
     for groups in [1, 2, 7, 64] {
         let mut model = Model::with_groups(5, 5, groups);
         model.health.fit_to_lead = model.topology.active().collect();
