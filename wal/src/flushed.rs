@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 /// A handle to one group's watermark. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Flushed {
-    level: Arc<Mutex<Level>>,
+    state: Arc<Mutex<State>>,
     changed: Arc<Condvar>,
 }
 
@@ -28,7 +28,7 @@ pub enum Waited {
 }
 
 #[derive(Debug, Default)]
-struct Level {
+struct State {
     flushed: Option<u64>,
     epoch: u64,
     stopped: bool,
@@ -48,7 +48,7 @@ impl Flushed {
     /// Returns `None` if there is neither, because 0 is a valid index.
     #[must_use]
     pub fn index(&self) -> Option<u64> {
-        self.level.lock().flushed
+        self.state.lock().flushed
     }
 
     /// Blocks the calling thread until the entry at `index` is durable. Do not call this on an
@@ -56,52 +56,52 @@ impl Flushed {
     #[must_use]
     pub fn wait_until(&self, index: u64, timeout: Duration) -> Waited {
         let deadline = Instant::now() + timeout;
-        let mut level = self.level.lock();
+        let mut state = self.state.lock();
         loop {
-            if let Some(ended) = level.ended(index) {
+            if let Some(ended) = state.ended(index) {
                 return ended;
             }
-            if self.changed.wait_until(&mut level, deadline).timed_out() {
-                return level.ended(index).unwrap_or(Waited::TimedOut);
+            if self.changed.wait_until(&mut state, deadline).timed_out() {
+                return state.ended(index).unwrap_or(Waited::TimedOut);
             }
         }
     }
 
     /// Resets the watermark to `index` when the group's log is opened.
     pub(crate) fn restart(&self, index: Option<u64>) {
-        self.change(|level| *level = Level { flushed: index, epoch: 0, stopped: level.stopped });
+        self.change(|state| *state = State { flushed: index, epoch: 0, stopped: state.stopped });
     }
 
     /// Lowers the watermark for an accepted truncation, and starts the truncation's epoch.
     pub(crate) fn lower(&self, to: Reached) {
-        self.change(|level| {
-            assert!(to.epoch > level.epoch, "W3: epoch {} follows epoch {}", to.epoch, level.epoch);
-            level.epoch = to.epoch;
-            level.flushed = level.flushed.min(to.index);
+        self.change(|state| {
+            assert!(to.epoch > state.epoch, "W3: epoch {} follows epoch {}", to.epoch, state.epoch);
+            state.epoch = to.epoch;
+            state.flushed = state.flushed.min(to.index);
         });
     }
 
     /// Raises the watermark for a durable operation, unless that belongs to an older epoch.
     pub(crate) fn raise(&self, to: Reached) {
-        self.change(|level| {
-            if to.epoch == level.epoch {
-                level.flushed = level.flushed.max(to.index);
+        self.change(|state| {
+            if to.epoch == state.epoch {
+                state.flushed = state.flushed.max(to.index);
             }
         });
     }
 
     /// Wakes all waiters, because no further operation will become durable.
     pub(crate) fn stop(&self) {
-        self.change(|level| level.stopped = true);
+        self.change(|state| state.stopped = true);
     }
 
-    fn change(&self, change: impl FnOnce(&mut Level)) {
-        change(&mut self.level.lock());
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state.lock());
         self.changed.notify_all();
     }
 }
 
-impl Level {
+impl State {
     fn ended(&self, index: u64) -> Option<Waited> {
         if self.flushed >= Some(index) {
             return Some(Waited::Flushed);
@@ -122,50 +122,50 @@ mod tests {
 
     #[test]
     fn w3_a_late_report_of_truncated_entries_is_ignored() {
-        let mark = Flushed::default();
-        mark.restart(Some(79));
+        let watermark = Flushed::default();
+        watermark.restart(Some(79));
         // Entries 80-105 are queued for the disk when the log is truncated after 89.
-        mark.lower(reached(1, Some(89)));
-        assert_eq!(mark.index(), Some(79));
-        mark.raise(reached(0, Some(105)));
-        assert_eq!(mark.index(), Some(79));
-        mark.raise(reached(1, Some(89)));
-        assert_eq!(mark.index(), Some(89));
+        watermark.lower(reached(1, Some(89)));
+        assert_eq!(watermark.index(), Some(79));
+        watermark.raise(reached(0, Some(105)));
+        assert_eq!(watermark.index(), Some(79));
+        watermark.raise(reached(1, Some(89)));
+        assert_eq!(watermark.index(), Some(89));
     }
 
     #[test]
     fn an_empty_log_has_no_mark_and_entry_zero_counts() {
-        let mark = Flushed::default();
-        let flushed = mark.clone();
+        let watermark = Flushed::default();
+        let flushed = watermark.clone();
         assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::TimedOut);
-        mark.raise(reached(0, Some(0)));
+        watermark.raise(reached(0, Some(0)));
         assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::Flushed);
         assert_eq!(flushed.wait_until(1, Duration::ZERO), Waited::TimedOut);
     }
 
     #[test]
     fn a_thread_wakes_when_the_mark_passes_it_or_the_log_stops() {
-        let mark = Flushed::default();
-        let flushed = mark.clone();
+        let watermark = Flushed::default();
+        let flushed = watermark.clone();
         let wait = |index| {
             let flushed = flushed.clone();
             thread::spawn(move || flushed.wait_until(index, Duration::from_secs(60)))
         };
         let (near, far) = (wait(3), wait(9));
-        mark.raise(reached(0, Some(3)));
+        watermark.raise(reached(0, Some(3)));
         assert_eq!(near.join().unwrap(), Waited::Flushed);
-        mark.stop();
+        watermark.stop();
         assert_eq!(far.join().unwrap(), Waited::Stopped);
     }
 
     #[tokio::test]
     async fn a_task_wakes_when_the_mark_passes_it() {
-        let mark = Flushed::default();
-        let flushed = mark.clone();
+        let watermark = Flushed::default();
+        let flushed = watermark.clone();
         let waiting =
             tokio::task::spawn_blocking(move || flushed.wait_until(3, Duration::from_secs(60)));
         tokio::task::yield_now().await;
-        mark.raise(reached(0, Some(3)));
+        watermark.raise(reached(0, Some(3)));
         assert_eq!(waiting.await.unwrap(), Waited::Flushed);
     }
 }

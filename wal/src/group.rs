@@ -76,11 +76,11 @@ where
     C: RaftTypeConfig<Entry: Clone>,
     K: Codec<C>,
 {
-    /// Clamps `asked` to the log. Returns the start index, and the read's epoch and end.
-    pub(crate) fn clamp(&self, asked: &Range<u64>) -> (u64, Seen) {
+    /// Clamps `requested` to the log. Returns the start index, and the read's epoch and end.
+    pub(crate) fn clamp(&self, requested: &Range<u64>) -> (u64, Seen) {
         let span = self.span.read();
         // An empty log has nothing between first and next.
-        let (start, end) = (asked.start.max(span.first), asked.end.min(span.next()));
+        let (start, end) = (requested.start.max(span.first), requested.end.min(span.next()));
         (start, Seen { epoch: span.epoch, end: end.max(start) })
     }
 
@@ -143,7 +143,7 @@ where
 
     /// Appends entries in memory, where readers see them immediately. Returns the current epoch.
     pub(crate) fn accept(&self, entries: Vec<SizedEntry<C::Entry>>) -> u64 {
-        let flushed = self.owner.mark.index();
+        let flushed = self.owner.watermark.index();
         let mut span = self.span.write();
         span.accept(entries);
         span.tail.evict(flushed);
@@ -158,7 +158,7 @@ where
         let index = span.last.as_ref().map(|last| last.index);
         let reached = Reached { epoch: span.epoch, index };
         // Lower the watermark under the lock, so that no append can come first (W3).
-        self.owner.mark.lower(reached);
+        self.owner.watermark.lower(reached);
         Some((from, reached))
     }
 
@@ -167,8 +167,8 @@ where
     pub(crate) fn purge(&self, upto: LogIdOf<C>) -> Option<(Option<RangeInclusive<u64>>, Reached)> {
         let index = Some(upto.index);
         let mut span = self.span.write();
-        let doomed = span.purge(upto)?;
-        Some((doomed, Reached { epoch: span.epoch, index }))
+        let to_delete = span.purge(upto)?;
+        Some((to_delete, Reached { epoch: span.epoch, index }))
     }
 
     pub(crate) fn entry_key(&self, index: u64) -> Key {

@@ -81,7 +81,7 @@ impl OpenError {
     pub(crate) fn advised(self) -> Self {
         match self {
             Self::Fault(fault) => Self::Fault(fault.advise(ADVICE)),
-            refused => refused,
+            other => other,
         }
     }
 }
@@ -156,7 +156,7 @@ pub(crate) fn admit(
 }
 
 /// Returns the change that writes the marker of a clean shutdown.
-pub(crate) fn clean_mark() -> Change {
+pub(crate) fn clean_marker() -> Change {
     let key = Key::system(CLEAN_ROW);
     Change::Put { table: Table::System, key, record: record::seal(&key, 0, |_empty| {}) }
 }

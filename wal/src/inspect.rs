@@ -75,12 +75,12 @@ pub struct Problem {
     /// The index of the affected entry, if any.
     pub index: Option<u64>,
     /// The kind of problem.
-    pub wrong: Wrong,
+    pub kind: ProblemKind,
 }
 
 /// The kind of a [`Problem`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wrong {
+pub enum ProblemKind {
     /// The entry's record is corrupt.
     Entry(BadRecord),
     /// A fact's record is corrupt.
@@ -194,13 +194,13 @@ impl Inspector {
         let mut verified = Verified::default();
         for gid in self.gids()? {
             verified.groups += 1;
-            let mut report = |index, wrong| {
+            let mut report = |index, kind| {
                 verified.problems += 1;
-                report(Problem { gid, index, wrong });
+                report(Problem { gid, index, kind });
             };
             for fact in Fact::ALL {
                 if let Some(bad) = self.damage(gid, fact)? {
-                    report(None, Wrong::Fact(fact, bad));
+                    report(None, ProblemKind::Fact(fact, bad));
                 }
             }
             let mut next = None;
@@ -208,15 +208,15 @@ impl Inspector {
                 verified.entries += 1;
                 verified.bytes += record.len() as u64;
                 let Some((_, index)) = key::parse_entry(key) else {
-                    report(None, Wrong::Key(key.to_vec()));
+                    report(None, ProblemKind::Key(key.to_vec()));
                     return Ok(ControlFlow::Continue(()));
                 };
                 if let Some(from) = self.hole(gid, next, index)? {
-                    report(Some(index), Wrong::Hole { from });
+                    report(Some(index), ProblemKind::Hole { from });
                 }
                 next = Some(index.saturating_add(1));
                 if let Err(bad) = record::unseal(key, record) {
-                    report(Some(index), Wrong::Entry(bad));
+                    report(Some(index), ProblemKind::Entry(bad));
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
@@ -284,11 +284,13 @@ impl fmt::Display for Problem {
         if let Some(index) = self.index {
             write!(f, "entry {index}: ")?;
         }
-        match &self.wrong {
-            Wrong::Entry(bad) => bad.fmt(f),
-            Wrong::Fact(fact, bad) => write!(f, "{fact}: {bad}"),
-            Wrong::Hole { from } => write!(f, "the preceding entries from {from} on are missing"),
-            Wrong::Key(key) => write!(f, "unknown key {}", key.escape_ascii()),
+        match &self.kind {
+            ProblemKind::Entry(bad) => bad.fmt(f),
+            ProblemKind::Fact(fact, bad) => write!(f, "{fact}: {bad}"),
+            ProblemKind::Hole { from } => {
+                write!(f, "the preceding entries from {from} on are missing")
+            }
+            ProblemKind::Key(key) => write!(f, "unknown key {}", key.escape_ascii()),
         }
     }
 }

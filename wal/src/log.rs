@@ -55,7 +55,7 @@ where
     /// Returns a handle to this log's watermark.
     #[must_use]
     pub fn flushed(&self) -> Flushed {
-        self.group.owner.mark.clone()
+        self.group.owner.watermark.clone()
     }
 
     async fn reserve(&self, bytes: usize) -> Result<Permit, Stop> {
@@ -74,11 +74,11 @@ where
     /// Pushes the operation and waits until it is durable.
     async fn push_and_wait(&self, op: Op) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
-        let tell: Done = Box::new(move |result| {
+        let notify: Done = Box::new(move |result| {
             // The caller may have been cancelled, which does not affect the operation.
             let _gone = done.send(result);
         });
-        self.push(Op { done: Some(tell), ..op });
+        self.push(Op { done: Some(notify), ..op });
         // The callback is only dropped without a result if the writer panicked.
         let stopped = |_dropped| self.group.inner.shared.queue.stopped().unwrap_or(Stop::Closed);
         durable.await.map_err(stopped)?
@@ -114,7 +114,7 @@ where
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
         let permit = self.reserve(OP_BYTES).await?;
         let change = fact::save_vote(self.gid(), &self.group.codec, vote);
-        self.group.span.write().promise(vote.clone());
+        self.group.span.write().set_vote(vote.clone());
         let op = self.op(vec![change], permit);
         CrashPoint::VoteSaving.reached();
         if InjectedBug::VoteBeforeSync.is_active() {

@@ -36,7 +36,7 @@ pub(crate) struct Queue {
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) gid: GroupId,
-    pub(crate) mark: Flushed,
+    pub(crate) watermark: Flushed,
 }
 
 /// A queued write for one group, with its completion callback.
@@ -150,14 +150,14 @@ impl Queue {
         state.piggybacked.insert(gid, Piggyback { change, after });
     }
 
-    /// Waits for one operation, and then for at most `patience` until `many` are queued.
-    pub(crate) fn gather(&self, many: usize, patience: Duration) {
+    /// Waits for one operation, and then for at most `timeout` until `many` are queued.
+    pub(crate) fn gather(&self, many: usize, timeout: Duration) {
         let mut state = self.state.lock();
         let fewer = |many| {
             move |state: &mut State| matches!(state.phase, Phase::Open) && state.ops.len() < many
         };
         self.arrived.wait_while(&mut state, fewer(1));
-        let _late = self.arrived.wait_while_for(&mut state, fewer(many), patience);
+        let _late = self.arrived.wait_while_for(&mut state, fewer(many), timeout);
     }
 
     /// Returns the number of queued operations.

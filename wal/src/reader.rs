@@ -86,14 +86,14 @@ where
     /// Returns the index of the last durable entry.
     #[must_use]
     pub fn flushed_index(&self) -> Option<u64> {
-        self.group.owner.mark.index()
+        self.group.owner.watermark.index()
     }
 
     /// Reads the entries of the range that the log holds. Returns as many as fit into `bytes_max`,
     /// but at least one.
-    async fn read(&self, asked: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {
+    async fn read(&self, requested: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {
         loop {
-            if let Some(entries) = self.try_read(&asked, bytes_max).await? {
+            if let Some(entries) = self.try_read(&requested, bytes_max).await? {
                 return Ok(entries);
             }
         }
@@ -102,10 +102,10 @@ where
     /// Makes one attempt to read. Returns `None` if a truncation or purge interfered.
     async fn try_read(
         &self,
-        asked: &Range<u64>,
+        requested: &Range<u64>,
         bytes_max: usize,
     ) -> io::Result<Option<Vec<C::Entry>>> {
-        let (mut next, seen) = self.group.clamp(asked);
+        let (mut next, seen) = self.group.clamp(requested);
         let mut budget = Budget::new(bytes_max);
         let mut entries: Vec<C::Entry> = Vec::new();
         loop {

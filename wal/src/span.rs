@@ -90,7 +90,7 @@ impl<C: RaftTypeConfig> Span<C> {
         }
         let next = upto.index + 1;
         let held = self.first..self.next();
-        let doomed = (!held.is_empty() && held.start < next)
+        let to_delete = (!held.is_empty() && held.start < next)
             .then(|| held.start..=(held.end - 1).min(upto.index));
         assert!(
             held.is_empty() || next >= held.start,
@@ -108,11 +108,11 @@ impl<C: RaftTypeConfig> Span<C> {
         self.first = next;
         self.purged = Some(upto);
         self.validate();
-        Some(doomed)
+        Some(to_delete)
     }
 
     /// Records a vote. Panics if it is lower than the previous one (W7).
-    pub(crate) fn promise(&mut self, vote: VoteOf<C>) {
+    pub(crate) fn set_vote(&mut self, vote: VoteOf<C>) {
         let back = self
             .vote
             .as_ref()
@@ -124,8 +124,8 @@ impl<C: RaftTypeConfig> Span<C> {
     /// Records a committed log id. Returns `false` and ignores it if it is not newer, or if the log
     /// does not hold its entry: after a restart, openraft reads the log up to this id.
     pub(crate) fn commit(&mut self, committed: &LogIdOf<C>) -> bool {
-        let news = self.committed.as_ref().is_none_or(|old| committed > old);
-        if !news || committed.index >= self.next() {
+        let is_newer = self.committed.as_ref().is_none_or(|old| committed > old);
+        if !is_newer || committed.index >= self.next() {
             return false;
         }
         self.committed = Some(committed.clone());

@@ -103,6 +103,6 @@ pub trait Store: Send + Sync + 'static {
     fn used_bytes(&self) -> Result<u64, Fault>;
 
     /// Closes the store, waiting for reads in progress. Returns whether they finished within
-    /// `patience`. Later calls return faults.
-    fn close(&self, patience: Duration) -> bool;
+    /// `timeout`. Later calls return faults.
+    fn close(&self, timeout: Duration) -> bool;
 }

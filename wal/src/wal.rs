@@ -31,7 +31,7 @@ use crate::store::{Change, LmdbStore, Store, Table};
 use crate::writer::{Shared, Turn, Writer};
 
 /// How long [`Wal::close`] waits for reads in progress.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The logs and votes of all groups of a node. Clones share them.
 #[derive(Clone)]
@@ -94,7 +94,7 @@ impl Wal {
         let shared = Arc::new(Shared {
             store,
             queue: Queue::new(&options),
-            marks: Mutex::default(),
+            watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
             entries: SizeHistogram::default(),
             on_fault: Box::new(on_fault),
@@ -121,7 +121,7 @@ impl Wal {
         let advise = |fault: Fault| fault.advise(identity::ADVICE);
         let span = records.recover(self.inner.options.tail_bytes).map_err(advise)?;
         let leftover = records.leftover(&span).map_err(advise)?;
-        owner.mark.restart(span.last.as_ref().map(|last| last.index));
+        owner.watermark.restart(span.last.as_ref().map(|last| last.index));
         if leftover.is_some() {
             self.inner.shared.queue.push(Op { sweep: leftover, ..Op::empty(Arc::clone(&owner)) });
         }
@@ -139,11 +139,11 @@ impl Wal {
     /// Returns a handle to a group's watermark. The group does not have to be open yet.
     #[must_use]
     pub fn flushed(&self, gid: GroupId) -> Flushed {
-        let mark = self.inner.shared.marks.lock().entry(gid).or_default().clone();
+        let watermark = self.inner.shared.watermarks.lock().entry(gid).or_default().clone();
         if self.inner.shared.queue.stopped().is_some() {
-            mark.stop();
+            watermark.stop();
         }
-        mark
+        watermark
     }
 
     /// Returns the logs' metrics. Blocks on the disk briefly.
@@ -181,7 +181,7 @@ impl Wal {
         self.inner.shared.queue.close();
         self.inner.finish();
         let stop = self.inner.shared.queue.stopped();
-        let closed = self.inner.shared.store.close(CLOSE_PATIENCE);
+        let closed = self.inner.shared.store.close(CLOSE_TIMEOUT);
         if let Some(Stop::Faulted(fault)) = stop {
             return Err(Stop::Faulted(fault));
         }
@@ -235,21 +235,21 @@ impl Wal {
 
     /// Blocks until the operation is durable.
     fn write(&self, op: Op) -> io::Result<()> {
-        let (tell, finished) = mpsc::sync_channel(1);
-        let done: Done = Box::new(move |result| drop(tell.send(result)));
+        let (sender, finished) = mpsc::sync_channel(1);
+        let done: Done = Box::new(move |result| drop(sender.send(result)));
         self.inner.shared.queue.push(Op { done: Some(done), ..op });
         while self.inner.is_inline() && self.drive() {}
         finished.recv().map_err(io::Error::other)?
     }
 
     fn own(&self, gid: GroupId) -> Result<Arc<Owner>, Fault> {
-        let mark = self.flushed(gid);
+        let watermark = self.flushed(gid);
         let mut owners = self.inner.owners.lock();
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
             let what = format!("group {gid} is already open");
             return Err(Fault::corrupt("open log", self.inner.shared.store.path(), what));
         }
-        let owner = Arc::new(Owner { gid, mark });
+        let owner = Arc::new(Owner { gid, watermark });
         owners.insert(gid, Arc::downgrade(&owner));
         Ok(owner)
     }
@@ -287,7 +287,7 @@ impl Drop for Inner {
     /// queued operations fail, and no clean shutdown marker is written.
     fn drop(&mut self) {
         self.shared.queue.stop(Stop::Closed);
-        self.shared.stop_marks();
+        self.shared.stop_watermarks();
         self.finish();
     }
 }

@@ -46,7 +46,7 @@ const UNSYNCED_MAX: usize = 64;
 pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) queue: Queue,
-    pub(crate) marks: Mutex<BTreeMap<GroupId, Flushed>>,
+    pub(crate) watermarks: Mutex<BTreeMap<GroupId, Flushed>>,
     /// How long each batch took to write and sync.
     pub(crate) sync: DurationHistogram,
     /// How many entries each batch held.
@@ -99,12 +99,12 @@ impl Shared {
         }
         tracing::error!(%fault, "stopping the log after a storage fault");
         (self.on_fault)(&fault);
-        self.stop_marks();
+        self.stop_watermarks();
         stop
     }
 
-    pub(crate) fn stop_marks(&self) {
-        self.marks.lock().values().for_each(|mark| mark.stop());
+    pub(crate) fn stop_watermarks(&self) {
+        self.watermarks.lock().values().for_each(|watermark| watermark.stop());
     }
 }
 
@@ -140,7 +140,7 @@ impl Writer {
             Taken::Nothing => self.write(Vec::new(), Vec::new()),
             Taken::Closing(piggybacked) => self.close(piggybacked),
             Taken::Stopped(stop, ops) => {
-                refuse(ops, &stop);
+                reject(ops, &stop);
                 Turn::Over
             }
         }
@@ -157,12 +157,12 @@ impl Writer {
             changes = self.hold_back(changes);
         }
         let applied = self.apply(&changes);
-        self.note_arrivals(ops.len());
+        self.count_arrivals(ops.len());
         if let Err(fault) = applied
             && !InjectedBug::GoOnAfterFailedSync.is_active()
         {
             let stop = self.shared.fail(fault);
-            refuse(ops, &stop);
+            reject(ops, &stop);
             return Turn::Worked;
         }
         if sweeps {
@@ -180,7 +180,7 @@ impl Writer {
 
     /// Counts the operations that arrived with this batch or during its sync. Runs before the
     /// callbacks, so that operations which they cause are not counted.
-    fn note_arrivals(&mut self, ops: usize) {
+    fn count_arrivals(&mut self, ops: usize) {
         let waiting = self.shared.queue.waiting();
         if self.left_waiting == 0 {
             self.together = ops + waiting;
@@ -215,7 +215,7 @@ impl Writer {
     fn publish(&mut self, ops: &[Op]) {
         for op in ops {
             if let Some(reached) = op.reached {
-                op.owner.mark.raise(reached);
+                op.owner.watermark.raise(reached);
             }
             if op.ends_sweep {
                 self.sweeps.retain(|sweep| sweep.gid != op.owner.gid);
@@ -254,12 +254,12 @@ impl Writer {
     fn close(&mut self, piggybacked: Vec<Change>) -> Turn {
         let mut changes = mem::take(&mut self.unsynced);
         changes.extend(piggybacked);
-        changes.push(identity::clean_mark());
+        changes.push(identity::clean_marker());
         match self.shared.store.apply(&changes) {
             Ok(()) => {
                 CrashPoint::LogMarkedClean.reached();
                 self.shared.queue.stop(Stop::Closed);
-                self.shared.stop_marks();
+                self.shared.stop_watermarks();
             }
             Err(fault) => {
                 let _stop = self.shared.fail(fault);
@@ -269,7 +269,7 @@ impl Writer {
     }
 }
 
-fn refuse(ops: Vec<Op>, stop: &Stop) {
+fn reject(ops: Vec<Op>, stop: &Stop) {
     for op in ops {
         op.finish(Err(stop.clone().into()));
     }
@@ -289,7 +289,7 @@ impl Drop for PanicGuard {
         let fault = Fault::corrupt("write log", path, "the writer panicked");
         let stop = self.shared.fail(fault);
         if let Taken::Stopped(_, ops) = self.shared.queue.take(false) {
-            refuse(ops, &stop);
+            reject(ops, &stop);
         }
     }
 }

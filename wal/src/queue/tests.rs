@@ -13,7 +13,7 @@ fn queue(queue_ops: usize, queue_bytes: usize) -> Queue {
 }
 
 fn op(permit: Option<Permit>) -> Op {
-    let owner = Arc::new(Owner { gid: GroupId(1), mark: Flushed::default() });
+    let owner = Arc::new(Owner { gid: GroupId(1), watermark: Flushed::default() });
     Op { bytes: 1, permit, ..Op::empty(owner) }
 }
 
@@ -43,7 +43,7 @@ fn a_full_queue_makes_callers_wait_until_an_operation_is_done() {
 }
 
 #[test]
-fn who_waits_for_a_place_is_told_when_the_queue_stops() {
+fn a_waiting_caller_gets_an_error_when_the_queue_stops() {
     let queue = queue(1, 1000);
     let _first = now(queue.reserve(1)).unwrap().unwrap();
     let mut second = pin!(queue.reserve(1));

@@ -78,12 +78,12 @@ impl LmdbStore {
         let left = base.view()?.checkpointed()?;
         let (salt, rest) = match left {
             None => {
-                Journal::make(path)?;
+                Journal::create(path)?;
                 (rand::random(), Generation::default())
             }
             Some(checkpointed) => {
                 if !checkpointed.in_use {
-                    Journal::make_if_cut(path)?;
+                    Journal::create_if_incomplete(path)?;
                 }
                 (checkpointed.salt, replay(path, checkpointed)?)
             }
@@ -135,7 +135,7 @@ impl LmdbStore {
         let Writing { journal, checkpointer, salt, last } = open;
         let number = *last + 1;
         if let Some(batch) = batch::encode(changes) {
-            if !journal.has_room(batch.len()) {
+            if !journal.has_space(batch.len()) {
                 // J1: `Recent::rotate` waits until the other half is checkpointed.
                 checkpointer.checkpoint(self.recent.rotate()?);
                 journal.rotate();
@@ -199,7 +199,7 @@ impl Store for LmdbStore {
         self.base.used_bytes()
     }
 
-    fn close(&self, patience: Duration) -> bool {
+    fn close(&self, timeout: Duration) -> bool {
         if let Some(Writing { salt, last, .. }) = self.writing.lock().take() {
             let to = Checkpoint { salt, last, in_use: false };
             // If the checkpoint fails, the journal still has the batches.
@@ -209,6 +209,6 @@ impl Store for LmdbStore {
                 tracing::error!(%fault, "cannot checkpoint the journal while closing the log");
             }
         }
-        self.base.close(patience)
+        self.base.close(timeout)
     }
 }

@@ -81,7 +81,7 @@ impl Store for MemoryStore {
         Ok(disk.iter().map(|((_, key), record)| (key.as_slice().len() + record.len()) as u64).sum())
     }
 
-    fn close(&self, _patience: Duration) -> bool {
+    fn close(&self, _timeout: Duration) -> bool {
         true
     }
 }

@@ -17,7 +17,7 @@ use crate::store::{FailingStore, Failure, MemoryStore, Visit};
 struct Bench {
     writer: Writer,
     shared: Arc<Shared>,
-    heard: Arc<Mutex<Vec<String>>>,
+    results: Arc<Mutex<Vec<String>>>,
     faults: Arc<AtomicUsize>,
 }
 
@@ -28,7 +28,7 @@ impl Bench {
         let shared = Arc::new(Shared {
             store: Arc::new(store),
             queue: Queue::new(&options),
-            marks: Mutex::default(),
+            watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
             entries: SizeHistogram::default(),
             on_fault: Box::new(move |_fault| {
@@ -36,24 +36,25 @@ impl Bench {
             }),
         });
         let writer = Writer::new(Arc::clone(&shared), options.purge_slice);
-        Self { writer, shared, heard: Arc::default(), faults }
+        Self { writer, shared, results: Arc::default(), faults }
     }
 
     fn owner(&self, gid: u32) -> Arc<Owner> {
         let gid = GroupId(gid);
-        let mark = self.shared.marks.lock().entry(gid).or_default().clone();
-        Arc::new(Owner { gid, mark })
+        let watermark = self.shared.watermarks.lock().entry(gid).or_default().clone();
+        Arc::new(Owner { gid, watermark })
     }
 
     /// Pushes an entry whose callback records its result and all watermarks.
     fn push(&self, owner: &Arc<Owner>, index: u64) {
-        let heard = Arc::clone(&self.heard);
+        let results = Arc::clone(&self.results);
         let shared = Arc::clone(&self.shared);
         let gid = owner.gid;
         let done = move |result: std::io::Result<()>| {
-            let marks: Vec<_> = shared.marks.lock().values().map(|mark| mark.index()).collect();
+            let watermarks: Vec<_> =
+                shared.watermarks.lock().values().map(|watermark| watermark.index()).collect();
             let verdict = if result.is_ok() { "ok" } else { "failed" };
-            heard.lock().push(format!("{gid}:{index} {verdict} {marks:?}"));
+            results.lock().push(format!("{gid}:{index} {verdict} {watermarks:?}"));
         };
         let key = Key::entry(gid, index);
         self.shared.queue.push(Op {
@@ -68,8 +69,8 @@ impl Bench {
         });
     }
 
-    fn heard(&self) -> Vec<String> {
-        std::mem::take(&mut self.heard.lock())
+    fn results(&self) -> Vec<String> {
+        std::mem::take(&mut self.results.lock())
     }
 }
 
@@ -82,10 +83,13 @@ fn w2_callbacks_come_in_order_after_all_marks_of_their_batch() {
     bench.push(&one, 1);
     bench.push(&two, 1);
     assert_eq!(bench.writer.turn(false), Turn::Worked);
-    let marks = "[Some(1), Some(0)]";
-    assert_eq!(bench.heard(), ["1:0 ok", "2:0 ok", "1:1 ok"].map(|it| format!("{it} {marks}")));
+    let watermarks = "[Some(1), Some(0)]";
+    assert_eq!(
+        bench.results(),
+        ["1:0 ok", "2:0 ok", "1:1 ok"].map(|it| format!("{it} {watermarks}"))
+    );
     assert_eq!(bench.writer.turn(false), Turn::Worked);
-    assert_eq!(bench.heard(), ["2:1 ok [Some(1), Some(1)]"]);
+    assert_eq!(bench.results(), ["2:1 ok [Some(1), Some(1)]"]);
     assert_eq!(bench.writer.turn(false), Turn::Idle);
     let Shared { sync, entries, .. } = &*bench.shared;
     assert_eq!((sync.read().count, entries.read().count), (2, 2));
@@ -93,7 +97,7 @@ fn w2_callbacks_come_in_order_after_all_marks_of_their_batch() {
 }
 
 #[test]
-fn who_comes_while_the_first_batch_after_a_pause_is_synced_is_waited_for_the_next_time() {
+fn arrivals_during_the_first_sync_after_a_pause_are_awaited_next_time() {
     // The second operation is still queued when the first is synced.
     let mut bench = Bench::new(MemoryStore::new(), Options { batch_ops: 1, ..Options::default() });
     let owner = bench.owner(1);
@@ -118,10 +122,10 @@ fn w6_a_failed_batch_fails_itself_and_all_that_follows_once() {
         while bench.writer.turn(false) != Turn::Over {}
         bench.push(&owner, 5);
         let verdicts = ["0 ok", "1 ok", "2 failed", "3 failed", "4 failed", "5 failed"];
-        let heard = verdicts.map(|verdict| format!("1:{verdict} [Some(1)]"));
-        assert_eq!(bench.heard(), heard, "{failure:?}");
+        let results = verdicts.map(|verdict| format!("1:{verdict} [Some(1)]"));
+        assert_eq!(bench.results(), results, "{failure:?}");
         assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
-        let flushed = &owner.mark;
+        let flushed = &owner.watermark;
         assert_eq!(flushed.wait_until(2, Duration::from_secs(60)), Waited::Stopped);
     }
 }
@@ -133,9 +137,9 @@ fn a_batch_ends_before_the_operation_that_would_make_it_too_large() {
     let owner = bench.owner(1);
     (0..3).for_each(|index| bench.push(&owner, index));
     bench.writer.turn(false);
-    assert_eq!(bench.heard().len(), 2);
+    assert_eq!(bench.results().len(), 2);
     bench.writer.turn(false);
-    assert_eq!(bench.heard().len(), 1);
+    assert_eq!(bench.results().len(), 1);
 }
 
 #[test]
@@ -169,7 +173,7 @@ fn groups_take_turns_with_their_slices() {
 }
 
 #[test]
-fn a_panic_of_the_writer_is_a_fault_and_nobody_waits_for_ever() {
+fn a_panic_of_the_writer_is_a_fault_and_no_caller_hangs() {
     let bench = Bench::new(Panics, Options::default());
     let owner = bench.owner(1);
     bench.push(&owner, 0);
@@ -178,7 +182,7 @@ fn a_panic_of_the_writer_is_a_fault_and_nobody_waits_for_ever() {
     assert!(writer.join().is_err());
     assert!(matches!(shared.queue.stopped(), Some(Stop::Faulted(_))));
     assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
-    let flushed = &owner.mark;
+    let flushed = &owner.watermark;
     assert_eq!(flushed.wait_until(0, Duration::from_secs(60)), Waited::Stopped);
 }
 
@@ -206,7 +210,7 @@ impl Store for Panics {
         Ok(0)
     }
 
-    fn close(&self, _patience: Duration) -> bool {
+    fn close(&self, _timeout: Duration) -> bool {
         true
     }
 }

@@ -69,7 +69,7 @@ fn a_crash_after_any_slice_of_a_purge_is_harmless() {
     let small = Options { purge_slice: 3, ..options() };
     let mut node = Node::new(Disk::Memory(disk.clone()), small);
     let log = node.log(1);
-    let (done, _told) = callback();
+    let (done, _completion) = callback();
     now(log.append((0..20).map(|index| entry(1, index, &format!("e{index}"))), done)).unwrap();
     node.drain();
     now(node.log(1).purge(log_id(1, 12))).unwrap();
@@ -102,7 +102,7 @@ fn check_purged(disk: MemoryStore, options: Options) -> u64 {
 #[test]
 fn a_group_opens_again_only_when_its_log_is_gone() {
     let mut node = Node::new(Disk::memory(), options());
-    let (done, _told) = callback();
+    let (done, _completion) = callback();
     now(node.log(1).append([entry(1, 0, "a")], done)).unwrap();
     let reader = node.log(1).reader();
     assert!(node.wal().group(GroupId(1), Plain).is_err());

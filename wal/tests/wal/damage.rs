@@ -12,7 +12,7 @@ use heed::types::Bytes;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use wal::inspect::{Inspector, Wrong};
+use wal::inspect::{Inspector, ProblemKind};
 use wal::key::{Fact, Key};
 use wal::{LmdbStore, OpenError, Options, Wal};
 
@@ -156,8 +156,8 @@ async fn a_log_that_must_exist_is_not_made_again() {
     open(dir.path(), used).unwrap().close().unwrap();
 
     cut(dir.path(), 0);
-    let refused = open(dir.path(), used).unwrap_err();
-    assert!(matches!(refused, OpenError::Lost { .. }), "{refused}");
+    let error = open(dir.path(), used).unwrap_err();
+    assert!(matches!(error, OpenError::Lost { .. }), "{error}");
     let again = open(dir.path(), used).unwrap_err();
     assert!(matches!(again, OpenError::Lost { .. }), "LMDB has made a new file: {again}");
     fs::remove_file(dir.path().join(DATA_FILE)).unwrap();
@@ -167,8 +167,8 @@ async fn a_log_that_must_exist_is_not_made_again() {
     let bytes = fs::metadata(dir.path().join(DATA_FILE)).unwrap().len();
     for bytes in [bytes / 2, 8192, 4096, 1] {
         cut(dir.path(), bytes);
-        let refused = open(dir.path(), used).unwrap_err();
-        assert!(matches!(&refused, OpenError::Fault(fault) if fault.is_corruption()), "{refused}");
+        let error = open(dir.path(), used).unwrap_err();
+        assert!(matches!(&error, OpenError::Fault(fault) if fault.is_corruption()), "{error}");
     }
 }
 
@@ -199,6 +199,6 @@ async fn an_inspector_reports_every_bad_record_and_goes_on() {
     assert_eq!((verified.groups, verified.entries, verified.problems), (1, 10, 3));
     let indices: Vec<_> = problems.iter().map(|problem| problem.index).collect();
     assert_eq!(indices, [None, Some(2), Some(7)]);
-    assert!(matches!(problems[0].wrong, Wrong::Fact(Fact::Vote, _)));
+    assert!(matches!(problems[0].kind, ProblemKind::Fact(Fact::Vote, _)));
     assert!(problems[1].to_string().starts_with("group 3: entry 2: checksum"));
 }

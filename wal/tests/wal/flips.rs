@@ -40,12 +40,12 @@ async fn shown(logs: &mut [Log]) -> Result<Shown, String> {
     let mut shown = Shown::new();
     for log in logs {
         let mut reader = log.get_log_reader().await;
-        let told = |error: std::io::Error| error.to_string();
+        let to_message = |error: std::io::Error| error.to_string();
         shown.push((
-            reader.read_vote().await.map_err(told)?,
-            log.get_log_state().await.map_err(told)?.last_purged_log_id,
-            log.read_committed().await.map_err(told)?,
-            reader.try_get_log_entries(..).await.map_err(told)?,
+            reader.read_vote().await.map_err(to_message)?,
+            log.get_log_state().await.map_err(to_message)?.last_purged_log_id,
+            log.read_committed().await.map_err(to_message)?,
+            reader.try_get_log_entries(..).await.map_err(to_message)?,
         ));
     }
     Ok(shown)
@@ -111,7 +111,7 @@ async fn flip(
 }
 
 #[tokio::test]
-async fn s1_w8_a_bit_flipped_anywhere_in_a_stopped_log_is_refused_or_harmless() {
+async fn s1_w8_a_bit_flipped_anywhere_in_a_stopped_log_is_rejected_or_harmless() {
     let [running, closed, killed, flipped] = [(); 4].map(|()| directory());
     let (wal, mut logs) = open(running.path()).unwrap();
     fill(&mut logs).await;

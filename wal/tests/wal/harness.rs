@@ -163,12 +163,12 @@ pub(crate) fn now<F: Future>(call: F) -> F::Output {
 }
 
 /// Receives the result that is passed to a callback.
-pub(crate) type Told = OneshotReceiverOf<Types, io::Result<()>>;
+pub(crate) type Completion = OneshotReceiverOf<Types, io::Result<()>>;
 
 /// Returns a callback and the receiver of its result.
-pub(crate) fn callback() -> (IOFlushed<Types>, Told) {
-    let (done, told) = Types::oneshot();
-    (IOFlushed::signal(done), told)
+pub(crate) fn callback() -> (IOFlushed<Types>, Completion) {
+    let (done, completion) = Types::oneshot();
+    (IOFlushed::signal(done), completion)
 }
 
 /// Returns a fault's cause without the path, which differs from run to run.

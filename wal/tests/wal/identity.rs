@@ -11,19 +11,19 @@ use wal::{Driver, LmdbStore, OpenError, Store, Wal};
 use crate::harness::{MAP_BYTES, identity, no_fault, options};
 
 #[test]
-fn another_clusters_log_is_refused_and_stays_its_own() {
+fn another_clusters_log_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     Wal::open(dir.path(), identity(1), options(), no_fault).unwrap().close().unwrap();
-    let refused = Wal::open(dir.path(), identity(2), options(), no_fault).unwrap_err();
-    let OpenError::Foreign { found, expected, .. } = &refused else { panic!("{refused}") };
+    let error = Wal::open(dir.path(), identity(2), options(), no_fault).unwrap_err();
+    let OpenError::Foreign { found, expected, .. } = &error else { panic!("{error}") };
     assert_eq!((*found, *expected), (identity(1), identity(2)));
-    assert!(refused.to_string().contains("belongs to cluster 0101"), "{refused}");
-    drop(refused);
+    assert!(error.to_string().contains("belongs to cluster 0101"), "{error}");
+    drop(error);
     Wal::open(dir.path(), identity(1), options(), no_fault).unwrap().close().unwrap();
 }
 
 #[test]
-fn another_life_of_the_directory_is_refused() {
+fn another_incarnation_of_the_directory_is_rejected() {
     let store = MemoryStore::new();
     let open = |identity| {
         Wal::on_store(Arc::new(store.clone()), identity, options(), Driver::Inline, no_fault)
@@ -35,7 +35,7 @@ fn another_life_of_the_directory_is_refused() {
 }
 
 #[test]
-fn another_releases_format_is_refused() {
+fn another_releases_format_is_rejected() {
     let store = MemoryStore::new();
     let open =
         || Wal::on_store(Arc::new(store.clone()), identity(1), options(), Driver::Inline, no_fault);
@@ -43,8 +43,8 @@ fn another_releases_format_is_refused() {
     let record = 3_u32.to_be_bytes().to_vec().into();
     let newer = Change::Put { table: Table::System, key: Key::system("format"), record };
     store.apply(&[newer]).unwrap();
-    let refused = open().unwrap_err();
-    assert!(matches!(refused, OpenError::Format { found: 3, .. }), "{refused}");
+    let error = open().unwrap_err();
+    assert!(matches!(error, OpenError::Format { found: 3, .. }), "{error}");
 }
 
 #[test]
@@ -53,12 +53,12 @@ fn entries_without_a_format_are_a_fault() {
     let key = Key::entry(api::GroupId(1), 0);
     let stray = Change::Put { table: Table::Log, key, record: b"stray".to_vec().into() };
     store.apply(&[stray]).unwrap();
-    let refused = Wal::on_store(Arc::new(store), identity(1), options(), Driver::Inline, no_fault);
-    assert!(matches!(refused, Err(OpenError::Fault(fault)) if fault.is_corruption()));
+    let error = Wal::on_store(Arc::new(store), identity(1), options(), Driver::Inline, no_fault);
+    assert!(matches!(error, Err(OpenError::Fault(fault)) if fault.is_corruption()));
 }
 
 #[test]
-fn the_clean_mark_is_there_only_while_nobody_writes() {
+fn the_clean_marker_exists_only_after_a_clean_close() {
     let store = MemoryStore::new();
     let left = || Inspector::on_store(Arc::new(store.clone())).system().unwrap().unwrap().shutdown;
     let open = || {
@@ -74,7 +74,7 @@ fn the_clean_mark_is_there_only_while_nobody_writes() {
 }
 
 #[test]
-fn a_second_opening_in_this_process_is_refused() {
+fn a_second_opening_in_this_process_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), identity(1), options(), no_fault).unwrap();
     assert!(LmdbStore::open(dir.path(), MAP_BYTES).is_err());

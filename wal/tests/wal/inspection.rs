@@ -6,7 +6,7 @@ use api::GroupId;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use wal::Wal;
 use wal::identity::Shutdown;
-use wal::inspect::{Inspector, Wrong};
+use wal::inspect::{Inspector, ProblemKind};
 use wal::key::Key;
 use wal::store::{Change, Table};
 
@@ -53,10 +53,10 @@ async fn a_closed_directory_can_be_read_without_its_owner() {
 fn a_hole_is_reported_but_not_one_that_a_purge_explains() {
     let mut node = Node::new(Disk::memory(), options());
     let log = node.log(1);
-    let (done, _told) = callback();
+    let (done, _completion) = callback();
     now(log.append((0..4).map(|index| entry(1, index, "a")), done)).unwrap();
     now(log.purge(log_id(2, 9))).unwrap();
-    let (done, _told) = callback();
+    let (done, _completion) = callback();
     now(log.append((10..14).map(|index| entry(2, index, "b")), done)).unwrap();
     assert!(node.wal().drive());
 
@@ -67,8 +67,8 @@ fn a_hole_is_reported_but_not_one_that_a_purge_explains() {
     let key = Key::entry(GroupId(1), 12);
     node.store().apply(&[Change::Delete { table: Table::Log, from: key, to: key }]).unwrap();
     let mut problems = Vec::new();
-    inspector.verify(&mut |problem| problems.push(problem.wrong)).unwrap();
-    assert_eq!(problems, [Wrong::Hole { from: 12 }]);
+    inspector.verify(&mut |problem| problems.push(problem.kind)).unwrap();
+    assert_eq!(problems, [ProblemKind::Hole { from: 12 }]);
 }
 
 const CHILD_DIR: &str = "WAL_INSPECT_DIR";

@@ -17,7 +17,7 @@ use wal::inspect::Inspector;
 use wal::store::Failure;
 
 use crate::binding::{LogId, entry, log_id, text, vote};
-use crate::harness::{Disk, Node, Told, callback, now, options, run};
+use crate::harness::{Completion, Disk, Node, callback, now, options, run};
 
 const GID: u32 = 5;
 
@@ -54,8 +54,8 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Runs `cases` cases, unless `PROPTEST_CASES` overrides the number.
 fn config(cases: u32) -> ProptestConfig {
-    let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let cases = asked.unwrap_or(cases);
+    let requested = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
+    let cases = requested.unwrap_or(cases);
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
@@ -92,7 +92,7 @@ struct Play {
     past: Vec<Map>,
     /// The index in `past` of the last state that was reported as durable.
     durable: usize,
-    told: Vec<(usize, Told)>,
+    completions: Vec<(usize, Completion)>,
     committed: Option<LogId>,
     term: u64,
     appended: u64,
@@ -107,7 +107,7 @@ impl Play {
             node: Node::new(disk, small),
             past: vec![Map::default()],
             durable: 0,
-            told: Vec::new(),
+            completions: Vec::new(),
             committed: None,
             term: 1,
             appended: 0,
@@ -132,7 +132,7 @@ impl Play {
                 Step::Sync => self.node.drain(),
                 Step::Read { start, length } => self.read(*start, *length),
             }
-            self.listen();
+            self.poll_callbacks();
             if !self.dead {
                 self.compare();
             }
@@ -165,13 +165,13 @@ impl Play {
             batch.push((index, format!("{}{}", self.appended, ".".repeat(bytes))));
         }
         let given: Vec<_> = batch.iter().map(|(index, text)| entry(term, *index, text)).collect();
-        let (callback, told) = callback();
+        let (callback, completion) = callback();
         now(self.node.log(GID).append(given, callback)).unwrap();
         let number = self.accept(|map| {
             map.last = Some(log_id(term, next + entries - 1));
             map.entries.extend(batch.into_iter().map(|(index, text)| (index, (term, text))));
         });
-        self.told.push((number, told));
+        self.completions.push((number, completion));
     }
 
     fn vote(&mut self) {
@@ -244,16 +244,16 @@ impl Play {
     }
 
     /// Collects callback results and faults, and checks that callbacks complete in order.
-    fn listen(&mut self) {
+    fn poll_callbacks(&mut self) {
         // A slice of a purge has no callback, so its failure only shows as a fault.
         self.dead |= !self.node.faults.lock().is_empty();
         let mut context = Context::from_waker(Waker::noop());
         let mut silent = false;
-        for (number, mut told) in std::mem::take(&mut self.told) {
-            match pin!(&mut told).poll(&mut context) {
+        for (number, mut completion) in std::mem::take(&mut self.completions) {
+            match pin!(&mut completion).poll(&mut context) {
                 Poll::Pending => {
                     silent = true;
-                    self.told.push((number, told));
+                    self.completions.push((number, completion));
                 }
                 Poll::Ready(result) => {
                     assert!(!silent, "W2: a callback overtook another");
@@ -272,11 +272,11 @@ impl Play {
     }
 
     fn compare(&mut self) {
-        let seen = self.look();
+        let seen = self.observe();
         assert_eq!(seen, *self.map());
     }
 
-    fn look(&mut self) -> Map {
+    fn observe(&mut self) -> Map {
         let log = self.node.log(GID);
         let state = now(log.get_log_state()).unwrap();
         let vote = now(log.reader().read_vote()).unwrap();
@@ -297,7 +297,7 @@ impl Play {
             return self.crash(None);
         }
         let closed = self.node.close();
-        self.listen();
+        self.poll_callbacks();
         if closed.is_ok() {
             self.durable = self.past.len() - 1;
         }
@@ -305,7 +305,7 @@ impl Play {
     }
 
     fn crash(&mut self, fail: Option<(u64, Failure)>) {
-        self.listen();
+        self.poll_callbacks();
         let flushed = self.node.log(GID).flushed().index();
         self.node.crash();
         self.start(fail, flushed);
@@ -313,7 +313,7 @@ impl Play {
 
     fn start(&mut self, fail: Option<(u64, Failure)>, flushed: Option<u64>) {
         // Discard the errors of the previous run, so that they do not fail this one.
-        self.told.clear();
+        self.completions.clear();
         self.node.faults.lock().clear();
         self.dead = false;
         self.node.start(fail);
@@ -322,7 +322,7 @@ impl Play {
 
     /// Checks that the log equals one of its past states, no older than the last durable one.
     fn recovered(&mut self, flushed: Option<u64>) {
-        let seen = self.look();
+        let seen = self.observe();
         let possible = &self.past[self.durable..];
         assert!(possible.contains(&seen), "{seen:?} is none of {possible:?}");
         for (index, entry) in self.map().entries.iter() {

@@ -98,7 +98,7 @@ impl Store for Interrupted {
         self.inner.used_bytes()
     }
 
-    fn close(&self, patience: Duration) -> bool {
-        self.inner.close(patience)
+    fn close(&self, timeout: Duration) -> bool {
+        self.inner.close(timeout)
     }
 }

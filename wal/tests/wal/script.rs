@@ -18,7 +18,7 @@ use wal::key::Key;
 use wal::store::{Change, Failure, Table};
 
 use crate::binding::{Entry, LogId, entry, log_id, text, vote};
-use crate::harness::{Disk, Node, Told, callback, cause, now, run};
+use crate::harness::{Completion, Disk, Node, callback, cause, now, run};
 
 #[test]
 fn every_script_holds_in_memory_and_on_lmdb() {
@@ -44,8 +44,12 @@ fn every_script_holds_in_memory_and_on_lmdb() {
 /// Runs a script, and returns it with the actual output in place of the expected output.
 fn run_script(script: &str, disk: Disk) -> String {
     let options = Options { purge_slice: 2, map_bytes: 16 << 20, ..Options::default() };
-    let mut stage =
-        Stage { node: Node::new(disk, options), gid: 1, told: Vec::new(), printed: String::new() };
+    let mut stage = Stage {
+        node: Node::new(disk, options),
+        gid: 1,
+        completions: Vec::new(),
+        printed: String::new(),
+    };
     let mut ran = Vec::new();
     for block in script.trim_end().split("\n\n") {
         let (commands, expects) = match block.split_once("\n---") {
@@ -153,7 +157,7 @@ impl FromStr for Command {
 struct Stage {
     node: Node,
     gid: u32,
-    told: Vec<(String, Told)>,
+    completions: Vec<(String, Completion)>,
     printed: String,
 }
 
@@ -185,12 +189,12 @@ impl Stage {
             }
             Command::Crash { next } => {
                 self.node.crash();
-                self.told.clear();
+                self.completions.clear();
                 self.node.start(*next);
             }
             Command::Flip { index } => self.flip(*index),
         }
-        self.print_told();
+        self.print_completions();
         let faults = std::mem::take(&mut *self.node.faults.lock());
         for fault in faults {
             self.print(&format!("fault: {fault}"));
@@ -211,10 +215,10 @@ impl Stage {
         let next = state.last_log_id.map_or(0, |last| last.index + 1);
         let entries: Vec<Entry> =
             (next..).zip(texts).map(|(index, text)| entry(term, index, text)).collect();
-        let (callback, told) = callback();
+        let (callback, completion) = callback();
         let name = format!("append {next}@{term} {}", texts.join(" "));
         match now(self.log().append(entries, callback)) {
-            Ok(()) => self.told.push((name, told)),
+            Ok(()) => self.completions.push((name, completion)),
             Err(_) => self.print(&format!("rejected {name}")),
         }
     }
@@ -226,19 +230,19 @@ impl Stage {
     ) {
         let wal = self.node.wal().clone();
         let ended = run(&wal, call(self.log()));
-        self.print_told();
+        self.print_completions();
         self.print(&format!("{name} {}", if ended.is_ok() { "is durable" } else { "failed" }));
     }
 
     /// Prints completed callbacks in order. It does not detect one that overtakes another.
-    fn print_told(&mut self) {
-        while let Some((name, told)) = self.told.first_mut() {
+    fn print_completions(&mut self) {
+        while let Some((name, completion)) = self.completions.first_mut() {
             let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            let told = std::pin::pin!(told).poll(&mut context);
-            let std::task::Poll::Ready(told) = told else { return };
-            let ended = if told.unwrap().is_ok() { "is durable" } else { "failed" };
+            let completion = std::pin::pin!(completion).poll(&mut context);
+            let std::task::Poll::Ready(completion) = completion else { return };
+            let ended = if completion.unwrap().is_ok() { "is durable" } else { "failed" };
             let line = format!("{name} {ended}");
-            self.told.remove(0);
+            self.completions.remove(0);
             self.print(&line);
         }
     }

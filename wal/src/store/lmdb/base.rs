@@ -71,7 +71,7 @@ impl Base {
     /// Opens the environment, which is created if missing.
     pub(super) fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         let environment = environment(path, map_bytes, disk::Sync::EveryCommit)?;
-        forget_dead_readers(&environment, path)?;
+        clear_dead_readers(&environment, path)?;
         let mut txn = environment.heed().write_txn().or_fault("begin opening log", path)?;
         expect_tables(&environment, &txn, path)?;
         let tables = Tables::open(|table| {
@@ -156,7 +156,7 @@ impl Base {
         txn.commit().or_fault("commit log batch", &self.path)?;
         CrashPoint::JournalLanded.reached();
         if changes.iter().any(|change| matches!(change, Change::Delete { .. })) {
-            forget_dead_readers(&environment, &self.path)?;
+            clear_dead_readers(&environment, &self.path)?;
         }
         Ok(())
     }
@@ -177,9 +177,9 @@ impl Base {
         self.opened()?.environment.used_bytes()
     }
 
-    pub(super) fn close(&self, patience: Duration) -> bool {
+    pub(super) fn close(&self, timeout: Duration) -> bool {
         let Some(open) = self.open.write().take() else { return true };
-        open.environment.close(patience)
+        open.environment.close(timeout)
     }
 }
 
@@ -284,7 +284,7 @@ fn expect_tables(environment: &Environment, txn: &RoTxn<'_>, path: &Path) -> Res
 
 /// Clears the reader slots of dead processes. A killed inspector leaves its slot behind, which
 /// would keep all pages freed since from being reused. Called whenever pages are freed.
-fn forget_dead_readers(environment: &Environment, path: &Path) -> Result<(), Fault> {
+fn clear_dead_readers(environment: &Environment, path: &Path) -> Result<(), Fault> {
     let forgotten = environment.heed().clear_stale_readers().or_fault("check readers", path)?;
     if forgotten > 0 {
         tracing::info!(forgotten, path = %path.display(), "cleared stale LMDB readers");

@@ -96,8 +96,8 @@ mod tests {
         let seeds = [encode(&batch()).unwrap(), Vec::new()];
         let memory = |bytes| 64 * bytes + 1024;
         Target::new("journal batches", seeds).memory(memory).run(|input| {
-            let form = Bytes::copy_from_slice(input.bytes);
-            match input.decode(|_| decode(form)) {
+            let encoded = Bytes::copy_from_slice(input.bytes);
+            match input.decode(|_| decode(encoded)) {
                 Some(changes) => {
                     assert_eq!(encode(&changes).as_deref(), Some(input.bytes));
                     Taken::Read

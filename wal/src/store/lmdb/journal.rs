@@ -53,7 +53,7 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Durably creates an empty journal in `directory`.
-    pub(super) fn make(directory: &Path) -> Result<(), Fault> {
+    pub(super) fn create(directory: &Path) -> Result<(), Fault> {
         let path = directory.join(FILE);
         let fault = "create journal";
         let mut file = File::create(&path).or_fault(fault, &path)?;
@@ -66,10 +66,10 @@ impl Journal {
 
     /// Recreates the journal if the file is missing or has the wrong length. Only for a journal
     /// that is not in use, whose batches are all checkpointed.
-    pub(super) fn make_if_cut(directory: &Path) -> Result<(), Fault> {
+    pub(super) fn create_if_incomplete(directory: &Path) -> Result<(), Fault> {
         let found = fs::metadata(directory.join(FILE));
         let is_whole = found.is_ok_and(|file| file.len() == 2 * HALF_BYTES as u64);
-        if is_whole { Ok(()) } else { Self::make(directory) }
+        if is_whole { Ok(()) } else { Self::create(directory) }
     }
 
     /// Opens the journal in `directory`, which must be fully checkpointed.
@@ -80,13 +80,13 @@ impl Journal {
     }
 
     /// Whether a batch of `bytes` fits into the current half.
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_space(&self, bytes: usize) -> bool {
         self.free + sector::sectors(bytes) <= HALF_SECTORS
     }
 
     /// Writes a batch and syncs it.
     pub(super) fn append(&mut self, number: u64, batch: &[u8]) -> Result<(), Fault> {
-        assert!(self.has_room(batch.len()), "J1: the batch does not fit into the current half");
+        assert!(self.has_space(batch.len()), "J1: the batch does not fit into the current half");
         let first = self.half * HALF_SECTORS + self.free;
         let sealed = sector::seal(self.salt, first, number, batch);
         let place = (first * SECTOR_BYTES) as u64;
