@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 /// The most data that a log sync can be queued behind: tens of milliseconds on a slow disk.
-const PIECE_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// Counts the unsynced bytes of a large file, and decides when to sync them.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Pieces {
     #[must_use]
     pub fn add(&mut self, bytes: usize) -> bool {
         self.unsynced_bytes += bytes;
-        let is_full = self.unsynced_bytes >= PIECE_BYTES;
+        let is_full = self.unsynced_bytes >= CHUNK_BYTES;
         if is_full {
             self.unsynced_bytes = 0;
         }
@@ -35,32 +35,32 @@ impl Pieces {
 #[derive(Debug)]
 pub struct BulkFile {
     file: File,
-    pieces: Pieces,
-    is_unread: bool,
+    pacer: Pieces,
+    is_uncached: bool,
 }
 
 impl BulkFile {
     /// Creates the file. Fails if it already exists.
     pub fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: File::create_new(path)?, pieces: Pieces::default(), is_unread: false })
+        Ok(Self { file: File::create_new(path)?, pacer: Pieces::default(), is_uncached: false })
     }
 
     /// Drops each chunk from the page cache once synced. Use it for files that are not read soon.
     #[must_use]
     pub fn unread(self) -> Self {
-        Self { is_unread: true, ..self }
+        Self { is_uncached: true, ..self }
     }
 
     /// Makes the whole file durable.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_all()?;
-        self.end_piece();
+        self.end_chunk();
         Ok(())
     }
 
-    fn end_piece(&self) {
-        if self.is_unread {
-            leave_memory(&self.file);
+    fn end_chunk(&self) {
+        if self.is_uncached {
+            drop_from_cache(&self.file);
         }
     }
 }
@@ -84,20 +84,20 @@ pub fn begin_to_write(_file: &File, _from: u64, _bytes: u64) {}
 
 /// Advises the kernel to drop the file from the page cache. It is harmless if the kernel does not.
 #[cfg(target_os = "linux")]
-fn leave_memory(file: &File) {
+fn drop_from_cache(file: &File) {
     use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-    let _heeded = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    let _advisory = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
 }
 
 #[cfg(not(target_os = "linux"))]
-fn leave_memory(_file: &File) {}
+fn drop_from_cache(_file: &File) {}
 
 impl Write for BulkFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
-        if self.pieces.add(written) {
+        if self.pacer.add(written) {
             self.file.sync_data()?;
-            self.end_piece();
+            self.end_chunk();
         }
         Ok(written)
     }
@@ -113,9 +113,9 @@ mod tests {
 
     #[test]
     fn a_piece_is_synced_as_soon_as_it_is_full() {
-        let mut pieces = Pieces::default();
+        let mut pacer = Pieces::default();
         assert_eq!(
-            [PIECE_BYTES - 1, 1, PIECE_BYTES - 1, 9].map(|n| pieces.add(n)),
+            [CHUNK_BYTES - 1, 1, CHUNK_BYTES - 1, 9].map(|n| pacer.add(n)),
             [false, true, false, true]
         );
     }
@@ -124,7 +124,7 @@ mod tests {
     fn a_bulk_file_has_what_was_written() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("bulk");
-        let written: Vec<u8> = (0..=u8::MAX).cycle().take(PIECE_BYTES + 7).collect();
+        let written: Vec<u8> = (0..=u8::MAX).cycle().take(CHUNK_BYTES + 7).collect();
         let mut file = BulkFile::create(&path).unwrap();
         written.chunks(100_000).for_each(|chunk| file.write_all(chunk).unwrap());
         file.sync().unwrap();
@@ -136,19 +136,19 @@ mod tests {
     #[test]
     fn an_unread_file_is_not_in_memory_once_it_is_on_the_disk() {
         let dir = directory_on_a_disk();
-        let written = vec![7; PIECE_BYTES + 1];
-        let fetched = |name: &str, is_unread: bool| {
+        let written = vec![7; CHUNK_BYTES + 1];
+        let fetched = |name: &str, is_uncached: bool| {
             let path = dir.path().join(name);
             let file = BulkFile::create(&path).unwrap();
-            let mut file = if is_unread { file.unread() } else { file };
+            let mut file = if is_uncached { file.unread() } else { file };
             file.write_all(&written).unwrap();
             file.sync().unwrap();
             let before = bytes_from_disks();
             assert!(std::fs::read(&path).unwrap() == written);
             bytes_from_disks() - before
         };
-        assert!(fetched("unread", true) >= PIECE_BYTES);
-        assert!(fetched("read", false) < PIECE_BYTES);
+        assert!(fetched("unread", true) >= CHUNK_BYTES);
+        assert!(fetched("read", false) < CHUNK_BYTES);
     }
 
     #[cfg(target_os = "linux")]
@@ -156,15 +156,15 @@ mod tests {
     fn what_is_begun_gets_to_the_disk_without_a_sync() {
         let dir = directory_on_a_disk();
         let path = dir.path().join("changed");
-        std::fs::write(&path, vec![7; PIECE_BYTES]).unwrap();
+        std::fs::write(&path, vec![7; CHUNK_BYTES]).unwrap();
         let file = File::open(&path).unwrap();
-        begin_to_write(&file, 0, PIECE_BYTES as u64);
+        begin_to_write(&file, 0, CHUNK_BYTES as u64);
         // The kernel only evicts pages that have been written back.
         let end = std::time::Instant::now() + std::time::Duration::from_secs(10);
         let before = bytes_from_disks();
-        while bytes_from_disks() - before < PIECE_BYTES {
+        while bytes_from_disks() - before < CHUNK_BYTES {
             assert!(std::time::Instant::now() < end, "the file was not written back");
-            leave_memory(&file);
+            drop_from_cache(&file);
             let _read = std::fs::read(&path).unwrap();
         }
     }

@@ -17,7 +17,7 @@ pub const DATA_FILE: &str = "data.mdb";
 pub const LOCK_FILE: &str = "lock.mdb";
 
 /// A map that is opened for writing has at least `map_bytes` divided by this free.
-const ROOM_PARTS: usize = 4;
+const HEADROOM_DIVISOR: usize = 4;
 
 /// The largest page size of any supported machine. A map's size must be a multiple of it.
 const PAGE_BYTES_MAX: usize = 64 << 10;
@@ -55,8 +55,8 @@ impl Options {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(Fault::io("stat data file", data, error)),
         };
-        let with_room = file_bytes + self.map_bytes / ROOM_PARTS;
-        Ok(self.map_bytes.max(with_room.next_multiple_of(PAGE_BYTES_MAX)))
+        let with_headroom = file_bytes + self.map_bytes / HEADROOM_DIVISOR;
+        Ok(self.map_bytes.max(with_headroom.next_multiple_of(PAGE_BYTES_MAX)))
     }
 }
 
@@ -169,10 +169,10 @@ impl Environment {
     }
 
     /// Closes the environment, waiting until every clone and transaction is dropped.
-    /// Returns whether that happened within `patience`.
+    /// Returns whether that happened within `timeout`.
     #[must_use]
-    pub fn close(self, patience: Duration) -> bool {
-        self.heed.prepare_for_closing().wait_timeout(patience)
+    pub fn close(self, timeout: Duration) -> bool {
+        self.heed.prepare_for_closing().wait_timeout(timeout)
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_environment_whose_map_was_full_has_room_when_it_is_opened_again() {
+    fn a_full_environment_has_free_space_when_it_is_reopened() {
         let dir = tempfile::tempdir().unwrap();
         let mut held = 0_u32;
         for _ in 0..3 {

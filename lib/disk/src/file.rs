@@ -32,7 +32,7 @@ pub fn rename_durably(from: &Path, to: &Path) -> Result<(), Fault> {
 /// may hold data that is not on the disk, and a second sync would not report it.
 pub fn sync_or_remove(file: &File, path: &Path) -> Result<(), Fault> {
     file.sync_all().or_fault("sync file", path).inspect_err(|_| {
-        let _gone_or_the_disk_takes_nothing = fs::remove_file(path);
+        let _best_effort = fs::remove_file(path);
     })
 }
 

@@ -72,11 +72,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_held_directory_is_refused_until_released() {
+    fn a_locked_directory_cannot_be_locked_until_released() {
         let dir = tempfile::tempdir().unwrap();
         let held = DirectoryLock::take(dir.path()).unwrap();
-        let refused = DirectoryLock::take(dir.path()).unwrap_err();
-        let LockError::Held { holder, .. } = refused else { panic!("{refused}") };
+        let error = DirectoryLock::take(dir.path()).unwrap_err();
+        let LockError::Held { holder, .. } = error else { panic!("{error}") };
         assert_eq!(holder, Some(std::process::id()));
         drop(held);
         DirectoryLock::take(dir.path()).unwrap();

@@ -92,12 +92,12 @@ pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     if file.metadata().or_fault("stat data file", path)?.len() == 0 {
         return Ok(None);
     }
-    let judged = Metas::read(&file).and_then(|metas| {
+    let checked = Metas::read(&file).and_then(|metas| {
         let (newest, older) = metas.in_order()?;
-        let judged = judge(&file, newest, older)?;
-        judged.succession.map(|()| judged.summary)
+        let checked = check_trees(&file, newest, older)?;
+        checked.succession.map(|()| checked.summary)
     });
-    judged.map(Some).map_err(|damage| damage.into_fault(OPERATION, path))
+    checked.map(Some).map_err(|damage| damage.into_fault(OPERATION, path))
 }
 
 /// Checks only the meta pages, which LMDB relies on to map the file. The file may have a writer.
@@ -111,7 +111,7 @@ pub fn check_start(path: &Path) -> Result<(), Fault> {
                 tries += 1;
                 thread::sleep(META_PAUSE);
             }
-            looked => return looked.map_err(|damage| damage.into_fault(OPERATION, path)),
+            result => return result.map_err(|damage| damage.into_fault(OPERATION, path)),
         }
     }
 }
@@ -127,10 +127,10 @@ pub fn check_pinned<T>(
     let mut tries = 1;
     loop {
         let (_pinned, transaction) = begin()?;
-        match steady(&file, transaction) {
+        match read_stable_metas(&file, transaction) {
             Ok(metas) => {
-                let judged = judge_pinned(&file, &metas, transaction);
-                return judged.map_err(|damage| damage.into_fault(OPERATION, path));
+                let checked = check_transaction(&file, &metas, transaction);
+                return checked.map_err(|damage| damage.into_fault(OPERATION, path));
             }
             Err(_moved) if tries < META_TRIES => tries += 1,
             Err(damage) => return Err(damage.into_fault(OPERATION, path)),
@@ -140,7 +140,7 @@ pub fn check_pinned<T>(
 }
 
 /// Reads the meta pages, and fails unless they are stable and one belongs to `transaction`.
-fn steady(file: &File, transaction: u64) -> Result<Metas, Damage> {
+fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
     let metas = Metas::read(file)?;
     metas.of(transaction)?;
     if Metas::read(file)? != metas {
@@ -149,24 +149,24 @@ fn steady(file: &File, transaction: u64) -> Result<Metas, Damage> {
     Ok(metas)
 }
 
-fn judge_pinned(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
+fn check_transaction(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
     let (own, other) = metas.of(transaction)?;
-    let judged = judge(file, own, other)?;
+    let checked = check_trees(file, own, other)?;
     // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {
-        judged.succession?;
+        checked.succession?;
     }
-    Ok(judged.summary)
+    Ok(checked.summary)
 }
 
 /// The result for a file whose trees are consistent.
-struct Judged {
+struct Checked {
     summary: Summary,
     /// Whether the other meta page belongs to the previous transaction (B4).
     succession: Result<(), Damage>,
 }
 
-fn judge(file: &File, newest: &Meta, older: &Meta) -> Result<Judged, Damage> {
+fn check_trees(file: &File, newest: &Meta, older: &Meta) -> Result<Checked, Damage> {
     let source = Source::new(file, newest.page_bytes)?;
     let mut census = Census::new(source.pages(), newest.last_page)?;
     let mut free = FreeList::new(newest, older);
@@ -181,7 +181,7 @@ fn judge(file: &File, newest: &Meta, older: &Meta) -> Result<Judged, Damage> {
     let succession = free.finish();
     let (used, free) = census.finish()?;
     let summary = Summary { used, free, rows };
-    Ok(Judged { summary, succession })
+    Ok(Checked { summary, succession })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::damage::{Damage, expect};
 /// Tracks which pages have been seen.
 pub(super) struct Census {
     /// One bit for each page of the file.
-    met: Vec<u64>,
+    seen: Vec<u64>,
     file_pages: u64,
     last_page: u64,
     used: u64,
@@ -19,8 +19,8 @@ impl Census {
     /// Creates a census in which only the meta pages have been seen.
     pub(super) fn new(file_pages: u64, last_page: u64) -> Result<Self, Damage> {
         let pages = usize::try_from(file_pages).expect("the page count fits in usize");
-        let met = vec![0; pages.div_ceil(64)];
-        let mut census = Self { met, file_pages, last_page, used: 0, free: 0, beyond: Vec::new() };
+        let seen = vec![0; pages.div_ceil(64)];
+        let mut census = Self { seen, file_pages, last_page, used: 0, free: 0, beyond: Vec::new() };
         census.claim(0)?;
         census.claim(1)?;
         Ok(census)
@@ -59,20 +59,20 @@ impl Census {
             let number = twice.first().copied().unwrap_or_default();
             return Err(Damage::Page { number, what: "on the free list twice".to_owned() });
         }
-        let (met, last) = (self.used + self.free, self.last_page);
-        if met == last.saturating_add(1) {
+        let (seen, last) = (self.used + self.free, self.last_page);
+        if seen == last.saturating_add(1) {
             return Ok((self.used, self.free));
         }
         let in_file = (0..self.file_pages.min(last)).find(|page| !self.has(*page));
         let example = in_file.map_or_else(String::new, |page| format!(", such as page {page}"));
-        let lost = last - met + 1;
+        let lost = last - seen + 1;
         Err(Damage::File(format!("{lost} pages are neither in use nor free{example}")))
     }
 
     fn mark(&mut self, page: u64) -> Result<(), Damage> {
         expect(!self.has(page), page, || "referenced twice".to_owned())?;
         let (word, bit) = place(page);
-        if let Some(word) = self.met.get_mut(word) {
+        if let Some(word) = self.seen.get_mut(word) {
             *word |= bit;
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Census {
 
     fn has(&self, page: u64) -> bool {
         let (word, bit) = place(page);
-        self.met.get(word).is_some_and(|word| word & bit != 0)
+        self.seen.get(word).is_some_and(|word| word & bit != 0)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::fault::Fault;
 #[derive(Debug)]
 pub(super) enum Damage {
     /// The file could not be read.
-    Unread(io::Error),
+    Io(io::Error),
     /// A page is corrupt.
     Page {
         /// The page number.
@@ -24,7 +24,7 @@ pub(super) enum Damage {
 impl Damage {
     pub(super) fn into_fault(self, operation: &'static str, path: &Path) -> Fault {
         match self {
-            Self::Unread(error) => Fault::io(operation, path, error),
+            Self::Io(error) => Fault::io(operation, path, error),
             Self::Page { number, what } => {
                 Fault::corrupt(operation, path, format!("page {number}: {what}"))
             }

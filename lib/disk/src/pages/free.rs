@@ -37,8 +37,8 @@ impl FreeList {
             return Err(bad(format!("invalid record length {}", ids.len())));
         }
         let count = u64_at(ids, 0);
-        let room = ids.len() / ID_BYTES - 1;
-        let count = usize::try_from(count).ok().filter(|count| *count <= room);
+        let capacity = ids.len() / ID_BYTES - 1;
+        let count = usize::try_from(count).ok().filter(|count| *count <= capacity);
         let Some(count) = count else { return Err(bad("the count is too large".to_owned())) };
         let mut above = u64::MAX;
         for index in 1..=count {

@@ -147,8 +147,8 @@ impl Metas {
         let mut page = vec![0; page_bytes];
         let mut read = |number: u64| {
             file.read_exact_at(&mut page, number * page_bytes as u64).map_err(short)?;
-            let said = page_size(&page);
-            expect(said == Some(page_bytes), number, || "inconsistent page size".to_owned())?;
+            let stored = page_size(&page);
+            expect(stored == Some(page_bytes), number, || "inconsistent page size".to_owned())?;
             Meta::read(&page, number)
         };
         Ok(Self([read(0)?, read(1)?]))
@@ -218,5 +218,5 @@ fn short(error: std::io::Error) -> Damage {
     if error.kind() == std::io::ErrorKind::UnexpectedEof {
         return Damage::File("the file is shorter than two meta pages".to_owned());
     }
-    Damage::Unread(error)
+    Damage::Io(error)
 }

@@ -11,7 +11,7 @@ const LEAF: u16 = 0x02;
 const NODE_BYTES: usize = 8;
 
 /// Node flag: the value is stored on overflow pages.
-const LONG: u16 = 0x01;
+const OVERFLOW: u16 = 0x01;
 /// Node flag: the value is a tree descriptor.
 const TREE: u16 = 0x02;
 
@@ -28,7 +28,7 @@ pub(super) enum Value<'b> {
     /// The value is stored inline.
     Plain(&'b [u8]),
     /// The value is stored on overflow pages.
-    Long {
+    Overflow {
         /// The first overflow page.
         page: u64,
         /// The length of the value.
@@ -71,15 +71,15 @@ impl<'b> Page<'b> {
             let fits = place.map(|place| std::mem::replace(place, length)) == Some(0);
             expect(fits, self.number, || format!("node {index} has invalid offset {at}"))?;
         }
-        let (mut at, mut met) = (upper, 0);
+        let (mut at, mut seen) = (upper, 0);
         while at < self.bytes.len() {
             let length = scratch.get(at / 2).copied().unwrap_or_default();
             expect(length > 0, self.number, || format!("no node at offset {at}"))?;
             at += usize::from(length);
-            met += 1;
+            seen += 1;
         }
-        let whole = at == self.bytes.len() && met == self.nodes;
-        expect(whole, self.number, || format!("{met} of {} nodes end at offset {at}", self.nodes))
+        let whole = at == self.bytes.len() && seen == self.nodes;
+        expect(whole, self.number, || format!("{seen} of {} nodes end at offset {at}", self.nodes))
     }
 
     /// Returns the offset and length of a node.
@@ -90,11 +90,11 @@ impl<'b> Page<'b> {
         let mut length = NODE_BYTES + usize::from(u16_at(self.bytes, at + 6));
         if !self.is_branch {
             let flags = u16_at(self.bytes, at + 4);
-            expect(matches!(flags, 0 | LONG | TREE), self.number, || {
+            expect(matches!(flags, 0 | OVERFLOW | TREE), self.number, || {
                 format!("node {index} has invalid flags {flags:#x}")
             })?;
             let value = usize::try_from(u32_at(self.bytes, at)).unwrap_or(usize::MAX);
-            length = length.saturating_add(if flags == LONG { 8 } else { value });
+            length = length.saturating_add(if flags == OVERFLOW { 8 } else { value });
         }
         expect(length <= self.bytes.len() - at, self.number, bad)?;
         let length = u16::try_from(length.next_multiple_of(2));
@@ -130,7 +130,7 @@ impl<'b> Page<'b> {
         let bytes = usize::try_from(u32_at(self.bytes, at)).unwrap_or(usize::MAX);
         let from = at + NODE_BYTES + key.len();
         let value = match u16_at(self.bytes, at + 4) {
-            LONG => Value::Long { page: u64_at(self.bytes, from), bytes },
+            OVERFLOW => Value::Overflow { page: u64_at(self.bytes, from), bytes },
             TREE => Value::Tree(self.take(from, bytes)),
             _ => Value::Plain(self.take(from, bytes)),
         };

@@ -21,7 +21,7 @@ pub(super) struct Source<'f> {
 
 impl<'f> Source<'f> {
     pub(super) fn new(file: &'f File, page_bytes: usize) -> Result<Self, Damage> {
-        let bytes = file.metadata().map_err(Damage::Unread)?.len();
+        let bytes = file.metadata().map_err(Damage::Io)?.len();
         Ok(Self { file, page_bytes, pages: bytes / page_bytes as u64 })
     }
 
@@ -62,6 +62,6 @@ impl<'f> Source<'f> {
 
     fn read_at(&self, number: u64, offset: u64, into: &mut [u8]) -> Result<(), Damage> {
         let at = number * self.page_bytes as u64 + offset;
-        self.file.read_exact_at(into, at).map_err(Damage::Unread)
+        self.file.read_exact_at(into, at).map_err(Damage::Io)
     }
 }

@@ -106,13 +106,13 @@ impl Walk<'_> {
     ) -> Result<(), Damage> {
         let (key, value) = page.leaf(index);
         let kind = || format!("node {index} has the wrong type");
-        if let Value::Long { page, bytes } = value {
+        if let Value::Overflow { page, bytes } = value {
             let pages = self.source.run(page, bytes as u64)?;
             self.census.claim_run(page, pages)?;
             self.counted.overflows += pages;
         }
         match (leaves, value) {
-            (Leaves::Rows, Value::Plain(_) | Value::Long { .. }) => Ok(()),
+            (Leaves::Rows, Value::Plain(_) | Value::Overflow { .. }) => Ok(()),
             (Leaves::Tables(tables), Value::Tree(described)) => {
                 expect(described.len() == TREE_BYTES, number, kind)?;
                 let tree = Tree::read(described, number)?;
@@ -124,12 +124,12 @@ impl Walk<'_> {
             (Leaves::Free(list), Value::Plain(ids)) => {
                 list.record(u64_at(key, 0), ids, self.census)
             }
-            (Leaves::Free(list), Value::Long { page, bytes }) => {
+            (Leaves::Free(list), Value::Overflow { page, bytes }) => {
                 let ids = self.source.value(page, bytes)?;
                 list.record(u64_at(key, 0), &ids, self.census)
             }
             (Leaves::Rows, Value::Tree(_))
-            | (Leaves::Tables(_), Value::Plain(_) | Value::Long { .. })
+            | (Leaves::Tables(_), Value::Plain(_) | Value::Overflow { .. })
             | (Leaves::Free(_), Value::Tree(_)) => expect(false, number, kind),
         }
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::super::field::{u16_at, u64_at};
-use super::generated::{Made, Rows, check, flip, options, read};
+use super::generated::{Generated, Rows, check, flip, options, read};
 use crate::environment::DATA_FILE;
 use crate::{Environment, Sync};
 
@@ -14,18 +14,18 @@ const PAGE: u64 = 4096;
 
 /// Builds a small environment with a table of three levels, overflow values and free pages.
 fn small(path: &Path, seed: u64) -> Rows {
-    let mut made = Made::new(path, seed);
+    let mut generated = Generated::new(path, seed);
     for turn in 0..24 {
-        made.change([150, 5, 60][turn % 3]);
+        generated.change([150, 5, 60][turn % 3]);
     }
-    made.close()
+    generated.close()
 }
 
 /// The effect of a flipped bit.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
     /// The check rejected the file.
-    Refused,
+    Rejected,
     /// Everything reads as before, and can be written to.
     Harmless,
     /// Rows have changed, which their own checksums must detect.
@@ -41,7 +41,7 @@ fn fate(at: &Path, bit: u64, rows: &Rows) -> (Fate, bool) {
     if let Err(fault) = check(at) {
         assert!(fault.is_corruption(), "bit {bit}: {fault}");
         flip(at, bit);
-        return (Fate::Refused, false);
+        return (Fate::Rejected, false);
     }
     let environment = Environment::open(at, &options(Sync::ReadOnly)).unwrap();
     let found = read(&environment);
@@ -52,13 +52,13 @@ fn fate(at: &Path, bit: u64, rows: &Rows) -> (Fate, bool) {
         return (fate, false);
     }
     // Writing allocates free pages, which must not include any that are in use.
-    let mut made = Made::new(at, bit);
-    made.rows = found;
+    let mut generated = Generated::new(at, bit);
+    generated.rows = found;
     for _ in 0..3 {
-        made.change(40);
+        generated.change(40);
     }
-    assert_eq!(read(&made.environment), made.rows, "bit {bit}");
-    made.close();
+    assert_eq!(read(&generated.environment), generated.rows, "bit {bit}");
+    generated.close();
     check(at).unwrap_or_else(|fault| panic!("bit {bit}, after writing: {fault}"));
     (fate, true)
 }
@@ -92,14 +92,14 @@ fn bits_of(at: u64, bytes: u64) -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn b4_every_bit_of_both_meta_pages_is_refused_or_means_nothing() {
+fn b4_every_flip_in_both_meta_pages_is_rejected_or_harmless() {
     let found = fates(1, |_| bits_of(0, 2 * PAGE).collect());
     let newest_bytes = 152;
     for (bit, fate) in &found {
         let (page, byte) = (bit / 8 / PAGE, bit / 8 % PAGE);
         assert_ne!(*fate, Fate::Content, "page {page} byte {byte}");
         // Everything after the fields must be zero.
-        assert!(byte < newest_bytes || *fate == Fate::Refused, "page {page} byte {byte}");
+        assert!(byte < newest_bytes || *fate == Fate::Rejected, "page {page} byte {byte}");
     }
     let harmless = found.iter().filter(|(_, fate)| *fate == Fate::Harmless);
     let bytes: BTreeSet<u64> = harmless.map(|(bit, _)| bit / 8 % PAGE).collect();
@@ -115,17 +115,17 @@ fn newest(file: &[u8]) -> usize {
 }
 
 #[test]
-fn b1_every_bit_of_the_free_lists_root_is_refused_or_means_nothing() {
+fn b1_every_flip_in_the_free_lists_root_is_rejected_or_harmless() {
     let found = fates(2, |file| {
         let root = u64_at(file, newest(file) + 40 + 40);
         bits_of(root * PAGE, PAGE).collect()
     });
     assert!(found.iter().all(|(_, fate)| *fate != Fate::Content));
-    assert!(found.iter().filter(|(_, fate)| *fate == Fate::Refused).count() > 1_000);
+    assert!(found.iter().filter(|(_, fate)| *fate == Fate::Rejected).count() > 1_000);
 }
 
 #[test]
-fn b2_b3_every_bit_of_every_branch_is_refused_or_means_nothing() {
+fn b2_b3_every_flip_in_a_branch_is_rejected_or_harmless() {
     let mut branches = 0;
     let found = fates(3, |file| {
         let pages = file.len() as u64 / PAGE;
@@ -147,7 +147,7 @@ fn b2_b3_every_bit_of_every_branch_is_refused_or_means_nothing() {
     });
     for (_, fate) in &found {
         assert_ne!(*fate, Fate::Content);
-        branches += u32::from(*fate == Fate::Refused);
+        branches += u32::from(*fate == Fate::Rejected);
     }
     assert!(branches > 100, "{branches}");
 }

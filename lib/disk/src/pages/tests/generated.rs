@@ -22,13 +22,13 @@ pub(super) fn options(sync: Sync) -> Options {
 }
 
 /// An environment that receives random writes, with the rows that it must contain.
-pub(super) struct Made {
+pub(super) struct Generated {
     pub(super) environment: Environment,
     pub(super) rows: Rows,
     random: StdRng,
 }
 
-impl Made {
+impl Generated {
     pub(super) fn new(path: &Path, seed: u64) -> Self {
         let environment = Environment::open(path, &options(Sync::OnRequest)).unwrap();
         Self { environment, rows: Rows::new(), random: StdRng::seed_from_u64(seed) }

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use super::generated::{Made, check, options, read};
+use super::generated::{Generated, check, options, read};
 use crate::environment::DATA_FILE;
 use crate::pages::Start;
 use crate::{Environment, Sync};
@@ -24,16 +24,16 @@ fn a_new_file_passes_and_so_does_none() {
 fn b1_b2_b3_b4_random_pasts_pass_after_every_transaction() {
     for seed in 0..12 {
         let dir = tempfile::tempdir().unwrap();
-        let mut made = Made::new(dir.path(), seed);
+        let mut generated = Generated::new(dir.path(), seed);
         for turn in 0..120 {
             // Mix small transactions with ones that free many pages at once.
-            made.change([1, 3, 30, 400][turn % 4]);
+            generated.change([1, 3, 30, 400][turn % 4]);
             check(dir.path()).unwrap_or_else(|fault| panic!("seed {seed} turn {turn}: {fault}"));
         }
-        let summary = made.environment.check_pages().unwrap();
-        assert_eq!(summary.rows, made.rows.len() as u64);
+        let summary = generated.environment.check_pages().unwrap();
+        assert_eq!(summary.rows, generated.rows.len() as u64);
         assert!(summary.free > 0 && summary.used > 0, "{summary:?}");
-        let rows = made.close();
+        let rows = generated.close();
         let again = Environment::open(dir.path(), &options(Sync::EveryCommit)).unwrap();
         assert_eq!(read(&again), rows);
     }
@@ -42,11 +42,11 @@ fn b1_b2_b3_b4_random_pasts_pass_after_every_transaction() {
 #[test]
 fn readers_that_keep_old_pages_do_not_make_a_file_wrong() {
     let dir = tempfile::tempdir().unwrap();
-    let mut made = Made::new(dir.path(), 77);
+    let mut generated = Generated::new(dir.path(), 77);
     let mut readers = Vec::new();
     for turn in 0..100 {
-        made.change(20);
-        readers.push(made.environment.heed().clone().static_read_txn().unwrap());
+        generated.change(20);
+        readers.push(generated.environment.heed().clone().static_read_txn().unwrap());
         if readers.len() > 8 {
             readers.remove(turn % 3);
         }
@@ -58,19 +58,19 @@ fn readers_that_keep_old_pages_do_not_make_a_file_wrong() {
 fn compacted_copies_pass_and_what_is_written_to_them() {
     for seed in 100..106 {
         let dir = tempfile::tempdir().unwrap();
-        let mut made = Made::new(&dir.path().join("first"), seed);
+        let mut generated = Generated::new(&dir.path().join("first"), seed);
         for turn in 0..30 {
-            made.change([2, 50][turn % 2]);
+            generated.change([2, 50][turn % 2]);
         }
         let copy = dir.path().join("copy");
         fs::create_dir(&copy).unwrap();
         let data = copy.join(DATA_FILE);
-        made.environment.copy_to(&mut File::create(&data).unwrap()).unwrap();
+        generated.environment.copy_to(&mut File::create(&data).unwrap()).unwrap();
         let start = Start::read(&mut File::open(&data).unwrap(), &data).unwrap();
         assert_eq!(start.file_bytes, data.metadata().unwrap().len());
         check(&copy).unwrap();
-        let rows = made.close();
-        let mut copied = Made::new(&copy, seed);
+        let rows = generated.close();
+        let mut copied = Generated::new(&copy, seed);
         assert_eq!(read(&copied.environment), rows);
         copied.rows = rows;
         for _ in 0..10 {
@@ -87,9 +87,9 @@ const WRITE_AT: &str = "RDB_TEST_WRITE_AT";
 #[test]
 fn a_killed_writer_leaves_a_file_that_passes() {
     if let Some(path) = std::env::var_os(WRITE_AT) {
-        let mut made = Made::new(Path::new(&path), 5);
+        let mut generated = Generated::new(Path::new(&path), 5);
         loop {
-            made.change(60);
+            generated.change(60);
         }
     }
     let this_test = thread::current().name().unwrap().to_owned();
@@ -104,10 +104,10 @@ fn a_killed_writer_leaves_a_file_that_passes() {
         // Check while the writer runs, as the inspector and the scrubber do.
         thread::sleep(Duration::from_millis(150 + 37 * round));
         for _ in 0..5 {
-            let looked = Environment::open(dir.path(), &options(Sync::ReadOnly)).unwrap();
-            looked.check_pages().unwrap();
-            let _rows = read(&looked);
-            assert!(looked.close(Duration::from_secs(1)));
+            let inspected = Environment::open(dir.path(), &options(Sync::ReadOnly)).unwrap();
+            inspected.check_pages().unwrap();
+            let _rows = read(&inspected);
+            assert!(inspected.close(Duration::from_secs(1)));
         }
         child.kill().unwrap();
         child.wait().unwrap();
