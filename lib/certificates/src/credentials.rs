@@ -97,7 +97,7 @@ impl Credentials {
             Clients::Certified => builder,
         };
         let path = self.files.authorities.clone().unwrap_or_default();
-        builder.build().map_err(|error| CertificateError::no_authority(&path, error))
+        builder.build().map_err(|error| CertificateError::invalid_ca(&path, error))
     }
 
     fn unusable(&self, source: rustls::Error) -> CertificateError {
@@ -114,9 +114,9 @@ fn fits_node(certificate: &CertificateDer<'_>, name: &str) -> Result<(), String>
     if subject.role != ROLE_NODE {
         return Err(format!("its role (OU) is {}", subject.role));
     }
-    let asked_for = ServerName::try_from(name).map_err(|error| error.to_string())?;
+    let server_name = ServerName::try_from(name).map_err(|error| error.to_string())?;
     let parsed = ParsedCertificate::try_from(certificate).map_err(|error| error.to_string())?;
-    verify_server_name(&parsed, &asked_for)
+    verify_server_name(&parsed, &server_name)
         .map_err(|_| format!("{name} is not among its alternative names"))
 }
 

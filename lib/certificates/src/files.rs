@@ -35,7 +35,7 @@ impl CertificateError {
         Self(format!("{} {problem}", path.display()))
     }
 
-    pub(crate) fn no_authority(path: &Path, problem: impl Display) -> Self {
+    pub(crate) fn invalid_ca(path: &Path, problem: impl Display) -> Self {
         Self::of(path, format!("cannot be used as a CA certificate: {problem}"))
     }
 }
@@ -61,7 +61,7 @@ impl Files {
         let mut roots = RootCertStore::empty();
         let Some(path) = &self.authorities else { return Ok(roots) };
         for certificate in read_certificates(path)? {
-            roots.add(certificate).map_err(|error| CertificateError::no_authority(path, error))?;
+            roots.add(certificate).map_err(|error| CertificateError::invalid_ca(path, error))?;
         }
         Ok(roots)
     }
@@ -139,7 +139,7 @@ mod tests {
         Files { authorities: Some(chain.clone()), chain, key }
     }
 
-    fn refusal(files: &Files) -> String {
+    fn read_error(files: &Files) -> String {
         files.read().unwrap_err().to_string()
     }
 
@@ -150,25 +150,25 @@ mod tests {
         let read = good.read().unwrap();
         assert!(read.server(Clients::AnyoneOrCertified, &[b"h2"]).is_ok());
         assert!(read.client(&[b"h2"]).is_ok());
-        let swapped = refusal(&Files { chain: good.key.clone(), ..good.clone() });
+        let swapped = read_error(&Files { chain: good.key.clone(), ..good.clone() });
         assert!(swapped.ends_with("contains no certificate (no `BEGIN CERTIFICATE` block)"));
-        let swapped = refusal(&Files { key: good.chain.clone(), ..good.clone() });
+        let swapped = read_error(&Files { key: good.chain.clone(), ..good.clone() });
         assert!(swapped.contains("contains no private key"), "{swapped}");
         let encrypted = folder.path().join("encrypted.key");
         fs::write(&encrypted, "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n").unwrap();
-        let encrypted = refusal(&Files { key: encrypted, ..good.clone() });
+        let encrypted = read_error(&Files { key: encrypted, ..good.clone() });
         assert!(encrypted.contains("encrypted.key has a passphrase"), "{encrypted}");
-        let missing = refusal(&Files { chain: "/nowhere/node.crt".into(), ..good.clone() });
+        let missing = read_error(&Files { chain: "/nowhere/node.crt".into(), ..good.clone() });
         assert!(missing.starts_with("cannot read /nowhere/node.crt: "), "{missing}");
         let trustless = Files { authorities: Some(good.key.clone()), ..good.clone() };
-        assert!(refusal(&trustless).contains("node.key contains no certificate"));
+        assert!(read_error(&trustless).contains("node.key contains no certificate"));
         fs::write(&good.chain, "-----BEGIN CERTIFICATE-----\nAAAA\n").unwrap();
-        let torn = refusal(&good);
+        let torn = read_error(&good);
         assert!(torn.ends_with("node.crt is not valid PEM: a block has no END line"), "{torn}");
     }
 
     #[test]
-    fn a_key_of_another_certificate_is_refused() {
+    fn a_key_of_another_certificate_is_rejected() {
         let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mixed = Files { key: made(&there).key, ..made(&here) }.read().unwrap();
         let server = mixed.server(Clients::Anyone, &[]);

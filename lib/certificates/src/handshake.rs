@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_names_what_mends_it() {
+    fn a_reason_names_the_fix() {
         for (error, words) in [
             (CertificateError::UnknownIssuer.into(), "check that the CA is in peer.ca"),
             (CertificateError::BadSignature.into(), "check that the CA is in peer.ca"),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn http_is_told_from_tls() {
+    fn http_is_distinguished_from_tls() {
         assert!(is_plain_http(b"GET / HT"));
         assert!(is_plain_http(b"PUT /\0\0\0"), "a short one");
         assert!(is_plain_http(b"PRI * HT"));

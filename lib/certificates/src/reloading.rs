@@ -24,7 +24,7 @@ use crate::files::{CertificateError, Files};
 pub struct Reloading<T> {
     files: Files,
     make: Box<Make<T>>,
-    present: ArcSwap<Loaded<T>>,
+    current: ArcSwap<Loaded<T>>,
     /// The files' metadata at the last successful load.
     seen: Mutex<Vec<Stamp>>,
 }
@@ -49,20 +49,20 @@ impl<T> Reloading<T> {
     ) -> Result<Arc<Self>, CertificateError> {
         // Read the metadata before the content, so that the next poll sees a change in between.
         let seen = Mutex::new(stamps(&files.paths()));
-        let present = ArcSwap::from_pointee(load(&files, &make)?);
-        Ok(Arc::new(Self { files, make: Box::new(make), present, seen }))
+        let current = ArcSwap::from_pointee(load(&files, &make)?);
+        Ok(Arc::new(Self { files, make: Box::new(make), current, seen }))
     }
 
     /// Returns the current configuration, for a new connection.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
-        Arc::clone(&self.present.load().config)
+        Arc::clone(&self.current.load().config)
     }
 
     /// Returns when the certificate in use expires.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
-        self.present.load().expiry
+        self.current.load().expiry
     }
 
     /// Reloads the files if they have changed since the last successful load. Returns whether a
@@ -73,7 +73,7 @@ impl<T> Reloading<T> {
         if *seen == now {
             return Ok(false);
         }
-        self.present.store(Arc::new(load(&self.files, &self.make)?));
+        self.current.store(Arc::new(load(&self.files, &self.make)?));
         *seen = now;
         Ok(true)
     }

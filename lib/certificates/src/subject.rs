@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_without_a_role_names_nobody() {
+    fn a_certificate_without_a_role_has_no_subject() {
         let certificate = certificate(&[(DnType::CommonName, "rdb_replica_0")]);
         assert!(matches!(subject(&certificate), Err(SubjectError::Missing(_))));
     }
