@@ -62,9 +62,9 @@ impl<R: BufRead> Reader<R> {
 
     /// Returns the next part, or `None` once the whole file has been read and verified.
     pub fn part(&mut self) -> Result<Option<Part>, Error> {
-        let form = self.stream.frame()?;
-        if !form.is_empty() {
-            return self.tally.take(form).map(Some);
+        let encoded = self.stream.frame()?;
+        if !encoded.is_empty() {
+            return self.tally.take(encoded).map(Some);
         }
         let hash: [u8; 32] = self.stream.hash.clone().finalize().into();
         if self.stream.array()? != hash {
@@ -90,13 +90,13 @@ impl<R: BufRead> Stream<R> {
 
     /// Reads one frame. The buffer grows as bytes arrive, because the declared length may be wrong.
     fn frame(&mut self) -> Result<Bytes, Error> {
-        let (length, mut form) = (u32::from_be_bytes(self.array()?).into(), Vec::new());
+        let (length, mut encoded) = (u32::from_be_bytes(self.array()?).into(), Vec::new());
         if length > FRAME_BYTES_MAX {
             return Err(damaged("a frame is too long"));
         }
-        (&mut self.packed).take(length).read_to_end(&mut form).map_err(unreadable)?;
-        self.hash.update(&form);
-        if form.len() as u64 == length { Ok(form.into()) } else { Err(Error::Cut) }
+        (&mut self.packed).take(length).read_to_end(&mut encoded).map_err(unreadable)?;
+        self.hash.update(&encoded);
+        if encoded.len() as u64 == length { Ok(encoded.into()) } else { Err(Error::Cut) }
     }
 }
 

@@ -32,8 +32,8 @@ impl Tally {
     }
 
     /// Decodes a part, and counts it.
-    pub(crate) fn take(&mut self, form: Bytes) -> Result<Part, Error> {
-        let mut reader = Reader::new(form);
+    pub(crate) fn take(&mut self, encoded: Bytes) -> Result<Part, Error> {
+        let mut reader = Reader::new(encoded);
         let part = Part::decode(&mut reader).map_err(damaged)?;
         reader.end().map_err(damaged)?;
         part.rows.iter().try_for_each(|row| self.row(row))?;

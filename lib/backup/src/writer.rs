@@ -35,12 +35,12 @@ impl<W: Write> Writer<W> {
     pub fn add(&mut self, frames: Bytes) -> Result<bool, Error> {
         let mut frames = Reader::new(frames);
         while !frames.is_empty() {
-            let form = frames.bytes("frame").map_err(damaged)?;
-            if form.is_empty() {
+            let encoded = frames.bytes("frame").map_err(damaged)?;
+            if encoded.is_empty() {
                 return Ok(true);
             }
-            self.tally.take(form.clone())?;
-            self.frame(&form)?;
+            self.tally.take(encoded.clone())?;
+            self.frame(&encoded)?;
         }
         Ok(false)
     }
@@ -60,9 +60,9 @@ impl<W: Write> Writer<W> {
         Ok(summary)
     }
 
-    fn frame(&mut self, form: &[u8]) -> Result<(), Error> {
-        self.write(&u32::try_from(form.len()).map_err(damaged)?.to_be_bytes())?;
-        self.write(form)
+    fn frame(&mut self, encoded: &[u8]) -> Result<(), Error> {
+        self.write(&u32::try_from(encoded.len()).map_err(damaged)?.to_be_bytes())?;
+        self.write(encoded)
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
