@@ -88,9 +88,9 @@ pub async fn read_rest(socket: &mut (impl AsyncRead + Unpin)) {
 
 impl<K> Arrival<K> {
     /// Adds `Connection: close` to an HTTP/1 response if the body was not read to its end.
-    pub fn sign<B>(&self, answer: &mut Response<B>) {
+    pub fn sign<B>(&self, response: &mut Response<B>) {
         if self.is_http1 && !self.is_whole.load(Ordering::Relaxed) {
-            answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 }
@@ -133,13 +133,13 @@ impl<K: Debug + Send + Sync + 'static> Drop for Arriving<K> {
         };
         // Without a runtime there is no connection either.
         if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(read_on(body, Arc::clone(&self.arrival)));
+            runtime.spawn(drain_body(body, Arc::clone(&self.arrival)));
         }
     }
 }
 
 /// Drains the rest of a body. At most one such task runs per connection or stream.
-async fn read_on<K>(mut body: Incoming, arrival: Arc<Arrival<K>>) {
+async fn drain_body<K>(mut body: Incoming, arrival: Arc<Arrival<K>>) {
     let reading = async { while let Ok(Some(Ok(_))) = timeout(SILENCE_MAX, body.frame()).await {} };
     let due = arrival.due.max(Instant::now() + SILENCE_MAX);
     let _late = timeout_at(due, reading).await;
