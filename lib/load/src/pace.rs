@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 /// The interval at which calls at a fixed rate are released. tokio's timers have a resolution of
 /// 1 ms, so a dedicated thread releases them.
-const RELEASE_EVERY: Duration = Duration::from_micros(200);
+const RELEASE_INTERVAL: Duration = Duration::from_micros(200);
 
 /// When clients start their calls.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,7 +67,7 @@ impl Schedule {
                     released.due.close();
                     return;
                 }
-                thread::sleep(RELEASE_EVERY);
+                thread::sleep(RELEASE_INTERVAL);
             }
         });
         schedule

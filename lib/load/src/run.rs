@@ -111,7 +111,7 @@ pub async fn run<T: Target>(
             from,
             ends,
         };
-        clients.spawn(client.ask());
+        clients.spawn(client.drive());
     }
     while let Some(ended) = clients.join_next().await {
         ended.expect("no client panics or is cancelled");
@@ -136,7 +136,7 @@ struct Client<C: Connection> {
 }
 
 impl<C: Connection> Client<C> {
-    async fn ask(mut self) {
+    async fn drive(mut self) {
         while let Some(begun) = self.begin().await {
             let operation = self.generator.draw(&mut self.rng);
             let done = self.connection.call(&operation).await;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn in_a_closed_loop_a_slow_target_is_asked_less() {
+    async fn in_a_closed_loop_a_slow_target_gets_fewer_calls() {
         let ran = run(&slow(100), &plan(2, Pace::at_once()), &Arc::default()).await.unwrap();
         assert!((2..=8).contains(&ran.tally.ok()), "{}", ran.tally.ok());
         assert!(ran.tally.latencies().percentile(1.0) >= Some(Duration::from_millis(90)));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_that_think_ask_less() {
+    async fn clients_with_think_time_make_fewer_calls() {
         let think = Duration::from_millis(90)..Duration::from_millis(110);
         let ran = run(&slow(1), &plan(4, Pace::Closed { think }), &Arc::default()).await.unwrap();
         assert!((8..=20).contains(&ran.tally.ok()), "{}", ran.tally.ok());

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_as_long_as_asked_and_belongs_to_its_row() {
+    fn a_value_has_the_requested_length_and_belongs_to_its_row() {
         let (action, draft) = (Action::Put, 0xc);
         let operation = Operation { action, collection: 0, row: 0xab, value_bytes: 18, draft };
         assert_eq!(operation.value(), "000000ab0000000c00");
