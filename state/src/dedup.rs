@@ -162,7 +162,7 @@ impl Dedup {
     /// Returns the result of a command that must not run, or `None` if it may run. The caller must
     /// then record its outcome. A retry gets its first outcome even if its collection is now
     /// `dropping`.
-    pub(crate) fn judge(
+    pub(crate) fn check(
         &self,
         tables: &Tables,
         txn: &RoTxn<'_>,
@@ -192,7 +192,7 @@ impl Dedup {
         Ok(Some(CommandResult::Rejected(rejection)))
     }
 
-    /// Records the outcome of a command that passed [`Self::judge`], and returns its result.
+    /// Records the outcome of a command that passed [`Self::check`], and returns its result.
     pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> CommandResult {
         let is_first = self.class_mut(header.class).push(header, &outcome);
         assert!(is_first, "D1: request {} ran twice", header.id);

@@ -100,7 +100,7 @@ pub fn look(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
     let folder = Folder::new(directory);
     let marker = recovery::read_marker(&folder)?;
     let environment =
-        if folder.data().exists() { look_at_environment(directory, depth)? } else { None };
+        if folder.data().exists() { inspect_environment(directory, depth)? } else { None };
     let paths = store::list(directory)?;
     let snapshots = paths.iter().map(|path| look_at_snapshot(path, depth)).collect();
     Ok(Report { directory: directory.to_owned(), marker, environment, snapshots })
@@ -117,7 +117,7 @@ pub fn look_at_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     SnapshotReport { path: path.to_owned(), file, content }
 }
 
-fn look_at_environment(directory: &Path, depth: Depth) -> Result<Option<EnvironmentReport>, Fault> {
+fn inspect_environment(directory: &Path, depth: Depth) -> Result<Option<EnvironmentReport>, Fault> {
     let file = directory.join(DATA_FILE);
     let file_bytes = file.metadata().or_fault("measure data file", &file)?.len();
     // With a map size of 0, LMDB uses the size that the writer recorded.

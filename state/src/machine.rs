@@ -62,17 +62,17 @@ impl Machine {
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
         let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;
         self.dedup.begin(&tables, txn, now_ms, index)?;
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         match content {
-            Content::Commands(forms) => {
-                answers.reserve_exact(forms.len());
+            Content::Commands(commands) => {
+                results.reserve_exact(commands.len());
                 let mut batch = Batch::new(index);
-                for form in forms {
-                    answers.push(if let Some(meta) = &mut self.meta {
-                        let command = MetaCommand::decode(form).map_err(malformed)?;
+                for encoded in commands {
+                    results.push(if let Some(meta) = &mut self.meta {
+                        let command = MetaCommand::decode(encoded).map_err(malformed)?;
                         meta.run(&tables, txn, &mut self.dedup, &command)?
                     } else {
-                        let command = Command::decode(form).map_err(malformed)?;
+                        let command = Command::decode(encoded).map_err(malformed)?;
                         batch.run(rows, txn, &mut self.dedup, &command)?
                     });
                 }
@@ -82,7 +82,7 @@ impl Machine {
             Content::Assign { .. } | Content::Move(..) if lifecycle::is_closed(&tables, txn)? => {}
             Content::Move(id, step) => {
                 let verdict = moves::step(rows, txn, &mut self.dedup, id, &step)?;
-                answers.push(CommandResult::Executed {
+                results.push(CommandResult::Executed {
                     outcome: Outcome::bare(verdict, 0),
                     replay: false,
                 });
@@ -103,6 +103,6 @@ impl Machine {
             }
         }
         self.dedup.finish(&tables, txn)?;
-        Ok(CommandResults(answers))
+        Ok(CommandResults(results))
     }
 }

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_who_is_no_member_is_refused() {
+    fn a_voter_that_is_not_a_member_is_rejected() {
         let message = peer::Membership {
             configs: vec![peer::Voters { ids: vec![1, 9] }],
             members: vec![peer::Member::from((NodeId(1), &member(1).1))],

@@ -73,7 +73,7 @@ impl Memtable {
                 (row_key, []) => memtable.buffered.remove(row_key),
                 (row_key, _) => memtable.buffered.insert(row_key.into(), number),
             };
-            memtable.writer.found(band, number);
+            memtable.writer.register(band, number);
         }
         Ok(memtable)
     }

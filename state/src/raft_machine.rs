@@ -79,7 +79,7 @@ impl<C: Binding> RaftStateMachine<C> for Store {
     {
         let mut chunk = Chunk::<C>::default();
         while let Some((entry, responder)) = entries.try_next().await? {
-            if !chunk.has_room_for(&entry) {
+            if !chunk.can_fit(&entry) {
                 std::mem::take(&mut chunk).apply(self).await?;
             }
             chunk.push(entry, responder);
@@ -88,7 +88,7 @@ impl<C: Binding> RaftStateMachine<C> for Store {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if !force && !has_room_to_build(self) {
+        if !force && !has_space_to_build(self) {
             tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
             self.shared.meter.builds_deferred.add();
             return None;
@@ -157,7 +157,7 @@ struct Chunk<C: Binding> {
 }
 
 impl<C: Binding> Chunk<C> {
-    fn has_room_for(&self, entry: &Entry) -> bool {
+    fn can_fit(&self, entry: &Entry) -> bool {
         self.entries.is_empty()
             || self.entries.len() < CHUNK_ENTRIES_MAX
                 && self.bytes + payload_bytes(entry) <= CHUNK_BYTES_MAX
@@ -177,20 +177,20 @@ impl<C: Binding> Chunk<C> {
             return Ok(store.apply_soon(self.entries).await?);
         }
         let responders = self.responders;
-        let hand_out = move |answers: Vec<CommandResults>| {
-            assert_eq!(answers.len(), responders.len(), "there is one result list per entry");
-            for (responder, answers) in responders.into_iter().zip(answers) {
+        let on_results = move |results: Vec<CommandResults>| {
+            assert_eq!(results.len(), responders.len(), "there is one result list per entry");
+            for (responder, results) in responders.into_iter().zip(results) {
                 if let Some(responder) = responder {
-                    responder.send(answers);
+                    responder.send(results);
                 }
             }
         };
-        Ok(store.apply(self.entries, hand_out).await?)
+        Ok(store.apply(self.entries, on_results).await?)
     }
 }
 
 /// Whether the disk has space for a snapshot, which at worst is as large as the state.
-fn has_room_to_build(store: &Store) -> bool {
+fn has_space_to_build(store: &Store) -> bool {
     let (Ok(used), Ok(space)) = (store.used_bytes(), disk::machine::space(store.directory()))
     else {
         return true; // The build will hit the same fault and report it.

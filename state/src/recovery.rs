@@ -157,11 +157,11 @@ pub fn rebuild(
 ) -> Result<(), BadSnapshot> {
     let folder = Folder::new(directory);
     folder.prepare()?;
-    let shelf = SnapshotStore::scan(&folder, cluster, group)?;
+    let snapshots = SnapshotStore::scan(&folder, cluster, group)?;
     let file = SnapshotFile::open(snapshot)?;
-    shelf.check_owner(&file)?;
+    snapshots.check_owner(&file)?;
     file.verify_content()?;
-    shelf.adopt(&file)?;
+    snapshots.adopt(&file)?;
     // Delete the environment first, because an environment without a marker cannot be opened.
     folder.discard_environment()?;
     disk::file::remove_if_present(&folder.marker())?;
@@ -171,7 +171,7 @@ pub fn rebuild(
 
 /// What to do with the environment found in a group's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Action {
     /// Use the environment, or create one if there is none.
     Keep,
     /// Delete the environment, because it may be torn.
@@ -182,8 +182,8 @@ enum Fate {
 /// Returns whether the environment was discarded.
 pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bool, OpenError> {
     let marker = read_marker(folder)?;
-    let fate = judge(folder.path(), marker.as_ref(), folder.data().exists(), owner)?;
-    if fate == Fate::Discard {
+    let action = decide(folder.path(), marker.as_ref(), folder.data().exists(), owner)?;
+    if action == Action::Discard {
         // Discard before writing the marker. Otherwise a crash in between would leave a torn
         // environment with a marker that declares it valid.
         folder.discard_environment()?;
@@ -191,7 +191,7 @@ pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bo
     }
     store_marker(folder, owner)?;
     steps.reach(CrashPoint::StateMarked)?;
-    Ok(fate == Fate::Discard)
+    Ok(action == Action::Discard)
 }
 
 /// Handles a `fault` of the log by marking every open environment under `states` to be discarded at
@@ -254,17 +254,17 @@ pub(crate) fn read_marker(folder: &Folder) -> Result<Option<Marker>, OpenError> 
 }
 
 /// Makes the decision for [`enter`], without side effects.
-fn judge(
+fn decide(
     path: &Path,
     marker: Option<&Marker>,
     has_environment: bool,
     owner: &Marker,
-) -> Result<Fate, OpenError> {
+) -> Result<Action, OpenError> {
     let Some(marker) = marker else {
         if has_environment {
             return Err(OpenError::Unmarked { path: path.to_owned(), group: owner.group });
         }
-        return Ok(Fate::Keep);
+        return Ok(Action::Keep);
     };
     let foreign = |what, found: String, expected: String| OpenError::Foreign {
         path: path.to_owned(),
@@ -285,7 +285,7 @@ fn judge(
         return Err(foreign("incarnation", found, expected));
     }
     let whole = marker.clean || marker.boot_id == owner.boot_id;
-    Ok(if whole { Fate::Keep } else { Fate::Discard })
+    Ok(if whole { Action::Keep } else { Action::Discard })
 }
 
 fn store_marker(folder: &Folder, marker: &Marker) -> Result<(), Fault> {
@@ -315,26 +315,28 @@ mod tests {
     #[test]
     fn an_environment_is_kept_unless_it_was_dirty_on_another_boot() {
         let path = Path::new("x");
-        let fate = |marker: Option<&Marker>| judge(path, marker, true, &owner("now")).unwrap();
-        assert_eq!(fate(Some(&marker("now", false))), Fate::Keep);
-        assert_eq!(fate(Some(&marker("now", true))), Fate::Keep);
-        assert_eq!(fate(Some(&marker("before", true))), Fate::Keep);
-        assert_eq!(fate(Some(&marker("before", false))), Fate::Discard);
-        assert_eq!(fate(Some(&marker(NO_BOOT, false))), Fate::Discard);
-        assert_eq!(judge(path, None, false, &owner("now")).unwrap(), Fate::Keep);
+        let action = |marker: Option<&Marker>| decide(path, marker, true, &owner("now")).unwrap();
+        assert_eq!(action(Some(&marker("now", false))), Action::Keep);
+        assert_eq!(action(Some(&marker("now", true))), Action::Keep);
+        assert_eq!(action(Some(&marker("before", true))), Action::Keep);
+        assert_eq!(action(Some(&marker("before", false))), Action::Discard);
+        assert_eq!(action(Some(&marker(NO_BOOT, false))), Action::Discard);
+        assert_eq!(decide(path, None, false, &owner("now")).unwrap(), Action::Keep);
     }
 
     #[test]
-    fn state_of_someone_else_or_of_nobody_is_refused() {
+    fn a_foreign_or_missing_marker_is_rejected() {
         let path = Path::new("x");
-        let judge = |marker: Option<&Marker>| judge(path, marker, true, &owner("now")).unwrap_err();
-        assert!(matches!(judge(None), OpenError::Unmarked { .. }));
+        let decide =
+            |marker: Option<&Marker>| decide(path, marker, true, &owner("now")).unwrap_err();
+        assert!(matches!(decide(None), OpenError::Unmarked { .. }));
         let own = marker("now", true);
         let cluster = Marker { cluster: ClusterId([9; 16]), ..own.clone() };
         let group = Marker { group: GroupId(9), ..own.clone() };
-        let life = Marker { incarnation: Incarnation([9; 16]), ..own };
-        for (marker, part) in [(cluster, "cluster"), (group, "group"), (life, "incarnation")] {
-            let OpenError::Foreign { what, .. } = judge(Some(&marker)) else { panic!("{part}") };
+        let incarnation = Marker { incarnation: Incarnation([9; 16]), ..own };
+        for (marker, part) in [(cluster, "cluster"), (group, "group"), (incarnation, "incarnation")]
+        {
+            let OpenError::Foreign { what, .. } = decide(Some(&marker)) else { panic!("{part}") };
             assert_eq!(what, part);
         }
     }

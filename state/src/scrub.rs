@@ -80,7 +80,7 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let next = match std::mem::take(&mut pass.at) {
         At::Pages => {
             // Makes an install wait for this lock, instead of waiting for the environment to close.
-            let _environment_stays = shared.shelf.copying.lock();
+            let _environment_stays = shared.snapshots.copying.lock();
             shared.gate.environment()?.check_pages()?;
             At::Small
         }
@@ -113,7 +113,7 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
 
 /// Verifies one snapshot whose hash is not in `read`.
 fn check_snapshot(shared: &Shared, mut read: Vec<[u8; 32]>) -> Result<At, Fault> {
-    let files = shared.shelf.files();
+    let files = shared.snapshots.files();
     let Some(file) = files.into_iter().find(|file| !read.contains(&file.sha256())) else {
         return Ok(At::End);
     };

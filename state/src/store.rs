@@ -48,7 +48,7 @@ use crate::machine::Machine;
 use crate::membership::{LeaderId, LogId, StoredMembership};
 use crate::meta::MetaView;
 use crate::recovery::{self, OpenError};
-use crate::snapshot::install::{self, Prepared, Site};
+use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile, build};
 use crate::step::Steps;
@@ -57,9 +57,9 @@ use crate::view::{View, begin_read};
 use backlog::Backlog;
 use gate::Gate;
 use health::Health;
-use mailbox::Orders;
+use mailbox::Mailbox;
 use meter::Meter;
-use thread::{Done, Order, StateWorker};
+use thread::{Done, Message, StateWorker};
 
 pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
 
@@ -95,7 +95,7 @@ pub struct Store {
     pub(crate) shared: Arc<Shared>,
     // This is not in `Shared`, which the thread holds, so that dropping the last handle ends the
     // thread.
-    orders: Orders,
+    mailbox: Mailbox,
     backlog: Arc<Backlog>,
 }
 
@@ -103,7 +103,7 @@ pub struct Store {
 pub(crate) struct Shared {
     pub(crate) folder: Folder,
     pub(crate) options: OpenOptions,
-    pub(crate) shelf: SnapshotStore,
+    pub(crate) snapshots: SnapshotStore,
     pub(crate) gate: Gate,
     pub(crate) health: Health,
     pub(crate) meter: Meter,
@@ -134,7 +134,7 @@ impl Store {
         let folder = Folder::new(directory);
         let opened = open::open(&folder, &options, &steps).map_err(|error| match error {
             OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
-            refused => refused,
+            other => other,
         })?;
         let txn = begin_read(&opened.environment)?;
         let machine = Machine::load(options.group, &opened.rows.tables, &txn)?;
@@ -148,7 +148,7 @@ impl Store {
         let shared = Arc::new(Shared {
             folder,
             options,
-            shelf: opened.shelf,
+            snapshots: opened.snapshots,
             gate: Gate::open(directory, opened.environment, opened.rows.frozen()),
             health,
             meter: Meter::default(),
@@ -160,8 +160,8 @@ impl Store {
             _write_behind: write_behind,
         });
         let worker = StateWorker::new(shared.clone(), machine, opened.rows);
-        let orders = Orders::begin(worker, shared.options.driver)?;
-        Ok(Self { shared, orders, backlog: Arc::default() })
+        let mailbox = Mailbox::begin(worker, shared.options.driver)?;
+        Ok(Self { shared, mailbox, backlog: Arc::default() })
     }
 
     /// The id of the group.
@@ -235,7 +235,7 @@ impl Store {
     /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
     #[must_use]
     pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
-        self.shared.shelf.files().into_iter().next()
+        self.shared.snapshots.files().into_iter().next()
     }
 
     /// The number of snapshot builds that were deferred because the disk is nearly full.
@@ -247,7 +247,7 @@ impl Store {
     /// Returns the newest intact snapshot, if there is one. Blocks to verify a file the first time
     /// it is returned.
     pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
-        self.shared.shelf.newest()
+        self.shared.snapshots.newest()
     }
 
     /// Builds a snapshot of the applied state. Blocks while the state is copied and compressed.
@@ -267,7 +267,7 @@ impl Store {
     pub fn incoming(&self, name: &str) -> Result<PathBuf, BadSnapshot> {
         let prepared = self.shared.prepared.lock();
         let accepted = prepared.as_ref().map(|prepared| &prepared.snapshot);
-        self.shared.shelf.incoming(name, accepted)
+        self.shared.snapshots.incoming(name, accepted)
     }
 
     /// Fully verifies the received snapshot with this name: its hash, its owner, its size, and that
@@ -276,14 +276,14 @@ impl Store {
         let path = self.incoming(name)?;
         let accepted = SnapshotFile::open(&path).and_then(|file| {
             file.verify_size(self.shared.options.snapshot_raw_bytes_max)?;
-            let prepared = install::prepare(&self.shared.site(), &file)?;
+            let prepared = install::prepare(&self.shared.install_context(), &file)?;
             // Keep the unpacked file for the install that openraft requests next.
             *self.shared.prepared.lock() = Some(prepared);
             Ok(file)
         });
         accepted.inspect_err(|bad| {
             if !matches!(bad, BadSnapshot::Fault(_)) {
-                self.shared.shelf.reject(&path);
+                self.shared.snapshots.reject(&path);
             }
         })
     }
@@ -310,8 +310,8 @@ impl Store {
         })?;
         let Some(prepared) = prepared else { return Ok(()) };
         let (done, installed) = Done::new();
-        let order = Order::Install { prepared: Box::new(prepared), done };
-        self.orders.reserve(&self.shared).await?.give(order);
+        let message = Message::Install { prepared: Box::new(prepared), done };
+        self.mailbox.reserve(&self.shared).await?.send(message);
         installed.await.unwrap_or_else(|_| Err(self.shared.health.gone()))?;
         self.shared.meter.install.record(started.elapsed());
         Ok(())
@@ -324,7 +324,7 @@ impl Store {
         let health = &self.shared.health;
         health.close();
         let (done, mut closed) = Done::new();
-        self.orders.give_blocking(Order::Close { done }).ok_or_else(|| health.gone())?;
+        self.mailbox.send_blocking(Message::Close { done }).ok_or_else(|| health.gone())?;
         // An inline store has already closed at this point.
         let closed = closed.try_recv().or_else(|_| closed.blocking_recv());
         closed.unwrap_or_else(|_| Err(health.gone()))
@@ -335,26 +335,26 @@ impl Shared {
     /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
     /// state.
     fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {
-        let site = self.site();
+        let context = self.install_context();
         let accepted = self.prepared.lock().take_if(|accepted| accepted.snapshot == *snapshot);
         let prepared = match accepted {
             Some(prepared) => prepared,
-            None => install::prepare(&site, snapshot)?,
+            None => install::prepare(&context, snapshot)?,
         };
         if prepared.position.last <= self.position.lock().last {
             tracing::warn!(snapshot = snapshot.name(), "snapshot is not ahead of the state");
             return Ok(None);
         }
         if !InjectedBug::SnapshotNotKept.is_active() {
-            install::keep(&site, &prepared)?;
+            install::keep(&context, &prepared)?;
         }
         Ok(Some(prepared))
     }
 
-    pub(crate) fn site(&self) -> Site<'_> {
-        Site {
+    pub(crate) fn install_context(&self) -> InstallContext<'_> {
+        InstallContext {
             folder: &self.folder,
-            shelf: &self.shelf,
+            snapshots: &self.snapshots,
             map_bytes: self.options.map_bytes,
             steps: &self.steps,
         }

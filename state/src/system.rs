@@ -218,8 +218,8 @@ mod tests {
         let seeds = memberships().map(|stored| encode_membership(&stored));
         let memory = |bytes| 128 * bytes + 8192;
         Target::new("stored memberships", seeds).memory(memory).run(|input| {
-            let form = Bytes::copy_from_slice(input.bytes);
-            match input.decode(|_| decode_membership(form)) {
+            let encoded = Bytes::copy_from_slice(input.bytes);
+            match input.decode(|_| decode_membership(encoded)) {
                 Ok(stored) => {
                     let again = Bytes::from(encode_membership(&stored));
                     assert_eq!(decode_membership(again), Ok(stored));

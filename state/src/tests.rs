@@ -58,15 +58,15 @@ pub(crate) fn run_scripts<S>(folder: &str, new: fn() -> S, run: fn(&mut S, &[&st
     assert!(!scripts.is_empty());
     for path in scripts {
         let script = fs::read_to_string(&path).unwrap();
-        let (mut subject, mut answered, mut block) = (new(), String::new(), Vec::new());
+        let (mut subject, mut output, mut block) = (new(), String::new(), Vec::new());
         let mut lines = script.lines();
         while let Some(line) = lines.next() {
-            writeln!(answered, "{line}").unwrap();
+            writeln!(output, "{line}").unwrap();
             if line == "---" {
-                run(&mut subject, &block, &mut answered);
+                run(&mut subject, &block, &mut output);
                 block.clear();
                 if lines.any(str::is_empty) {
-                    answered.push('\n');
+                    output.push('\n');
                 }
             } else if !line.is_empty() && !line.starts_with('#') {
                 block.push(line);
@@ -74,10 +74,10 @@ pub(crate) fn run_scripts<S>(folder: &str, new: fn() -> S, run: fn(&mut S, &[&st
         }
         assert!(block.is_empty(), "commands without expected output: {block:?}");
         if std::env::var_os("RDB_WRITE_SCRIPTS").is_some() {
-            fs::write(&path, &answered).unwrap();
+            fs::write(&path, &output).unwrap();
         } else {
             let name = path.display();
-            assert!(script == answered, "{name}: expected\n{script}\nfound\n{answered}");
+            assert!(script == output, "{name}: expected\n{script}\nfound\n{output}");
         }
     }
 }

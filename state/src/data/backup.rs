@@ -7,7 +7,7 @@ use api::reshard::Size;
 use api::{CollectionId, ShardId, ShardSet};
 use disk::Fault;
 
-use super::export::Filling;
+use super::export::PartBuilder;
 use super::moves::Stage;
 use super::shards::{Ownership, Shard};
 use crate::seal::Record;
@@ -40,11 +40,11 @@ impl View {
         let mut empty = Part { time_ms: self.group_time_ms()?, ..Part::default() };
         let mut is_all = false;
         while !is_all {
-            let mut filling = Filling::new(empty.clone(), *shards, PART_BYTES);
-            is_all = self.export_rows(&mut filling)? && self.export_requests(&mut filling)?;
-            empty.next = std::mem::take(&mut filling.part.next);
-            filling.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_live(id)));
-            emit(&filling.part)?;
+            let mut builder = PartBuilder::new(empty.clone(), *shards, PART_BYTES);
+            is_all = self.export_rows(&mut builder)? && self.export_requests(&mut builder)?;
+            empty.next = std::mem::take(&mut builder.part.next);
+            builder.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_live(id)));
+            emit(&builder.part)?;
         }
         for shard in shards.iter() {
             let mut end = self.end(ShardSet::from_iter([shard]))?;

@@ -22,14 +22,14 @@ use crate::row_table::RowTable;
 /// The state shared by the commands of one entry.
 pub(crate) struct Batch {
     /// How many more bytes of values the entry's results may include.
-    answer_bytes_left: usize,
+    value_bytes_left: usize,
     /// The index of the entry, and the number of the current command within it.
     place: (u64, u16),
 }
 
 impl Batch {
     pub(crate) fn new(index: u64) -> Self {
-        Self { answer_bytes_left: ANSWER_VALUES_BYTES_MAX, place: (index, 0) }
+        Self { value_bytes_left: ANSWER_VALUES_BYTES_MAX, place: (index, 0) }
     }
 
     /// Checks that a command may run, and executes it on its row if so.
@@ -46,8 +46,8 @@ impl Batch {
             return Ok(CommandResult::Rejected(ApplyError::NotOwner { epoch: shard.epoch }));
         }
         let dropping = rows.fences.get(txn, header.collection)?.is_some();
-        if let Some(answer) = dedup.judge(&rows.tables, txn, header, dropping)? {
-            return Ok(answer);
+        if let Some(result) = dedup.check(&rows.tables, txn, header, dropping)? {
+            return Ok(result);
         }
         let row_key = key::row(header.shard, header.collection, operation.key());
         let (version, (verdict, value)) = rows.update(txn, &row_key, |present| {
@@ -65,7 +65,7 @@ impl Batch {
         })?;
         if shard.state == Ownership::Sending && verdict == Verdict::Done {
             let id = MoveId(shard.last_migration);
-            moves::note_change(&rows.tables, txn, id, self.place, version, &row_key)?;
+            moves::record_change(&rows.tables, txn, id, self.place, version, &row_key)?;
         }
         Ok(dedup.record(header, Outcome { verdict, number: version, value }))
     }
@@ -74,8 +74,8 @@ impl Batch {
     /// budget. Without the budget, many small commands whose conditions fail on large rows could
     /// exhaust the memory of every replica.
     fn carry(&mut self, bytes: usize, value: impl FnOnce() -> Bytes) -> Value {
-        let Some(left) = self.answer_bytes_left.checked_sub(bytes) else { return Value::Omitted };
-        self.answer_bytes_left = left;
+        let Some(left) = self.value_bytes_left.checked_sub(bytes) else { return Value::Omitted };
+        self.value_bytes_left = left;
         Value::Bytes(value())
     }
 }

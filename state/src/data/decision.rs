@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delete_judges_its_condition_first() {
+    fn a_delete_checks_its_condition_first() {
         let delete = |condition| Operation::Delete { key: KEY, condition };
         let removed = Decision { reply: Reply::Present, ..remove() };
         assert_eq!(decide(&delete(Condition::Always), Some(&row())), removed);

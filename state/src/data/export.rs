@@ -39,13 +39,13 @@ pub struct Export {
 }
 
 /// A part being built, and its remaining byte budget.
-pub(crate) struct Filling {
+pub(crate) struct PartBuilder {
     pub(crate) part: Part,
     pub(crate) shards: ShardSet,
     bytes_left: usize,
 }
 
-impl Filling {
+impl PartBuilder {
     pub(super) fn new(part: Part, shards: ShardSet, bytes_max: usize) -> Self {
         Self { part, shards, bytes_left: bytes_max.max(1) }
     }
@@ -79,23 +79,23 @@ impl View {
         let Some(side) = side else { return Ok(None) };
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
         let part = Part { next, time_ms: self.group_time_ms()?, ..Part::default() };
-        let mut filling = Filling::new(part, side.shards, bytes_max);
-        let behind = if !self.export_rows(&mut filling)? {
+        let mut builder = PartBuilder::new(part, side.shards, bytes_max);
+        let behind = if !self.export_rows(&mut builder)? {
             None
-        } else if self.export_requests(&mut filling)? {
-            Some(self.export_changes(id, &mut filling)?)
+        } else if self.export_requests(&mut builder)? {
+            Some(self.export_changes(id, &mut builder)?)
         } else {
-            self.requests_behind(id, &filling.part.next)?
+            self.requests_behind(id, &builder.part.next)?
         };
         let is_last = side.stage == Stage::Frozen && behind == Some(0);
         let end = is_last.then(|| self.end(side.shards)).transpose()?;
-        Ok(Some(Export { part: Part { end, ..filling.part }, behind }))
+        Ok(Some(Export { part: Part { end, ..builder.part }, behind }))
     }
 
     /// Adds rows until the part is full. Returns whether all rows have been exported.
-    pub(super) fn export_rows(&self, filling: &mut Filling) -> Result<bool, Fault> {
-        let last = filling.part.next.row.clone();
-        for shard in filling.shards.iter() {
+    pub(super) fn export_rows(&self, builder: &mut PartBuilder) -> Result<bool, Fault> {
+        let last = builder.part.next.row.clone();
+        for shard in builder.shards.iter() {
             let (first, past) = (shard.0.to_be_bytes(), (shard.0 + 1).to_be_bytes());
             if last[..] >= past[..] {
                 continue;
@@ -106,16 +106,16 @@ impl View {
                 let broken = |what| row::broken(row_key, what, self.path());
                 let (_, collection, user_key) =
                     key::split(row_key).ok_or_else(|| broken("key is too short"))?;
-                filling.spend(ROW_BYTES);
-                filling
+                builder.spend(ROW_BYTES);
+                builder
                     .push(row_key, Some(Row::open(collection, user_key, stored).map_err(broken)?));
-                if filling.is_full() {
-                    filling.part.next.row = Bytes::copy_from_slice(row_key);
+                if builder.is_full() {
+                    builder.part.next.row = Bytes::copy_from_slice(row_key);
                     return Ok(false);
                 }
             }
         }
-        filling.part.next.row = Bytes::from_static(PAST_ROWS);
+        builder.part.next.row = Bytes::from_static(PAST_ROWS);
         Ok(true)
     }
 
@@ -124,35 +124,37 @@ impl View {
     fn requests_behind(&self, id: MoveId, cursor: &Cursor) -> Result<Option<u64>, Fault> {
         let (prefix, applied) = (changes_prefix(id), self.applied_index()?);
         let unread = self.unread_requests(&cursor.requests)?;
-        let note = self.tables.meta.get_greater_than(&self.txn, &prefix);
-        let note = note.or_fault("export changes", self.path())?;
-        let noted = note.and_then(|(key, _)| key.strip_prefix(&prefix[..])?.first_chunk().copied());
-        let noted = noted.map(u64::from_be_bytes).filter(|noted| unread.first() >= Some(noted));
+        let change = self.tables.meta.get_greater_than(&self.txn, &prefix);
+        let change = change.or_fault("export changes", self.path())?;
+        let change_index =
+            change.and_then(|(key, _)| key.strip_prefix(&prefix[..])?.first_chunk().copied());
+        let change_index =
+            change_index.map(u64::from_be_bytes).filter(|index| unread.first() >= Some(index));
         let ahead = |index: u64| applied.saturating_sub(index) + 1;
-        Ok(noted.map(|noted| unread.into_iter().chain([noted]).map(ahead).sum()))
+        Ok(change_index.map(|index| unread.into_iter().chain([index]).map(ahead).sum()))
     }
 
     /// Adds changed rows until the part is full. Returns the value for [`Export::behind`].
-    fn export_changes(&self, id: MoveId, filling: &mut Filling) -> Result<u64, Fault> {
+    fn export_changes(&self, id: MoveId, builder: &mut PartBuilder) -> Result<u64, Fault> {
         let (prefix, path) = (changes_prefix(id), self.path());
-        let after = [&prefix, &filling.part.next.change[..]].concat();
-        let notes =
+        let after = [&prefix, &builder.part.next.change[..]].concat();
+        let changes =
             self.tables.meta.range(&self.txn, &(Bound::Excluded(&after[..]), Bound::Unbounded));
-        for note in notes.or_fault("export changes", path)? {
-            let (key, value) = note.or_fault("export changes", path)?;
+        for change in changes.or_fault("export changes", path)? {
+            let (key, value) = change.or_fault("export changes", path)?;
             let Some(place) = key.strip_prefix(&prefix[..]) else { break };
             let body = seal::open(key, value).and_then(<[u8]>::split_first_chunk);
             let (index, (version, row_key)) =
                 place.first_chunk().zip(body).ok_or_else(|| seal::broken(key, path))?;
-            if filling.is_full() {
+            if builder.is_full() {
                 return Ok(self.applied_index()?.saturating_sub(u64::from_be_bytes(*index)) + 1);
             }
-            filling.spend(ROW_BYTES);
-            filling.part.next.change = Bytes::copy_from_slice(place);
+            builder.spend(ROW_BYTES);
+            builder.part.next.change = Bytes::copy_from_slice(place);
             // If the row was written again, a later change record covers it.
             let row = self.rows.get(&self.txn, row_key)?;
             if row.is_none_or(|row| row.version == u64::from_be_bytes(*version)) {
-                filling.push(row_key, row);
+                builder.push(row_key, row);
             }
         }
         Ok(0)

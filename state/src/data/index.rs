@@ -35,7 +35,7 @@ pub(crate) const VALUE_PART_BYTES: usize = 160;
 pub(crate) const KEY_PART_BYTES: usize = 160;
 
 const MARK_WHOLE: [u8; 2] = [0x00, 0x00];
-const MARK_CUT: [u8; 2] = [0x00, 0x01];
+const MARK_TRUNCATED: [u8; 2] = [0x00, 0x01];
 const ESCAPED_ZERO: [u8; 2] = [0x00, 0xff];
 const HASH_BYTES: usize = 16;
 
@@ -75,7 +75,7 @@ pub(crate) fn entry<'k>(
     let mut key = Vec::with_capacity(PREFIX_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
     key.extend_from_slice(&key::prefix(shard, collection));
     put_value(&mut key, value);
-    match cut(user_key, KEY_PART_BYTES) {
+    match truncated(user_key, KEY_PART_BYTES) {
         None => {
             key.extend_from_slice(user_key);
             Entry { key, value: &[] }
@@ -92,8 +92,8 @@ pub(crate) fn entry<'k>(
 pub(crate) fn class(value: &[u8], user_key: &[u8]) -> Vec<u8> {
     let mut class = Vec::new();
     put_value(&mut class, value);
-    if cut(value, VALUE_PART_BYTES).is_none() {
-        class.extend_from_slice(cut(user_key, KEY_PART_BYTES).unwrap_or(user_key));
+    if truncated(value, VALUE_PART_BYTES).is_none() {
+        class.extend_from_slice(truncated(user_key, KEY_PART_BYTES).unwrap_or(user_key));
     }
     class
 }
@@ -108,14 +108,14 @@ pub(crate) fn value_class(value: &[u8]) -> Vec<u8> {
 /// Returns an inclusive lower bound for the classes of all values at or above `value`.
 pub(crate) fn lower_edge(value: &[u8]) -> Vec<u8> {
     let mut edge = Vec::new();
-    put_escaped(&mut edge, cut(value, VALUE_PART_BYTES).unwrap_or(value));
+    put_escaped(&mut edge, truncated(value, VALUE_PART_BYTES).unwrap_or(value));
     edge
 }
 
 /// Returns an exclusive upper bound for the classes of all values below `value`.
 pub(crate) fn upper_edge(value: &[u8]) -> Vec<u8> {
     let mut edge = lower_edge(value);
-    if cut(value, VALUE_PART_BYTES).is_some() {
+    if truncated(value, VALUE_PART_BYTES).is_some() {
         // Values with this prefix may sort on either side of `value`, so include them all.
         edge.extend_from_slice(&[0x00, 0x02]);
     }
@@ -132,7 +132,7 @@ pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<
         _ if key_part.len() <= KEY_PART_BYTES && stored_value.is_empty() => (key_part, entry.len()),
         _ => return None,
     };
-    let class_end = if mark == MARK_CUT { mark_end } else { key_class_end };
+    let class_end = if mark == MARK_TRUNCATED { mark_end } else { key_class_end };
     Some(Parsed { class: entry.get(..class_end)?, user_key })
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn remove(tables: &Tables, txn: &mut RwTxn<'_>, entry_key: &[u8]) -> 
 }
 
 /// Returns the first `bytes_max` bytes, or `None` if `bytes` needs no truncation.
-fn cut(bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
+fn truncated(bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
     match bytes.split_at_checked(bytes_max) {
         Some((part, rest)) if !rest.is_empty() => Some(part),
         _ => None,
@@ -161,9 +161,9 @@ fn cut(bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
 }
 
 fn put_value(key: &mut Vec<u8>, value: &[u8]) {
-    let part = cut(value, VALUE_PART_BYTES);
+    let part = truncated(value, VALUE_PART_BYTES);
     put_escaped(key, part.unwrap_or(value));
-    key.extend_from_slice(if part.is_some() { &MARK_CUT } else { &MARK_WHOLE });
+    key.extend_from_slice(if part.is_some() { &MARK_TRUNCATED } else { &MARK_WHOLE });
 }
 
 fn put_escaped(key: &mut Vec<u8>, bytes: &[u8]) {
@@ -185,7 +185,7 @@ fn find_mark(entry: &[u8]) -> Option<([u8; 2], usize)> {
         from += zero + pair.len();
         match pair {
             ESCAPED_ZERO => {}
-            MARK_WHOLE | MARK_CUT => return Some((pair, from)),
+            MARK_WHOLE | MARK_TRUNCATED => return Some((pair, from)),
             _ => return None,
         }
     }

@@ -162,7 +162,7 @@ fn clear(
     mut left: usize,
 ) -> Result<bool, Fault> {
     left -=
-        forget_changes(&rows.tables, txn, id, left).or_fault("clear move", rows.tables.path())?;
+        delete_changes(&rows.tables, txn, id, left).or_fault("clear move", rows.tables.path())?;
     for number in shards.iter() {
         let mut shard = rows.shards.get(txn, number)?.unwrap_or_default();
         // After an abort, the source may have started another move of this shard.
@@ -179,7 +179,7 @@ fn clear(
     Ok(left > 0)
 }
 
-fn forget_changes(
+fn delete_changes(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     id: MoveId,
@@ -197,7 +197,7 @@ pub(super) fn changes_prefix(id: MoveId) -> Vec<u8> {
 }
 
 /// Records that a command of the entry at `index` wrote or deleted this version of a row.
-pub(super) fn note_change(
+pub(super) fn record_change(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     id: MoveId,
@@ -217,8 +217,8 @@ pub(super) fn verify(view: &View) -> Result<(), Fault> {
     let sides = if shards.is_empty() { Vec::new() } else { view.sides()? };
     let is_closed = lifecycle::is_closed(&view.tables, &view.txn)?;
     for (number, Shard { state, last_migration, .. }) in shards {
-        let rests = is_closed || matches!(state, Ownership::Absent | Ownership::Serving);
-        if !rests && sides.iter().all(|(id, _)| id.0 != last_migration) {
+        let is_settled = is_closed || matches!(state, Ownership::Absent | Ownership::Serving);
+        if !is_settled && sides.iter().all(|(id, _)| id.0 != last_migration) {
             let what = format!("shard {number} is in move {last_migration}, which has no record");
             return Err(Fault::corrupt(Side::READ, view.path(), what));
         }

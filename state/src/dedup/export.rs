@@ -14,7 +14,7 @@ use disk::fault::OrFault;
 
 use super::row::Item;
 use super::{RowReader, floor_key, malformed, parse_key};
-use crate::data::export::Filling;
+use crate::data::export::PartBuilder;
 use crate::seal;
 use crate::time::read_number;
 use crate::view::View;
@@ -25,11 +25,11 @@ const SKIPPED_PARTS: usize = 32;
 impl View {
     /// Adds the dedup items of the part's shards until the part is full. Returns whether all items
     /// have been exported.
-    pub(crate) fn export_requests(&self, filling: &mut Filling) -> Result<bool, Fault> {
-        let [mut internal, mut client] = filling.part.next.requests.clone();
-        let is_all = self.export_class(RequestClass::Internal, &mut internal, filling)?
-            && self.export_class(RequestClass::Client, &mut client, filling)?;
-        filling.part.next.requests = [internal, client];
+    pub(crate) fn export_requests(&self, builder: &mut PartBuilder) -> Result<bool, Fault> {
+        let [mut internal, mut client] = builder.part.next.requests.clone();
+        let is_all = self.export_class(RequestClass::Internal, &mut internal, builder)?
+            && self.export_class(RequestClass::Client, &mut client, builder)?;
+        builder.part.next.requests = [internal, client];
         Ok(is_all)
     }
 
@@ -37,7 +37,7 @@ impl View {
         &self,
         class: RequestClass,
         last: &mut Bytes,
-        filling: &mut Filling,
+        builder: &mut PartBuilder,
     ) -> Result<bool, Fault> {
         let (after, past) = ([&[class.tag()], &last[..]].concat(), [class.tag() + 1]);
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&past[..]));
@@ -45,13 +45,13 @@ impl View {
         for row in rows.or_fault("export requests", path)? {
             let (key, value) = row.or_fault("export requests", path)?;
             let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-            let found = items_of(body, class, filling.shards);
+            let found = items_of(body, class, builder.shards);
             let (items, bytes) = found.map_err(|error| malformed(key, &error, path))?;
-            if filling.is_full() || filling.part.requests.len() + items.len() > PART_ITEMS_MAX {
+            if builder.is_full() || builder.part.requests.len() + items.len() > PART_ITEMS_MAX {
                 return Ok(false);
             }
-            filling.spend(bytes + body.len() / SKIPPED_PARTS);
-            filling.part.requests.extend(items);
+            builder.spend(bytes + body.len() / SKIPPED_PARTS);
+            builder.part.requests.extend(items);
             *last = Bytes::copy_from_slice(key.get(1..).unwrap_or_default());
         }
         Ok(true)

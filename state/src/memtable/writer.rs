@@ -73,7 +73,7 @@ struct Pass {
 
 impl Writer {
     /// Registers a record that an earlier transaction wrote.
-    pub(super) fn found(&mut self, band: Band, number: u64) {
+    pub(super) fn register(&mut self, band: Band, number: u64) {
         self.next = self.next.max(number + 1);
         self.begun_at = self.next;
         self.bands.insert(band, number);
@@ -113,7 +113,7 @@ impl Memtable {
         // Write straight into the page, so that a value of several megabytes is copied only once.
         let written =
             tables.rows.put_reserved(txn, row_key, row.stored_bytes(), |space| row.write_to(space));
-        self.note_placed(row_key);
+        self.mark_placed(row_key);
         written.or_fault("write row", tables.path())
     }
 
@@ -125,7 +125,7 @@ impl Memtable {
         row_key: &[u8],
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
-        let was_buffered = self.note_placed(row_key);
+        let was_buffered = self.mark_placed(row_key);
         assert!(was_placed || was_buffered, "a row that is removed must exist");
         Ok(())
     }
@@ -154,7 +154,7 @@ impl Memtable {
     }
 
     /// Marks `rows` as up to date for this key. Returns whether the row was buffered.
-    fn note_placed(&mut self, row_key: &[u8]) -> bool {
+    fn mark_placed(&mut self, row_key: &[u8]) -> bool {
         self.writer.changed += 1;
         // A removal copies the map nodes shared with readers even if the key is absent, so check
         // first.
@@ -217,7 +217,7 @@ impl Memtable {
         let (bytes, changed) =
             (mem::take(&mut self.writer.recorded_bytes), mem::take(&mut self.writer.changed));
         self.merge(tables, txn, bytes)?;
-        self.forget(tables, txn, 2 * changed + SLICE_ROWS)?;
+        self.delete_merged(tables, txn, 2 * changed + SLICE_ROWS)?;
         self.writer.buffering = pages > PAGES_PER_CHANGE * changed;
         self.writer.begun_at = self.writer.next;
         Ok(())
@@ -259,7 +259,7 @@ impl Memtable {
     }
 
     /// Deletes up to `records_max` merged records.
-    fn forget(
+    fn delete_merged(
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
@@ -298,11 +298,11 @@ mod tests {
     impl Memtable {
         /// Merges every row and deletes every record.
         pub(crate) fn merge_all(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) {
-            self.forget(tables, txn, usize::MAX).unwrap();
+            self.delete_merged(tables, txn, usize::MAX).unwrap();
             while let Some(pass) = self.writer.next_pass() {
                 self.writer.pass = Some(pass);
                 self.merge(tables, txn, usize::MAX).unwrap();
-                self.forget(tables, txn, usize::MAX).unwrap();
+                self.delete_merged(tables, txn, usize::MAX).unwrap();
             }
             assert_eq!(tables.recent.len(txn).unwrap(), 0);
         }

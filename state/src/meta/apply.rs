@@ -71,7 +71,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
     let step = match operation {
         MetaOperation::Found { cluster, shards, groups, members } => {
             let founding = Founding { cluster: *cluster, shards: *shards, groups: *groups };
-            found(state, founding, members)
+            bootstrap_cluster(state, founding, members)
         }
         MetaOperation::CreateCollection { name } => create_collection(state, name),
         MetaOperation::BeginDrop { name } => begin_drop(state, name),
@@ -148,7 +148,11 @@ fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
     changes
 }
 
-fn found(state: &mut MetaState, founding: Founding, members: &[(NodeId, Member)]) -> Step {
+fn bootstrap_cluster(
+    state: &mut MetaState,
+    founding: Founding,
+    members: &[(NodeId, Member)],
+) -> Step {
     match state.cluster() {
         Some(cluster) if cluster == founding.cluster => return bare(Verdict::Already),
         Some(_) => return bare(Verdict::Conflict),

@@ -78,8 +78,8 @@ impl MetaMachine {
     ) -> Result<CommandResult, Fault> {
         let MetaCommand { header, operation, actor } = command;
         let blocked = apply::is_blocked(&self.state, operation);
-        if let Some(answer) = dedup.judge(tables, txn, header, blocked)? {
-            return Ok(answer);
+        if let Some(result) = dedup.check(tables, txn, header, blocked)? {
+            return Ok(result);
         }
         let Step { outcome, changes } = apply::run(&mut self.state, operation, header.issued_at_ms);
         for change in &changes {

@@ -43,7 +43,7 @@ use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
 use crate::seal;
 use crate::tables::Tables;
 
-const KIND_FOUNDING: u8 = 1;
+const KIND_BOOTSTRAP: u8 = 1;
 const KIND_COUNTERS: u8 = 2;
 const KIND_NODE: u8 = 3;
 const KIND_GROUP: u8 = 4;
@@ -101,7 +101,7 @@ pub(super) fn write(
     for change in changes {
         match change {
             Change::Founding => {
-                set(key(KIND_FOUNDING, &[]), state.founding.as_ref().map(founding_body))?;
+                set(key(KIND_BOOTSTRAP, &[]), state.founding.as_ref().map(bootstrap_body))?;
                 for (id, member) in state.topology.members() {
                     set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
@@ -121,7 +121,7 @@ pub(super) fn write(
             Change::Sharding => set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?,
             Change::Map(_) => {}
             Change::Auth(part) => {
-                let (key, body) = rights_row(&state.auth, part);
+                let (key, body) = auth_row(&state.auth, part);
                 set(key, body)?;
             }
             Change::Counters => {
@@ -162,7 +162,7 @@ impl Loading {
         let mut key = Reader::new(Bytes::copy_from_slice(key));
         let mut body = Reader::new(Bytes::copy_from_slice(body));
         match key.u8("row kind")? {
-            KIND_FOUNDING => self.founding = Some(read_founding(&mut body)?),
+            KIND_BOOTSTRAP => self.founding = Some(read_bootstrap(&mut body)?),
             KIND_COUNTERS => {
                 let config = ConfigVersion(body.u64("config")?);
                 self.counters = Some((config, CollectionId(body.u32("next collection")?)));
@@ -208,8 +208,8 @@ impl Loading {
     }
 
     fn finish(self) -> Result<MetaState, String> {
-        let founded = self.founding.map(|it| Topology::default().founded(self.nodes, it.groups));
-        let topology = Arc::new(self.topology.or(founded).unwrap_or_default());
+        let initial = self.founding.map(|it| Topology::default().founded(self.nodes, it.groups));
+        let topology = Arc::new(self.topology.or(initial).unwrap_or_default());
         let Some((config, next_collection)) = self.counters else {
             let empty = self.founding.is_none() && self.collections.is_empty();
             let state = MetaState { topology, ..MetaState::default() };
@@ -243,7 +243,7 @@ fn collection_key(name: &str) -> Vec<u8> {
 }
 
 /// Returns the key of a part of the auth state, and its body unless the part was deleted.
-fn rights_row(auth: &AuthStore, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
+fn auth_row(auth: &AuthStore, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
     let AuthStore { switch, roles, tokens, certificates } = auth;
     match part {
         Part::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
@@ -263,12 +263,12 @@ fn json_body(value: &impl serde::Serialize) -> Vec<u8> {
     body.into()
 }
 
-fn founding_body(founding: &Founding) -> Vec<u8> {
+fn bootstrap_body(founding: &Founding) -> Vec<u8> {
     let Founding { cluster, shards, groups } = founding;
     [cluster.0.as_slice(), &shards.to_be_bytes(), &groups.to_be_bytes()].concat()
 }
 
-fn read_founding(body: &mut Reader) -> Result<Founding, Malformed> {
+fn read_bootstrap(body: &mut Reader) -> Result<Founding, Malformed> {
     Ok(Founding {
         cluster: ClusterId(body.array("cluster id")?),
         shards: body.u16("shards")?,
@@ -379,7 +379,10 @@ mod tests {
         let drop = Drop { config: ConfigVersion(9), fenced: groups.clone(), swept: groups };
         let sharding: Sharding = topology::decode(crate::meta::tests::SHARDING.as_bytes()).unwrap();
         vec![
-            seed(&[KIND_FOUNDING], &founding_body(&Founding { cluster, shards: 1024, groups: 2 })),
+            seed(
+                &[KIND_BOOTSTRAP],
+                &bootstrap_body(&Founding { cluster, shards: 1024, groups: 2 }),
+            ),
             seed(&[KIND_COUNTERS], &[0; 12]),
             seed(&key(KIND_NODE, &1_u64.to_be_bytes()), &member_body(&member)),
             seed(&key(KIND_GROUP, &1_u32.to_be_bytes()), &[GROUP_ACTIVE]),

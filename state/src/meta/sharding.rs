@@ -7,7 +7,7 @@ use api::{Epoch, GroupId, MoveId, ShardId, ShardSet};
 use serde::{Deserialize, Serialize};
 
 /// Resharding counts as idle once no move has started for this long after the last one finished.
-const REST_MS: u64 = 2_000;
+const IDLE_MS: u64 = 2_000;
 
 /// The meta group's state of shards, apart from their owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +97,7 @@ impl Sharding {
     /// Returns the current tally, or an empty one if resharding is idle.
     #[must_use]
     pub fn tally_at(&self, now_ms: u64) -> Tally {
-        match self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > REST_MS {
+        match self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > IDLE_MS {
             true => Tally { since_ms: now_ms, until_ms: now_ms, size: Size::default() },
             false => self.tally,
         }

@@ -23,11 +23,11 @@ use crate::system;
 
 /// Builds a snapshot of the applied state, stores it, and prunes old snapshots.
 pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
-    let shelf = &shared.shelf;
-    let _one_at_a_time = shelf.building.lock();
+    let snapshots = &shared.snapshots;
+    let _one_at_a_time = snapshots.building.lock();
     let workdir = shared.folder.workdir("build")?;
     let packed = {
-        let _environment_stays = shelf.copying.lock();
+        let _environment_stays = snapshots.copying.lock();
         let environment = shared.gate.environment()?;
         let packed = pack_copy(shared, &environment, &workdir.join("packed"))?;
         // The reader slot of a killed `rdb inspect` process must not pin pages forever.
@@ -39,13 +39,13 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     };
     shared.steps.reach(CrashPoint::SnapshotSynced)?;
 
-    let place = shelf.place(&packed);
+    let place = snapshots.place(&packed);
     rename_durably(packed.path(), &place)?;
     let kept = packed.moved_to(place);
-    shelf.add(kept.clone());
+    snapshots.add(kept.clone());
     shared.steps.reach(CrashPoint::SnapshotNamed)?;
 
-    shelf.prune()?;
+    snapshots.prune()?;
     shared.folder.clear(&workdir)?;
     shared.steps.reach(CrashPoint::SnapshotPruned)?;
     Ok(kept)
@@ -58,7 +58,7 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
         let (copy, end) = io::pipe().or_fault("create pipe", to)?;
         let mut copy = BufReader::with_capacity(1 << 18, copy);
         // N2: no commit may fall between reading the position and the start of the copy.
-        let nothing_is_committed = shared.shelf.committing.lock();
+        let nothing_is_committed = shared.snapshots.committing.lock();
         let position = {
             let view = shared.gate.view()?;
             system::read_position(&view.tables, &view.txn)?

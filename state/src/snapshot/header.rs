@@ -34,21 +34,21 @@ const SUM_BYTES: usize = 8;
 impl Header {
     /// Encodes the header as a gzip extra field. Returns `None` if it is too long for one.
     pub(crate) fn to_extra(&self) -> Option<Vec<u8>> {
-        let mut form = vec![FORMAT];
-        form.extend_from_slice(&self.cluster.0);
-        form.extend_from_slice(&self.group.0.to_be_bytes());
-        system::put_optional_log_id(&mut form, self.last.as_ref());
-        form.extend_from_slice(&self.raw_bytes.to_be_bytes());
+        let mut encoded = vec![FORMAT];
+        encoded.extend_from_slice(&self.cluster.0);
+        encoded.extend_from_slice(&self.group.0.to_be_bytes());
+        system::put_optional_log_id(&mut encoded, self.last.as_ref());
+        encoded.extend_from_slice(&self.raw_bytes.to_be_bytes());
         let membership = system::encode_membership(&self.membership);
-        form.extend_from_slice(&u32::try_from(membership.len()).ok()?.to_be_bytes());
-        form.extend_from_slice(&membership);
-        form.extend_from_slice(&xxh3_64(&form).to_be_bytes());
+        encoded.extend_from_slice(&u32::try_from(membership.len()).ok()?.to_be_bytes());
+        encoded.extend_from_slice(&membership);
+        encoded.extend_from_slice(&xxh3_64(&encoded).to_be_bytes());
 
         // RFC 1952: two identifying bytes, then the length, low byte first.
         // The whole field has a 16-bit length too.
-        let mut length = u16::try_from(form.len()).ok()?.to_be_bytes();
+        let mut length = u16::try_from(encoded.len()).ok()?.to_be_bytes();
         length.reverse();
-        let extra = [SUBFIELD.as_slice(), &length, &form].concat();
+        let extra = [SUBFIELD.as_slice(), &length, &encoded].concat();
         u16::try_from(extra.len()).ok()?;
         Some(extra)
     }
@@ -57,13 +57,13 @@ impl Header {
     pub(crate) fn from_extra(extra: &[u8]) -> Result<Self, Malformed> {
         let short = Malformed::Short { field: "snapshot header" };
         let (id, rest) = extra.split_first_chunk::<2>().ok_or(short.clone())?;
-        let (length, form) = rest.split_first_chunk::<2>().ok_or(short.clone())?;
+        let (length, encoded) = rest.split_first_chunk::<2>().ok_or(short.clone())?;
         let mut length = *length;
         length.reverse();
-        if *id != SUBFIELD || usize::from(u16::from_be_bytes(length)) != form.len() {
+        if *id != SUBFIELD || usize::from(u16::from_be_bytes(length)) != encoded.len() {
             return Err(short);
         }
-        let (fields, sum) = form.split_last_chunk::<SUM_BYTES>().ok_or(short.clone())?;
+        let (fields, sum) = encoded.split_last_chunk::<SUM_BYTES>().ok_or(short.clone())?;
         if xxh3_64(fields).to_be_bytes() != *sum {
             return Err(short);
         }
@@ -137,7 +137,8 @@ mod tests {
         let memory = |bytes| 128 * bytes + 8192;
         Target::new("snapshot headers", seeds).memory(memory).run(|input| {
             // The checksum stops random damage but not a forgery, so also decode without it.
-            let forged = input.bytes.get(4..).and_then(|form| form.split_last_chunk::<SUM_BYTES>());
+            let forged =
+                input.bytes.get(4..).and_then(|encoded| encoded.split_last_chunk::<SUM_BYTES>());
             if let Some((fields, _)) = forged
                 && let Ok(read) = input.decode(|_| Header::decode(Bytes::copy_from_slice(fields)))
             {

@@ -56,11 +56,11 @@ impl Drop for Workdir {
 }
 
 /// The parts of a store that an install needs.
-pub(crate) struct Site<'a> {
+pub(crate) struct InstallContext<'a> {
     /// The group's directory.
     pub folder: &'a Folder,
     /// The group's snapshots.
-    pub shelf: &'a SnapshotStore,
+    pub snapshots: &'a SnapshotStore,
     /// The size of the environment's memory map.
     pub map_bytes: usize,
     /// The crash point hooks for tests.
@@ -68,18 +68,21 @@ pub(crate) struct Site<'a> {
 }
 
 /// Unpacks and verifies `snapshot` in a temporary directory. Does not touch the environment.
-pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepared, BadSnapshot> {
-    site.shelf.check_owner(snapshot)?;
+pub(crate) fn prepare(
+    context: &InstallContext<'_>,
+    snapshot: &SnapshotFile,
+) -> Result<Prepared, BadSnapshot> {
+    context.snapshots.check_owner(snapshot)?;
     let differs = |what: &str| BadSnapshot::Content { what: what.to_owned() };
     if snapshot.header().raw_bytes < RAW_BYTES_MIN {
         return Err(differs("too short for a data file"));
     }
-    let workdir = Workdir(site.folder.workdir(&site.shelf.next_workdir())?);
+    let workdir = Workdir(context.folder.workdir(&context.snapshots.next_workdir())?);
     pack::unpack(snapshot, &workdir.data())?;
     if InjectedBug::SnapshotWithoutDedup.is_active() {
-        forget_requests(&workdir.0, site.map_bytes)?;
+        clear_dedup(&workdir.0, context.map_bytes)?;
     }
-    let content = read_content(&workdir.0, site.map_bytes, snapshot.header().group);
+    let content = read_content(&workdir.0, context.map_bytes, snapshot.header().group);
     let content = content.map_err(damaged)?;
     let header = snapshot.header();
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
@@ -92,26 +95,26 @@ pub(crate) fn prepare(site: &Site<'_>, snapshot: &SnapshotFile) -> Result<Prepar
     if position.membership != header.membership {
         return Err(differs("different membership"));
     }
-    site.steps.reach(CrashPoint::SnapshotUnpacked)?;
+    context.steps.reach(CrashPoint::SnapshotUnpacked)?;
     Ok(Prepared { workdir, position, snapshot: snapshot.clone() })
 }
 
 /// Durably stores the prepared snapshot among the group's snapshots. From here on, recovery from a
 /// crash leads to the new state.
-pub(crate) fn keep(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
+pub(crate) fn keep(context: &InstallContext<'_>, prepared: &Prepared) -> Result<(), Fault> {
     let snapshot = &prepared.snapshot;
-    let received = site.folder.incoming().join(snapshot.name());
-    site.shelf.adopt(snapshot).map_err(|bad| bad.into_fault(&received))?;
-    site.steps.reach(CrashPoint::SnapshotKept)
+    let received = context.folder.incoming().join(snapshot.name());
+    context.snapshots.adopt(snapshot).map_err(|bad| bad.into_fault(&received))?;
+    context.steps.reach(CrashPoint::SnapshotKept)
 }
 
 /// Replaces the environment, which must be closed, with the prepared data file.
-pub(crate) fn replace(site: &Site<'_>, prepared: &Prepared) -> Result<(), Fault> {
-    site.folder.replace_environment(&prepared.workdir.data())?;
-    site.steps.reach(CrashPoint::StateReplaced)?;
-    site.folder.remove_lock()?;
-    site.folder.sync()?;
-    site.steps.reach(CrashPoint::StateUnlocked)
+pub(crate) fn replace(context: &InstallContext<'_>, prepared: &Prepared) -> Result<(), Fault> {
+    context.folder.replace_environment(&prepared.workdir.data())?;
+    context.steps.reach(CrashPoint::StateReplaced)?;
+    context.folder.remove_lock()?;
+    context.folder.sync()?;
+    context.steps.reach(CrashPoint::StateUnlocked)
 }
 
 /// Verifies the whole environment in `directory`, and reads its owner and position. Returns `None`
@@ -139,7 +142,7 @@ fn read_content(
 }
 
 /// An injected bug: empties the dedup table of the data file in `workdir`.
-fn forget_requests(workdir: &Path, map_bytes: usize) -> Result<(), Fault> {
+fn clear_dedup(workdir: &Path, map_bytes: usize) -> Result<(), Fault> {
     let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::EveryCommit };
     let environment = Environment::open(workdir, &options)?;
     let mut txn = environment.heed().write_txn().or_fault("begin write", workdir)?;

@@ -29,7 +29,7 @@ pub(crate) struct SnapshotStore {
     folder: Folder,
     cluster: ClusterId,
     group: GroupId,
-    stock: Mutex<Stock>,
+    inventory: Mutex<Inventory>,
     workdirs: AtomicU64,
     /// Held while a snapshot is built, so that only one build runs at a time.
     pub(crate) building: Mutex<()>,
@@ -40,7 +40,7 @@ pub(crate) struct SnapshotStore {
 }
 
 #[derive(Debug, Default)]
-struct Stock {
+struct Inventory {
     /// Newest first.
     files: Vec<SnapshotFile>,
     /// The hashes of the files whose content this process has verified.
@@ -70,7 +70,7 @@ impl SnapshotStore {
             folder: folder.clone(),
             cluster,
             group,
-            stock: Mutex::new(Stock { files, verified: BTreeSet::new() }),
+            inventory: Mutex::new(Inventory { files, verified: BTreeSet::new() }),
             workdirs: AtomicU64::new(0),
             building: Mutex::new(()),
             committing: Mutex::new(()),
@@ -80,7 +80,7 @@ impl SnapshotStore {
 
     /// Returns all snapshots, newest first, without verifying their content.
     pub(crate) fn files(&self) -> Vec<SnapshotFile> {
-        self.stock.lock().files.clone()
+        self.inventory.lock().files.clone()
     }
 
     /// Returns the newest snapshot whose hash matches its name. Each file is verified once per
@@ -88,16 +88,16 @@ impl SnapshotStore {
     pub(crate) fn newest(&self) -> Result<Option<SnapshotFile>, Fault> {
         loop {
             let (file, verified) = {
-                let stock = self.stock.lock();
-                let Some(file) = stock.files.first() else { return Ok(None) };
-                (file.clone(), stock.verified.contains(&file.sha256()))
+                let inventory = self.inventory.lock();
+                let Some(file) = inventory.files.first() else { return Ok(None) };
+                (file.clone(), inventory.verified.contains(&file.sha256()))
             };
             if verified && file.still_there() {
                 return Ok(Some(file));
             }
             match file.verify_hash() {
                 Ok(()) => {
-                    self.stock.lock().verified.insert(file.sha256());
+                    self.inventory.lock().verified.insert(file.sha256());
                 }
                 Err(bad) => {
                     let path = file.path().display();
@@ -110,17 +110,17 @@ impl SnapshotStore {
 
     /// Stops using a file.
     pub(crate) fn forget(&self, file: &SnapshotFile) {
-        self.stock.lock().files.retain(|kept| kept.sha256() != file.sha256());
+        self.inventory.lock().files.retain(|kept| kept.sha256() != file.sha256());
     }
 
     /// Registers a complete, durable file that is already in the directory under its final name.
     pub(crate) fn add(&self, file: SnapshotFile) {
         assert_eq!(file.path(), self.place(&file), "a snapshot must be at its final path");
-        let mut stock = self.stock.lock();
-        stock.verified.insert(file.sha256());
-        stock.files.retain(|kept| kept.sha256() != file.sha256());
-        stock.files.push(file);
-        sort(&mut stock.files);
+        let mut inventory = self.inventory.lock();
+        inventory.verified.insert(file.sha256());
+        inventory.files.retain(|kept| kept.sha256() != file.sha256());
+        inventory.files.push(file);
+        sort(&mut inventory.files);
     }
 
     /// Durably adds a verified file to the group's snapshots. The file is moved if it is in
@@ -144,9 +144,9 @@ impl SnapshotStore {
     /// Removes all but the newest [`KEPT`].
     pub(crate) fn prune(&self) -> Result<(), Fault> {
         let old = {
-            let mut stock = self.stock.lock();
-            let keep = stock.files.len().min(KEPT);
-            stock.files.split_off(keep)
+            let mut inventory = self.inventory.lock();
+            let keep = inventory.files.len().min(KEPT);
+            inventory.files.split_off(keep)
         };
         old.iter().try_for_each(SnapshotFile::remove)
     }

@@ -2,8 +2,8 @@
 //!
 //! A transaction writes every page that it touches, so a large one costs less per entry. Entries
 //! are applied in an open transaction: immediately on a leader, which must respond to clients, and
-//! every [`APPLY_EVERY`] on a follower. The transaction is committed when a reader needs it, when
-//! it grows large, or when its time limit expires.
+//! every [`APPLY_INTERVAL`] on a follower. The transaction is committed when a reader needs it,
+//! when it grows large, or when its time limit expires.
 //!
 //! # Invariants
 //!
@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::thread::{Apply, Done, HandOut, Order};
+use super::thread::{Apply, Done, Message, ResultsCallback};
 use super::{Entry, Store};
 
 /// The longest time that a transaction stays open on a follower. In a busy group, most written
@@ -40,7 +40,7 @@ const LEADER_COMMIT_MAX: Duration = Duration::from_millis(300);
 
 /// How often a follower applies pending entries. Applying several seconds of work at once would
 /// starve other threads.
-pub(super) const APPLY_EVERY: Duration = Duration::from_millis(50);
+pub(super) const APPLY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The payload size that forces a commit: about forty thousand small writes.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -57,7 +57,7 @@ pub(super) struct Backlog {
     pending: Mutex<Pending>,
     /// The highest index that a reader has requested.
     wanted: AtomicU64,
-    reader_came: Notify,
+    reader_arrived: Notify,
 }
 
 /// The entries received since the last commit was requested.
@@ -73,7 +73,7 @@ struct Pending {
 }
 
 impl Store {
-    /// Applies entries in order, and calls `hand_out` with one list of results per entry.
+    /// Applies entries in order, and calls `on_results` with one list of results per entry.
     ///
     /// In a data group, the callback runs before the entries are visible. That is safe, because a
     /// read waits for the applied position. In the meta group, it runs after they are visible.
@@ -82,15 +82,15 @@ impl Store {
     pub async fn apply(
         &self,
         entries: Vec<Entry>,
-        hand_out: impl FnOnce(Vec<CommandResults>) + Send + 'static,
+        on_results: impl FnOnce(Vec<CommandResults>) + Send + 'static,
     ) -> Result<(), Fault> {
-        let asked = entries.len();
-        let hand_out = move |mut answers: Vec<CommandResults>| {
-            hand_out(answers.split_off(answers.len() - asked))
+        let requested = entries.len();
+        let on_results = move |mut results: Vec<CommandResults>| {
+            on_results(results.split_off(results.len() - requested))
         };
-        self.orders.wait_for_log(|| last_index(&entries), &self.shared).await?;
+        self.mailbox.wait_for_log(|| last_index(&entries), &self.shared).await?;
         let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
-        self.submit(Some(Box::new(hand_out)), push).await
+        self.submit(Some(Box::new(on_results)), push).await
     }
 
     /// Queues entries whose results no caller waits for, and applies them soon.
@@ -107,7 +107,7 @@ impl Store {
     pub fn want(&self, index: u64) {
         self.backlog.wanted.fetch_max(index, Ordering::AcqRel);
         if !self.shared.applied.borrow().covers(index) {
-            self.backlog.reader_came.notify_one();
+            self.backlog.reader_arrived.notify_one();
         }
     }
 
@@ -139,9 +139,10 @@ impl Store {
         let mut is_due = false;
         // Release a closed store immediately, so that its files can be deleted.
         while !is_due && !self.shared.health.is_closing() {
-            let next = end.min(Instant::now() + APPLY_EVERY);
-            let reader_came = timeout_at(next, self.backlog.reader_came.notified()).await.is_ok();
-            is_due = reader_came || next == end;
+            let next = end.min(Instant::now() + APPLY_INTERVAL);
+            let reader_arrived =
+                timeout_at(next, self.backlog.reader_arrived.notified()).await.is_ok();
+            is_due = reader_arrived || next == end;
             let has_work = {
                 let mut pending = self.backlog.pending.lock();
                 pending.has_timer = !is_due;
@@ -167,12 +168,12 @@ impl Store {
     /// earlier messages. `prepare` may add entries, and returns whether to commit.
     async fn submit(
         &self,
-        hand_out: Option<HandOut>,
+        on_results: Option<ResultsCallback>,
         prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
         let last = || last_index(&self.backlog.pending.lock().entries);
-        self.orders.wait_for_log(last, &self.shared).await?;
-        let slot = self.orders.reserve(&self.shared).await?;
+        self.mailbox.wait_for_log(last, &self.shared).await?;
+        let slot = self.mailbox.reserve(&self.shared).await?;
         let (done, applied) = Done::new();
         {
             let mut pending = self.backlog.pending.lock();
@@ -181,7 +182,7 @@ impl Store {
                 (pending.first, pending.bytes) = (None, 0);
             }
             let entries = std::mem::take(&mut pending.entries);
-            slot.give(Order::Apply(Apply { entries, hand_out, commit, done }));
+            slot.send(Message::Apply(Apply { entries, on_results, commit, done }));
         }
         applied.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }

@@ -9,28 +9,28 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use super::options::Driver;
-use super::thread::{Inbox, Order, StateWorker};
+use super::thread::{Inbox, Message, StateWorker};
 
 /// The capacity of the state thread's queue.
-pub(super) const ORDERS_MAX: usize = 4;
+pub(super) const MESSAGES_MAX: usize = 4;
 
 /// How often an inline store checks whether the log is flushed.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The sending side of the state thread's queue. Clones send to the same queue.
 #[derive(Clone)]
-pub(super) enum Orders {
-    Thread(mpsc::Sender<Order>),
+pub(super) enum Mailbox {
+    Thread(mpsc::Sender<Message>),
     Inline(Arc<Mutex<StateWorker>>),
 }
 
-impl Orders {
+impl Mailbox {
     pub(super) fn begin(worker: StateWorker, driver: Driver) -> Result<Self, Fault> {
         match driver {
             Driver::Thread => {
-                let (orders, inbox) = mpsc::channel(ORDERS_MAX);
+                let (sender, inbox) = mpsc::channel(MESSAGES_MAX);
                 worker.spawn(Inbox::new(inbox))?;
-                Ok(Self::Thread(orders))
+                Ok(Self::Thread(sender))
             }
             Driver::Inline => Ok(Self::Inline(Arc::new(Mutex::new(worker)))),
         }
@@ -47,7 +47,7 @@ impl Orders {
             && last().is_some_and(|index| !store.options.log.wait_until(index, Duration::ZERO))
         {
             store.health.check()?;
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -56,19 +56,19 @@ impl Orders {
     pub(super) async fn reserve(&self, store: &Shared) -> Result<Slot<'_>, Fault> {
         store.health.check()?;
         match self {
-            Self::Thread(orders) => {
-                orders.reserve().await.map(Slot::Thread).map_err(|_| store.health.gone())
+            Self::Thread(sender) => {
+                sender.reserve().await.map(Slot::Thread).map_err(|_| store.health.gone())
             }
             Self::Inline(worker) => Ok(Slot::Inline(worker)),
         }
     }
 
     /// Sends a message from outside the async runtime. Returns `None` if the thread has ended.
-    pub(super) fn give_blocking(&self, order: Order) -> Option<()> {
+    pub(super) fn send_blocking(&self, message: Message) -> Option<()> {
         match self {
-            Self::Thread(orders) => orders.blocking_send(order).ok(),
+            Self::Thread(sender) => sender.blocking_send(message).ok(),
             Self::Inline(worker) => {
-                worker.lock().carry_out(order, None);
+                worker.lock().execute(message, None);
                 Some(())
             }
         }
@@ -77,15 +77,15 @@ impl Orders {
 
 /// A reserved slot for one message. Sending needs no `await`, so it can be done under a lock.
 pub(super) enum Slot<'o> {
-    Thread(mpsc::Permit<'o, Order>),
+    Thread(mpsc::Permit<'o, Message>),
     Inline(&'o Mutex<StateWorker>),
 }
 
 impl Slot<'_> {
-    pub(super) fn give(self, order: Order) {
+    pub(super) fn send(self, message: Message) {
         match self {
-            Self::Thread(permit) => permit.send(order),
-            Self::Inline(worker) => worker.lock().carry_out(order, None),
+            Self::Thread(permit) => permit.send(message),
+            Self::Inline(worker) => worker.lock().execute(message, None),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::folder::Folder;
 use crate::recovery::{self, OpenError};
 use crate::row_table::RowTable;
 use crate::snapshot::BadSnapshot;
-use crate::snapshot::install::{self, Prepared, Site};
+use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::store::SnapshotStore;
 use crate::step::Steps;
 use crate::system::{self, FORMAT, Origin, Position};
@@ -24,11 +24,11 @@ use crate::view::{View, begin_read};
 const READERS_MAX: u32 = 4096;
 
 /// How long closing an environment without views may take.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of opening a group's directory.
 pub(super) struct Opened {
-    pub shelf: SnapshotStore,
+    pub snapshots: SnapshotStore,
     pub environment: Environment,
     pub rows: RowTable,
     pub position: Position,
@@ -48,14 +48,15 @@ pub(super) fn open(
         let why = "the machine crashed or a disk write failed";
         tracing::warn!(%path, "{why}; rebuilding the state from snapshot and log");
     }
-    let shelf = SnapshotStore::scan(folder, options.cluster, options.group)?;
-    let site = Site { folder, shelf: &shelf, map_bytes: options.map_bytes, steps };
+    let snapshots = SnapshotStore::scan(folder, options.cluster, options.group)?;
+    let context =
+        InstallContext { folder, snapshots: &snapshots, map_bytes: options.map_bytes, steps };
     let (mut environment, mut tables, mut position) =
         open_environment(folder, options, Environment::open)?;
-    if let Some(prepared) = prepare_newer(&site, &position)? {
-        let closed = environment.close(CLOSE_PATIENCE);
+    if let Some(prepared) = prepare_newer(&context, &position)? {
+        let closed = environment.close(CLOSE_TIMEOUT);
         assert!(closed, "an environment that is being opened has no readers");
-        install::replace(&site, &prepared)?;
+        install::replace(&context, &prepared)?;
         (environment, tables, position) =
             open_environment(folder, options, Environment::open_checked)?;
         assert_eq!(position, prepared.position, "the opened file must be the prepared one");
@@ -68,18 +69,23 @@ pub(super) fn open(
     let txn = begin_read(&environment)?;
     let rows = RowTable::load(&tables, &txn)?;
     View::new(txn, rows.frozen()).expect_sound()?;
-    Ok(Opened { shelf, environment, rows, position })
+    Ok(Opened { snapshots, environment, rows, position })
 }
 
 /// Unpacks the newest valid snapshot that is ahead of `position`. Invalid ones are not used again.
-fn prepare_newer(site: &Site<'_>, position: &Position) -> Result<Option<Prepared>, Fault> {
-    for snapshot in site.shelf.files().iter().filter(|file| file.header().last > position.last) {
-        match install::prepare(site, snapshot) {
+fn prepare_newer(
+    context: &InstallContext<'_>,
+    position: &Position,
+) -> Result<Option<Prepared>, Fault> {
+    for snapshot in
+        context.snapshots.files().iter().filter(|file| file.header().last > position.last)
+    {
+        match install::prepare(context, snapshot) {
             Ok(prepared) => return Ok(Some(prepared)),
             Err(BadSnapshot::Fault(fault)) => return Err(fault),
             Err(bad) => {
                 tracing::error!(snapshot = snapshot.name(), %bad, "ignoring invalid snapshot");
-                site.shelf.forget(snapshot);
+                context.snapshots.forget(snapshot);
             }
         }
     }

@@ -18,12 +18,12 @@ pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
 const SNAPSHOT_RAW_BYTES_MAX: u64 = 2 << 40;
 
 /// How long an install waits by default for open views to be dropped. Views are short-lived.
-const DRAIN_PATIENCE_DEFAULT: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
 /// Reports how far the group's log is durable on this node.
 pub trait LogWatermark: Send + Sync {
-    /// Waits until the entry at `index` is flushed. Returns `false` if `patience` expires first.
-    fn wait_until(&self, index: u64, patience: Duration) -> bool;
+    /// Waits until the entry at `index` is flushed. Returns `false` if `timeout` expires first.
+    fn wait_until(&self, index: u64, timeout: Duration) -> bool;
 
     /// The index up to which the log is purged, if any. A snapshot that ends before this index is
     /// useless to a peer.
@@ -58,7 +58,7 @@ pub struct OpenOptions {
     /// The largest unpacked size accepted for a peer's snapshot.
     pub snapshot_raw_bytes_max: u64,
     /// How long an install or a close waits for open views to be dropped.
-    pub drain_patience: Duration,
+    pub drain_timeout: Duration,
     /// The thread on which the state is changed.
     pub driver: Driver,
     /// Writes changes to the disk.
@@ -86,7 +86,7 @@ impl OpenOptions {
             boot_id,
             map_bytes: MAP_BYTES_DEFAULT,
             snapshot_raw_bytes_max: SNAPSHOT_RAW_BYTES_MAX,
-            drain_patience: DRAIN_PATIENCE_DEFAULT,
+            drain_timeout: DRAIN_TIMEOUT_DEFAULT,
             driver: Driver::default(),
             flush: Arc::new(LmdbFlush),
             log,

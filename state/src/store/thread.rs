@@ -23,13 +23,13 @@ use crate::system::{self, Position};
 use crate::view::begin_read;
 
 /// How long the thread waits for the log before it checks whether to stop, and logs a warning.
-const LOG_PATIENCE: Duration = Duration::from_secs(5);
+const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A callback that receives one list of results per entry.
-pub(crate) type HandOut = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
+pub(crate) type ResultsCallback = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
 
 /// A message to the state thread.
-pub(crate) enum Order {
+pub(crate) enum Message {
     /// Apply entries.
     Apply(Apply),
     /// Replace the environment with this data file.
@@ -51,7 +51,7 @@ pub(crate) struct Apply {
     /// The entries, in log order.
     pub entries: Vec<Entry>,
     /// Receives the results of the entries, if a caller waits for them.
-    pub hand_out: Option<HandOut>,
+    pub on_results: Option<ResultsCallback>,
     /// Whether these entries, and all before them, must become visible. If not, the transaction may
     /// stay open for later entries.
     pub commit: bool,
@@ -68,29 +68,29 @@ impl Done {
         (Self(Some(sender)), receiver)
     }
 
-    fn tell(&mut self, result: Result<(), Fault>) {
+    fn send(&mut self, result: Result<(), Fault>) {
         if let Some(sender) = self.0.take() {
             // The receiver may be gone if the group is stopping.
-            let _heard = sender.send(result);
+            let _ignored = sender.send(result);
         }
     }
 }
 
 /// The receiving side of the state thread's queue.
 pub(super) struct Inbox {
-    orders: mpsc::Receiver<Order>,
+    receiver: mpsc::Receiver<Message>,
     /// A message that ended the open transaction, and is executed next.
-    put_back: Option<Order>,
+    put_back: Option<Message>,
 }
 
 impl Inbox {
-    pub(super) fn new(orders: mpsc::Receiver<Order>) -> Self {
-        Self { orders, put_back: None }
+    pub(super) fn new(receiver: mpsc::Receiver<Message>) -> Self {
+        Self { receiver, put_back: None }
     }
 
     /// Waits for the next message. Returns `None` once every handle of the store is dropped.
-    fn take(&mut self) -> Option<Order> {
-        self.put_back.take().or_else(|| self.orders.blocking_recv())
+    fn take(&mut self) -> Option<Message> {
+        self.put_back.take().or_else(|| self.receiver.blocking_recv())
     }
 }
 
@@ -114,9 +114,9 @@ impl StateWorker {
         thread::Builder::new()
             .name(format!("state-{}", self.shared.options.group))
             .spawn(move || {
-                while let Some(order) = inbox.take() {
-                    let is_last = matches!(order, Order::Close { .. });
-                    self.carry_out(order, Some(&mut inbox));
+                while let Some(message) = inbox.take() {
+                    let is_last = matches!(message, Message::Close { .. });
+                    self.execute(message, Some(&mut inbox));
                     if is_last {
                         return;
                     }
@@ -127,17 +127,17 @@ impl StateWorker {
     }
 
     /// Executes one message, and any later ones from `inbox` that join its transaction.
-    pub(super) fn carry_out(&mut self, order: Order, inbox: Option<&mut Inbox>) {
-        match order {
-            Order::Apply(mut apply) => {
+    pub(super) fn execute(&mut self, message: Message, inbox: Option<&mut Inbox>) {
+        match message {
+            Message::Apply(mut apply) => {
                 let applied = self.guarded(|state| state.apply(&mut apply, inbox));
                 let applied = applied.and_then(|a| a.ok_or_else(|| self.shared.health.gone()));
-                apply.done.tell(applied);
+                apply.done.send(applied);
             }
-            Order::Install { prepared, mut done } => {
-                done.tell(self.guarded(|state| state.install(&prepared)));
+            Message::Install { prepared, mut done } => {
+                done.send(self.guarded(|state| state.install(&prepared)));
             }
-            Order::Close { mut done } => done.tell(self.close()),
+            Message::Close { mut done } => done.send(self.close()),
         }
     }
 
@@ -147,17 +147,17 @@ impl StateWorker {
             return Err(self.shared.health.gone());
         }
         // Created here, so that a panic is recorded before the waiting caller wakes.
-        let _alarm = Alarm(self.shared.clone());
+        let _panic_guard = PanicGuard(self.shared.clone());
         let result = work(self);
         result.inspect_err(|fault| self.shared.health.fail(fault))
     }
 
     /// Applies entries in one transaction (G1). The transaction stays open for later messages until
     /// one requests a commit, so that pages are written only once. Leaves the last of these
-    /// messages in `order`. Returns `None` if the store was closed first.
+    /// messages in `message`. Returns `None` if the store was closed first.
     fn apply(
         &mut self,
-        order: &mut Apply,
+        message: &mut Apply,
         mut inbox: Option<&mut Inbox>,
     ) -> Result<Option<()>, Fault> {
         // A close may have aborted the last transaction. The machine is ahead of the tables
@@ -165,7 +165,7 @@ impl StateWorker {
         if self.shared.health.is_closing() {
             return Ok(None);
         }
-        let Some(last) = order.entries.last().map(|entry| entry.log_id) else {
+        let Some(last) = message.entries.last().map(|entry| entry.log_id) else {
             return Ok(Some(()));
         };
         let started = Instant::now();
@@ -179,30 +179,30 @@ impl StateWorker {
         }
         let mut position = self.position.clone();
         let for_meta = loop {
-            let mut answers = Vec::with_capacity(order.entries.len());
-            for entry in &order.entries {
-                answers.push(self.apply_entry(&mut txn, entry, &mut position)?);
+            let mut results = Vec::with_capacity(message.entries.len());
+            for entry in &message.entries {
+                results.push(self.apply_entry(&mut txn, entry, &mut position)?);
             }
             self.shared.steps.reach(CrashPoint::StateApplied)?;
             // The meta group responds after the commit, because the caller then looks up the result
             // in the meta state.
             if self.shared.options.group == GroupId::META {
-                break answers;
+                break results;
             }
             // These entries are durable on a majority, so clients need not wait for this node's
             // disk. Readers wait for the applied position.
-            if let Some(hand_out) = order.hand_out.take() {
-                hand_out(answers);
+            if let Some(on_results) = message.on_results.take() {
+                on_results(results);
             }
-            let Some(inbox) = inbox.as_deref_mut().filter(|_| !order.commit) else {
+            let Some(inbox) = inbox.as_deref_mut().filter(|_| !message.commit) else {
                 break Vec::new();
             };
-            order.done.tell(Ok(()));
+            message.done.send(Ok(()));
             let waiting = Instant::now();
-            let came = inbox.take();
+            let next = inbox.take();
             idle += waiting.elapsed();
-            match came {
-                Some(Order::Apply(more)) => *order = more,
+            match next {
+                Some(Message::Apply(more)) => *message = more,
                 // The store was dropped. The log still has these entries.
                 None => return Ok(None),
                 other => {
@@ -212,8 +212,8 @@ impl StateWorker {
             }
         };
         let committed = self.commit(txn, position)?;
-        if let (Some(()), Some(hand_out)) = (committed, order.hand_out.take()) {
-            hand_out(for_meta);
+        if let (Some(()), Some(on_results)) = (committed, message.on_results.take()) {
+            on_results(for_meta);
         }
         self.shared.meter.apply.record(started.elapsed() - idle);
         Ok(committed)
@@ -235,7 +235,7 @@ impl StateWorker {
             return Ok(None);
         }
         {
-            let _no_copy_begins = self.shared.shelf.committing.lock();
+            let _no_copy_begins = self.shared.snapshots.committing.lock();
             self.end(txn)?;
         }
         self.shared.steps.reach(CrashPoint::StateCommitted)?;
@@ -274,7 +274,7 @@ impl StateWorker {
     /// Waits until the log has flushed `index`, so that no entry is committed that the log could
     /// lose (G2). Returns `false` if the store is closed first.
     fn log_is_flushed(&self, index: u64) -> bool {
-        while !self.shared.options.log.wait_until(index, LOG_PATIENCE) {
+        while !self.shared.options.log.wait_until(index, LOG_TIMEOUT) {
             if self.shared.health.is_closing() {
                 return false;
             }
@@ -292,9 +292,9 @@ impl StateWorker {
         let shared = self.shared.clone();
         let path = shared.folder.path();
         {
-            let _no_copy_is_running = shared.shelf.copying.lock();
+            let _no_copy_is_running = shared.snapshots.copying.lock();
             let Some(environment) = shared.gate.take() else { return Err(shared.health.gone()) };
-            if !environment.close(shared.options.drain_patience) {
+            if !environment.close(shared.options.drain_timeout) {
                 shared.gate.close();
                 let error = io::Error::other("timed out waiting for open views");
                 return Err(Fault::io("drain views", path, error));
@@ -302,14 +302,14 @@ impl StateWorker {
         }
         let position = self.swap(prepared).inspect_err(|_| drop(shared.gate.close()))?;
         self.publish(position);
-        shared.shelf.prune()
+        shared.snapshots.prune()
     }
 
     /// Replaces the closed environment and opens the gate again.
     fn swap(&mut self, prepared: &Prepared) -> Result<Position, Fault> {
         let Shared { folder, options, gate, steps, .. } = &*self.shared;
         steps.reach(CrashPoint::StateClosed)?;
-        install::replace(&self.shared.site(), prepared)?;
+        install::replace(&self.shared.install_context(), prepared)?;
         // Readers are waiting, and the file was verified when it was prepared, so skip a second
         // check.
         let opened = open::open_environment(folder, options, Environment::open_checked);
@@ -354,7 +354,7 @@ impl StateWorker {
         shared.steps.reach(CrashPoint::StateSynced)?;
         // Views may outlive the store. That is safe, because nothing writes any more.
         let path = shared.folder.path().display();
-        if !environment.close(shared.options.drain_patience) {
+        if !environment.close(shared.options.drain_timeout) {
             tracing::warn!(%path, "state closed while views are open");
         }
         recovery::leave(&shared.folder, &shared.options.marker())?;
@@ -363,9 +363,9 @@ impl StateWorker {
 }
 
 /// A guard that reports a panic of the state thread to the store's owner.
-struct Alarm(Arc<Shared>);
+struct PanicGuard(Arc<Shared>);
 
-impl Drop for Alarm {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             let path = self.0.folder.path();

@@ -56,7 +56,7 @@ impl Cluster {
     pub(super) fn remembering(items_max: u64) -> Self {
         let bounds = Bounds { items_max, ..Bounds::FORMAT };
         let mut cluster = Self {
-            meta: Meta::founded(2),
+            meta: Meta::bootstrapped(2),
             groups: [1, 2].map(|gid| (gid, Harness::bounded(bounds))).into(),
             lagging: BTreeMap::new(),
             step_rows: 2,
@@ -367,12 +367,12 @@ pub(super) fn delete(key: impl Into<Bytes>) -> Operation {
 
 /// The outcome of a request that must have run just now.
 #[track_caller]
-pub(super) fn first(answer: CommandResult) -> Outcome {
-    let CommandResult::Executed { outcome, replay: false } = answer else { panic!("{answer:?}") };
+pub(super) fn first(result: CommandResult) -> Outcome {
+    let CommandResult::Executed { outcome, replay: false } = result else { panic!("{result:?}") };
     outcome
 }
 
 #[track_caller]
-pub(super) fn assert_stale(answer: &CommandResult) {
-    assert!(matches!(answer, CommandResult::Rejected(api::ApplyError::Stale { .. })), "{answer:?}");
+pub(super) fn assert_stale(result: &CommandResult) {
+    assert!(matches!(result, CommandResult::Rejected(api::ApplyError::Stale { .. })), "{result:?}");
 }

@@ -55,13 +55,13 @@ proptest! {
         for (content, restart) in contents.iter().zip(restarts) {
             steady.time_ms += 30_000;
             crashing.time_ms = steady.time_ms;
-            let answers = steady.apply(content);
+            let results = steady.apply(content);
             match restart {
                 0 => {}
                 1 => crashing.reopen(),
                 _ => crashing.apply_and_lose(content),
             }
-            prop_assert_eq!(crashing.apply(content), answers);
+            prop_assert_eq!(crashing.apply(content), results);
             prop_assert_eq!(crashing.dump(), steady.dump());
         }
         crashing.assert_sound();

@@ -68,7 +68,7 @@ fn a_group_is_prepared_only_while_it_has_no_shard() {
 }
 
 #[test]
-fn after_the_last_group_rows_are_gone_versions_go_on_and_older_requests_are_refused() {
+fn after_the_last_group_rows_are_gone_versions_go_on_and_older_requests_are_rejected() {
     let begin = |it: &mut Cluster| {
         let mut ahead = it.request(0, 1, append("a"));
         ahead.header.issued_at_ms += 4_000;

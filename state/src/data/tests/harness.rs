@@ -98,12 +98,12 @@ impl Harness {
     pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<CommandResult>, Fault> {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = environment.heed().write_txn().unwrap();
-        let answers = machine.apply(rows, &mut txn, self.index + 1, payload)?;
+        let results = machine.apply(rows, &mut txn, self.index + 1, payload)?;
         rows.write_back(&mut txn)?;
         txn.commit().unwrap();
         self.index += 1;
         self.log.push(payload.clone());
-        Ok(answers.0)
+        Ok(results.0)
     }
 
     /// Another replica, which applied the same entries in one transaction.
@@ -159,22 +159,22 @@ impl Harness {
         let header = self.header(shard, collection, &operation);
         match self.command(header, operation) {
             CommandResult::Executed { outcome, replay: false } => outcome,
-            answer => panic!("{answer:?}"),
+            result => panic!("{result:?}"),
         }
     }
 
     /// Runs one command in an entry of its own.
     pub(super) fn command(&mut self, header: Header, operation: Operation) -> CommandResult {
-        let mut answers = self.apply(&commands(&[Command { header, operation }]));
-        assert_eq!(answers.len(), 1);
-        answers.remove(0)
+        let mut results = self.apply(&commands(&[Command { header, operation }]));
+        assert_eq!(results.len(), 1);
+        results.remove(0)
     }
 
     /// Runs one command and expects it to be rejected.
     pub(super) fn rejected(&mut self, header: Header, operation: Operation) -> ApplyError {
         match self.command(header, operation) {
             CommandResult::Rejected(rejection) => rejection,
-            answer => panic!("{answer:?}"),
+            result => panic!("{result:?}"),
         }
     }
 

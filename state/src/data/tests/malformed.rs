@@ -42,7 +42,7 @@ fn an_unreadable_payload_is_a_fault_and_changes_nothing() {
 }
 
 #[test]
-fn commands_beyond_the_format_are_answered_and_the_others_run() {
+fn commands_beyond_the_format_get_a_result_and_the_others_run() {
     let mut harness = Harness::serving(&[0]);
     let cases = [
         (0, put(vec![b'k'; KEY_BYTES_MAX + 1], vec![])),
@@ -61,7 +61,7 @@ fn commands_beyond_the_format_are_answered_and_the_others_run() {
     let verdicts: Vec<_> = harness
         .apply(&commands(&entry))
         .into_iter()
-        .map(|answer| match answer {
+        .map(|result| match result {
             CommandResult::Executed { outcome, .. } => Ok(outcome.verdict),
             CommandResult::Rejected(rejection) => Err(rejection),
         })
@@ -98,7 +98,7 @@ fn system_steps_about_nothing_change_nothing() {
 }
 
 #[test]
-fn many_small_commands_do_not_answer_with_more_than_memory_holds() {
+fn many_small_commands_do_not_return_more_than_memory_holds() {
     let mut harness = Harness::serving(&[0]);
     harness.put(0, 1, b"large", &vec![1; VALUE_BYTES_HARD_MAX]);
     let entry: Vec<Command> = (0..5)
@@ -114,12 +114,12 @@ fn many_small_commands_do_not_answer_with_more_than_memory_holds() {
     let carried = harness
         .apply(&commands(&entry))
         .into_iter()
-        .map(|answer| match answer {
+        .map(|result| match result {
             CommandResult::Executed { outcome, .. } => {
                 assert_eq!(outcome.verdict, Verdict::Mismatch);
                 matches!(outcome.value, Value::Bytes(_))
             }
-            answer @ CommandResult::Rejected(_) => panic!("{answer:?}"),
+            result @ CommandResult::Rejected(_) => panic!("{result:?}"),
         })
         .collect::<Vec<_>>();
     assert_eq!(carried, [true, true, false, false, false]);

@@ -56,7 +56,7 @@ fn shard_of(key: &[u8]) -> u16 {
 }
 
 impl Model {
-    fn answer(&mut self, command: &Command) -> CommandResult {
+    fn execute(&mut self, command: &Command) -> CommandResult {
         let Command { header, operation } = command;
         let shard = header.shard.0;
         let Some(_) = self.owned.get(&shard) else {
@@ -240,7 +240,7 @@ impl Pair {
         }
         let entry = &self.sent[first..];
         let expected: Vec<CommandResult> =
-            entry.iter().map(|command| self.model.answer(command)).collect();
+            entry.iter().map(|command| self.model.execute(command)).collect();
         assert_eq!(self.harness.apply(&commands(entry)), expected);
     }
 
@@ -423,7 +423,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn the_machine_answers_as_the_model_does(
+    fn the_machine_matches_the_model(
         steps in proptest::collection::vec(step(), 1..40),
     ) {
         let mut pair = Pair::new();

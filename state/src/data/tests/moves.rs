@@ -22,8 +22,8 @@ fn servers(cluster: &mut Cluster) -> Vec<u32> {
         assert_eq!(page.served.iter().any(|(shard, _)| shard.0 == 0), reads);
         assert_eq!(page.rows.len(), 2 * page.served.len());
         assert_eq!(group.view().counts(CollectionId(1)).unwrap().rows, page.rows.len() as u64);
-        let answer = cluster.send_to(*gid, &write);
-        assert_eq!(matches!(answer, CommandResult::Rejected(ApplyError::NotOwner { .. })), !reads);
+        let result = cluster.send_to(*gid, &write);
+        assert_eq!(matches!(result, CommandResult::Rejected(ApplyError::NotOwner { .. })), !reads);
         reads
     };
     [1, 2].into_iter().filter(&mut serves).collect()
@@ -162,17 +162,17 @@ fn t15_one_id_twice_in_an_entry_and_at_both_groups_has_one_effect() {
         |cluster, _| {
             let request = cluster.request(0, 1, append("k"));
             let entry = commands(&[request.clone(), request]);
-            let mut answers = [1, 2].map(|gid| cluster.group(gid).apply(&entry)).concat();
+            let mut results = [1, 2].map(|gid| cluster.group(gid).apply(&entry)).concat();
             cluster.settle();
-            answers.extend(cluster.group(2).apply(&entry));
-            answers.retain(|it| matches!(it, CommandResult::Executed { replay: false, .. }));
-            assert_eq!((answers.len(), cluster.get(0, 1, "k").unwrap().value), (1, "x".into()));
+            results.extend(cluster.group(2).apply(&entry));
+            results.retain(|it| matches!(it, CommandResult::Executed { replay: false, .. }));
+            assert_eq!((results.len(), cluster.get(0, 1, "k").unwrap().value), (1, "x".into()));
         },
     );
 }
 
 #[test]
-fn t16_what_the_source_has_expired_is_refused_by_a_target_whose_clock_is_behind() {
+fn t16_what_the_source_has_expired_is_rejected_by_a_target_whose_clock_is_behind() {
     let mut cluster = Cluster::new();
     let old = [(); 2].map(|()| cluster.write(0, 1, append("k")).0);
     cluster.wait(HOUR_MS);
@@ -187,7 +187,7 @@ fn t16_what_the_source_has_expired_is_refused_by_a_target_whose_clock_is_behind(
 }
 
 #[test]
-fn t17_what_either_group_evicts_is_refused_on_every_replica() {
+fn t17_what_either_group_evicts_is_rejected_on_every_replica() {
     let mut cluster = Cluster::remembering(1_000);
     cluster.step_rows = 100;
     let flood = |cluster: &mut Cluster, shard| {

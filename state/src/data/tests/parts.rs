@@ -62,8 +62,8 @@ fn t38_an_unknown_step_stops_the_replica_and_changes_nothing() {
         (cluster.group(1), Payload::encode(0, &Content::Move(id, Step::Freeze)).0);
     let before = group.dump();
     // Another kind, another step, a longer step.
-    for form in [[&[1, 9], &freeze[2..]], [&freeze[..18], &[9]], [&freeze[..], &[0]]] {
-        assert!(group.try_apply(&Payload(form.concat().into())).unwrap_err().is_corruption());
+    for encoded in [[&[1, 9], &freeze[2..]], [&freeze[..18], &[9]], [&freeze[..], &[0]]] {
+        assert!(group.try_apply(&Payload(encoded.concat().into())).unwrap_err().is_corruption());
         group.reopen();
         assert_eq!(group.dump(), before);
     }
@@ -143,15 +143,15 @@ fn a_move_whose_record_is_lost_or_unreadable_is_found_in_every_stage() {
 }
 
 #[test]
-fn the_stored_forms_of_a_move_never_change() {
+fn the_stored_encoding_of_a_move_never_changes() {
     let (mut cluster, _) = sending();
     cluster.step();
     cluster.write(0, 1, delete("b"));
     let (id, row) = ("0000000000000003", "00000000000162");
     let side = format!("02{:016}{:0240}{:016}00000007{row}{:024}", 1, 0, 1, 0);
     assert_eq!(sealed(cluster.group(2), "meta"), [(format!("01{id}"), side)]);
-    let note = (format!("02{id}{:016}0001", 9), format!("{:016}{row}", 2));
-    assert_eq!(sealed(cluster.group(1), "meta")[1], note);
+    let change = (format!("02{id}{:016}0001", 9), format!("{:016}{row}", 2));
+    assert_eq!(sealed(cluster.group(1), "meta")[1], change);
     // The state of the shard and the stage of the move, in the source and in the target.
     let mut tags = Vec::new();
     while cluster.step() {

@@ -23,8 +23,8 @@ fn append() -> Operation {
     Operation::Append { key, value, bytes_max: 1 << 20 }
 }
 
-fn executed(answer: CommandResult) -> (Outcome, bool) {
-    match answer {
+fn executed(result: CommandResult) -> (Outcome, bool) {
+    match result {
         CommandResult::Executed { outcome, replay } => (outcome, replay),
         CommandResult::Rejected(rejection) => panic!("{rejection:?}"),
     }
@@ -67,16 +67,16 @@ fn issue_times_are_accepted_up_to_their_class_bounds() {
     ];
     for (class, ttl, skew) in bounds {
         let (ttl_ms, skew_ms) = (1000 * ttl.as_secs(), 1000 * skew.as_secs());
-        let mut answer = |issued_at_ms| {
+        let mut run = |issued_at_ms| {
             let header = harness.header(0, 1, &append());
             harness.command(Header { class, issued_at_ms, ..header }, append())
         };
         let stale = CommandResult::Rejected(ApplyError::Stale { group_time_ms: now_ms });
         let future = CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: now_ms });
-        assert_eq!(answer(now_ms - ttl_ms - 1), stale);
-        assert!(!executed(answer(now_ms - ttl_ms)).1);
-        assert!(!executed(answer(now_ms + skew_ms)).1);
-        assert_eq!(answer(now_ms + skew_ms + 1), future);
+        assert_eq!(run(now_ms - ttl_ms - 1), stale);
+        assert!(!executed(run(now_ms - ttl_ms)).1);
+        assert!(!executed(run(now_ms + skew_ms)).1);
+        assert_eq!(run(now_ms + skew_ms + 1), future);
     }
 }
 
@@ -87,7 +87,7 @@ fn the_same_id_twice_in_one_entry_runs_once() {
     let command = Command { header, operation: append() };
     let other =
         Command { header: Header { fingerprint: Fingerprint(1), ..header }, operation: append() };
-    let answers = harness.apply(&commands(&[command.clone(), command, other]));
+    let results = harness.apply(&commands(&[command.clone(), command, other]));
     let done = Outcome {
         verdict: Verdict::Done,
         number: 1,
@@ -98,7 +98,7 @@ fn the_same_id_twice_in_one_entry_runs_once() {
         CommandResult::Executed { outcome: done, replay: true },
         CommandResult::Rejected(ApplyError::IdReused),
     ];
-    assert_eq!(answers, expected);
+    assert_eq!(results, expected);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_long_result_is_left_out_of_replays_and_a_short_one_is_not() {
 }
 
 #[test]
-fn overflow_forgets_the_oldest_and_refuses_what_was_issued_with_them() {
+fn overflow_evicts_the_oldest_and_rejects_what_was_issued_with_them() {
     let mut harness = Harness::bounded(Bounds { items_max: 3, expired_per_entry: 64 });
     harness.assign(1, &[0]);
     // Issued ahead of the group's time, as a client's clock may be.
@@ -177,7 +177,7 @@ fn one_entry_expires_a_bounded_number_of_rows() {
 }
 
 #[test]
-fn a_retry_after_a_drop_is_answered_and_a_new_request_is_not() {
+fn a_retry_after_a_drop_is_replayed_and_a_new_request_is_rejected() {
     let mut harness = Harness::serving(&[0]);
     let header = append_once(&mut harness);
     let collection = header.collection;

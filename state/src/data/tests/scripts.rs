@@ -4,7 +4,7 @@
 //!
 //! * `time MS`: the stamp of the entries that follow
 //! * `put|putvalue|delete|deletevalue|append|increment shard= c= k= [v=] [if=] [max=] [by=]`
-//!   `[id=] [class=client] [issued=] [asks=]`: a command in an entry of its own;
+//!   `[id=] [class=client] [issued=] [fingerprint=]`: a command in an entry of its own;
 //!   a line that starts with `+` belongs to the entry before it
 //! * `assign epoch= shards=`, `fence c= config=`, `sweep c= max=`, `index c= max=`:
 //!   system steps
@@ -49,10 +49,10 @@ struct Arguments {
 }
 
 #[test]
-fn scripts_answer_as_they_are_written() {
-    run_scripts("data", Harness::new, |harness, block, answered| {
+fn scripts_produce_their_expected_output() {
+    run_scripts("data", Harness::new, |harness, block, output| {
         for step in parse(block) {
-            answered.push_str(&perform(harness, step));
+            output.push_str(&perform(harness, step));
             harness.assert_sound();
         }
     });
@@ -107,7 +107,7 @@ fn perform(harness: &mut Harness, step: Step) -> String {
         }
         Step::Run(entry) => {
             let entry: Vec<Command> = entry.iter().map(|line| line.command(harness)).collect();
-            harness.apply(&commands(&entry)).iter().map(|answer| line(&show(answer))).collect()
+            harness.apply(&commands(&entry)).iter().map(|result| line(&show(result))).collect()
         }
         Step::System(content) => {
             assert!(harness.apply(&content).is_empty());
@@ -209,8 +209,8 @@ fn line(text: &str) -> String {
     format!("{text}\n")
 }
 
-fn show(answer: &CommandResult) -> String {
-    match answer {
+fn show(result: &CommandResult) -> String {
+    match result {
         CommandResult::Executed { outcome, replay } => {
             let replay = if *replay { "replay: " } else { "" };
             let value = match &outcome.value {
@@ -300,8 +300,8 @@ impl Arguments {
         if self.named.contains_key("class") {
             header.class = RequestClass::Client;
         }
-        if self.named.contains_key("asks") {
-            header.fingerprint = Fingerprint(self.number("asks"));
+        if self.named.contains_key("fingerprint") {
+            header.fingerprint = Fingerprint(self.number("fingerprint"));
         }
         Command { header, operation }
     }

@@ -36,7 +36,7 @@ fn sound_tables_are_sound() {
 }
 
 #[test]
-fn every_lost_row_of_every_table_is_found_or_matters_to_nobody() {
+fn every_lost_row_of_every_table_is_found_or_harmless() {
     let mut harness = filled();
     let before: Dump = harness.dump();
     for (name, key, value) in &before {
@@ -67,7 +67,7 @@ fn every_flipped_bit_of_every_value_is_found() {
 }
 
 #[test]
-fn a_row_from_elsewhere_is_found_and_not_answered() {
+fn a_row_from_elsewhere_is_found_and_not_served() {
     let mut harness = filled();
     let row = |number: u8| key::row(ShardId(0), CollectionId(1), &[number]);
     let dump = harness.dump();

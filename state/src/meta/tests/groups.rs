@@ -7,7 +7,7 @@ use api::topology::{self, GroupState};
 use api::{GroupId, ShardSet, Verdict};
 
 use super::SHARDING;
-use super::harness::{Harness, add, found};
+use super::harness::{Harness, add, bootstrap};
 use crate::seal;
 
 fn end(meta: &mut Harness, group: u32, reached: Option<(u64, u64)>) -> Verdict {
@@ -15,14 +15,14 @@ fn end(meta: &mut Harness, group: u32, reached: Option<(u64, u64)>) -> Verdict {
     meta.reshard(Reshard::EndGroup { group: GroupId(group), watermark })
 }
 
-fn lives(meta: &Harness) -> Vec<GroupState> {
+fn group_states(meta: &Harness) -> Vec<GroupState> {
     meta.state().topology.data_groups().map(|(_, group)| group.state).collect()
 }
 
 #[test]
-fn nothing_is_resharded_below_level_two() {
+fn nothing_is_resharded_below_cluster_version_two() {
     let mut meta = Harness::new();
-    meta.run(found(2));
+    meta.run(bootstrap(2));
     assert_eq!(
         [meta.reshard(add(None)), meta.pin("1", Some(2)), meta.remove(1, true)],
         [Mismatch; 3]
@@ -32,7 +32,7 @@ fn nothing_is_resharded_below_level_two() {
 
 #[test]
 fn a_group_id_is_given_once_and_only_living_groups_count() {
-    let mut meta = Harness::founded(GROUPS_MAX - 1);
+    let mut meta = Harness::bootstrapped(GROUPS_MAX - 1);
     assert_eq!([meta.reshard(add(None)), meta.reshard(add(None))], [Done, TooLarge]);
     assert_eq!(meta.begin("0", 64), Err(Mismatch), "it has not formed");
     assert_eq!(
@@ -50,7 +50,7 @@ fn a_group_id_is_given_once_and_only_living_groups_count() {
 
 #[test]
 fn a_shard_is_in_one_undecided_move_at_most() {
-    let mut meta = Harness::founded(3);
+    let mut meta = Harness::bootstrapped(3);
     let id = meta.begin("1-2", 2).unwrap();
     for (shards, to) in [("2-3", 3), ("1-2", 2), ("3", 1), ("3,1023", 2)] {
         assert_eq!(meta.begin(shards, to), Err(Mismatch), "{shards} to {to}");
@@ -64,7 +64,7 @@ fn a_shard_is_in_one_undecided_move_at_most() {
 
 #[test]
 fn a_pin_holds_until_it_is_lifted_or_its_group_leaves() {
-    let mut meta = Harness::founded(3);
+    let mut meta = Harness::bootstrapped(3);
     let (astray, right) = (meta.begin("1", 3).unwrap(), meta.begin("2", 2).unwrap());
     assert_eq!([2, 2, 9].map(|to| meta.pin("1-4", Some(to))), [Done, Already, NotFound]);
     assert_eq!([meta.commit(astray), meta.commit(right)], [NotFound, Done]);
@@ -83,19 +83,19 @@ fn a_pin_holds_until_it_is_lifted_or_its_group_leaves() {
 
 #[test]
 fn the_last_group_is_the_last_that_is_not_leaving_when_the_entry_is_applied() {
-    let mut meta = Harness::founded(3);
+    let mut meta = Harness::bootstrapped(3);
     assert_eq!(
         [meta.remove(1, true), meta.remove(2, false), meta.remove(3, false)],
         [Done, Done, Conflict]
     );
-    assert_eq!(lives(&meta), [GroupState::Leaving, GroupState::Leaving, GroupState::Active]);
+    assert_eq!(group_states(&meta), [GroupState::Leaving, GroupState::Leaving, GroupState::Active]);
     assert_eq!([end(&mut meta, 1, None), end(&mut meta, 1, Some((1, 1)))], [Mismatch; 2]);
     meta.reshard(add(None));
     assert_eq!(
         [meta.remove(3, false), meta.remove(4, false), meta.remove(4, true)],
         [Done, Conflict, Done]
     );
-    assert_eq!(lives(&meta), [GroupState::Closing; 3]);
+    assert_eq!(group_states(&meta), [GroupState::Closing; 3]);
     assert_eq!(
         [meta.reshard(Reshard::KeepGroup(GroupId(1))), end(&mut meta, 1, None)],
         [Mismatch; 2]
@@ -104,7 +104,7 @@ fn the_last_group_is_the_last_that_is_not_leaving_when_the_entry_is_applied() {
 
 #[test]
 fn a_group_added_while_others_close_gets_the_shards_when_all_have_reported() {
-    let mut meta = Harness::founded(2);
+    let mut meta = Harness::bootstrapped(2);
     meta.remove(1, false);
     meta.remove(2, true);
     let new = GroupId(meta.add());
@@ -119,8 +119,8 @@ fn a_group_added_while_others_close_gets_the_shards_when_all_have_reported() {
 }
 
 #[test]
-fn the_rows_of_level_two_never_change() {
-    let mut meta = Harness::founded(2);
+fn the_rows_of_cluster_version_two_never_change() {
+    let mut meta = Harness::bootstrapped(2);
     meta.pin("1-2", Some(2));
     let id = meta.begin("1", 2).unwrap();
     meta.commit(id);

@@ -38,10 +38,10 @@ impl Harness {
     }
 
     /// A cluster of three nodes and `groups` data groups, at cluster version 2 and config 1.
-    pub(crate) fn founded(groups: u32) -> Self {
+    pub(crate) fn bootstrapped(groups: u32) -> Self {
         let mut harness = Self::new();
         harness.run(MetaOperation::Change(Change::RaiseTo(api::version::RESHARDING)));
-        harness.run(found(groups));
+        harness.run(bootstrap(groups));
         harness
     }
 
@@ -50,7 +50,7 @@ impl Harness {
         match self.apply_all(&[payload(self.index, 1_000_000, &[operation])]).remove(0).0.remove(0)
         {
             CommandResult::Executed { outcome, replay: false } => outcome,
-            answer => panic!("{answer:?}"),
+            result => panic!("{result:?}"),
         }
     }
 
@@ -109,18 +109,18 @@ impl Harness {
     /// Applies payloads in one transaction.
     pub(super) fn apply_all(&mut self, payloads: &[Payload]) -> Vec<CommandResults> {
         let mut txn = self.environment.heed().write_txn().unwrap();
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for payload in payloads {
             self.index += 1;
-            let answer = self.machine.apply(&mut self.rows, &mut txn, self.index, payload).unwrap();
-            answers.push(answer);
+            let result = self.machine.apply(&mut self.rows, &mut txn, self.index, payload).unwrap();
+            results.push(result);
         }
         txn.commit().unwrap();
         let meta = self.machine.meta.as_ref().unwrap();
         meta.publish();
         assert_eq!(self.state().defect(), None);
         assert_eq!(**meta.views.borrow(), *self.state());
-        answers
+        results
     }
 
     /// Loads the machine again, as a restart does.
@@ -173,7 +173,7 @@ pub(super) fn member(number: u64) -> (NodeId, Member) {
     (NodeId(number), Member { name, peer, incarnation: Incarnation([3; 16]) })
 }
 
-pub(super) fn found(groups: u32) -> MetaOperation {
+pub(super) fn bootstrap(groups: u32) -> MetaOperation {
     let members = (1..=3).map(member).collect();
     MetaOperation::Found { cluster: ClusterId([1; 16]), shards: SHARDS, groups, members }
 }

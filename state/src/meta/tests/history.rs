@@ -6,7 +6,7 @@ use api::service::RequestError;
 use api::topology::{Change, Move, Phase};
 use api::{GroupId, MetaOperation, MoveId, NodeId, ShardSet, Verdict};
 
-use super::harness::{Harness, add, found, payload};
+use super::harness::{Harness, add, bootstrap, payload};
 
 /// Bootstraps at cluster version 0, makes every kind of change, and finally replaces all groups.
 fn operations() -> Vec<MetaOperation> {
@@ -17,7 +17,7 @@ fn operations() -> Vec<MetaOperation> {
     let end = |group| Reshard::EndGroup { group, watermark: Some(Watermark::default()) };
     let (change, reshard) = (MetaOperation::Change, MetaOperation::Reshard);
     vec![
-        found(1),
+        bootstrap(1),
         MetaOperation::CreateCollection { name: "books".to_owned() },
         change(Change::RaiseTo(api::version::RESHARDING)),
         reshard(add(None)),
@@ -55,7 +55,7 @@ fn changed(changes_kept: u64) -> (Harness, Vec<Map>) {
 }
 
 #[test]
-fn every_number_since_the_founding_keeps_its_map() {
+fn every_number_since_the_bootstrap_keeps_its_map() {
     let (meta, maps) = changed(100);
     assert_eq!(maps[3].groups[1].nodes, ["node_2"]);
     assert_eq!(maps[4].groups[1].nodes, ["node_2", "node_3"]);

@@ -15,7 +15,7 @@ use super::harness::{Harness, payload};
 use crate::meta::apply;
 use crate::meta::state::{Collection, MetaState};
 
-fn found() -> MetaOperation {
+fn bootstrap() -> MetaOperation {
     let members = vec![(NodeId(1), Member::default())];
     MetaOperation::Found { cluster: ClusterId([1; 16]), shards: SHARDS, groups: 2, members }
 }
@@ -25,7 +25,7 @@ fn operation() -> impl Strategy<Value = MetaOperation> {
     let report = (0_u32..6, 0_u32..4);
     let index = |collection| MetaOperation::IndexValues { collection: CollectionId(collection) };
     prop_oneof![
-        1 => Just(found()),
+        1 => Just(bootstrap()),
         3 => (0_u32..6).prop_map(index),
         4 => name.prop_map(|name| MetaOperation::CreateCollection { name }),
         3 => name.prop_map(|name| MetaOperation::BeginDrop { name }),
@@ -56,9 +56,9 @@ proptest! {
             })
             .collect();
         let (mut one, mut other) = (Harness::new(), Harness::new());
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for payload in &payloads {
-            answers.extend(one.apply_all(std::slice::from_ref(payload)));
+            results.extend(one.apply_all(std::slice::from_ref(payload)));
         }
         let mut others = Vec::new();
         let mut rest = payloads.as_slice();
@@ -71,7 +71,7 @@ proptest! {
                 break;
             }
         }
-        prop_assert_eq!(answers, others);
+        prop_assert_eq!(results, others);
         prop_assert_eq!(one.dump(), other.dump());
     }
 
@@ -81,7 +81,7 @@ proptest! {
     ) {
         let mut state = MetaState::default();
         let mut names = BTreeMap::new();
-        apply::run(&mut state, &found(), 0);
+        apply::run(&mut state, &bootstrap(), 0);
         for operation in operations {
             let before = state.clone();
             if apply::is_blocked(&state, &operation) {
@@ -104,7 +104,7 @@ proptest! {
 #[test]
 fn a_full_catalogue_takes_no_more_and_forgets_what_is_swept() {
     let mut state = MetaState::default();
-    apply::run(&mut state, &found(), 0);
+    apply::run(&mut state, &bootstrap(), 0);
     let name = |number: usize| Arc::<str>::from(format!("c{number}").as_str());
     let id = |number: usize| CollectionId(u32::try_from(number).unwrap());
     let full = (1..=COLLECTIONS_MAX).map(|number| {
@@ -137,12 +137,15 @@ fn an_entry_of_many_commands_runs_them_in_order() {
     let mut harness = Harness::new();
     let create = || MetaOperation::CreateCollection { name: "c".to_owned() };
     let drop = || MetaOperation::BeginDrop { name: "c".to_owned() };
-    let answers =
-        harness.apply_all(&[payload(1, 5_000, &[found(), create(), create(), drop(), create()])]);
-    let verdicts: Vec<_> = answers[0]
+    let results = harness.apply_all(&[payload(
+        1,
+        5_000,
+        &[bootstrap(), create(), create(), drop(), create()],
+    )]);
+    let verdicts: Vec<_> = results[0]
         .0
         .iter()
-        .map(|answer| match answer {
+        .map(|result| match result {
             CommandResult::Executed { outcome, .. } => Some(outcome.verdict),
             CommandResult::Rejected(_) => None,
         })

@@ -2,8 +2,8 @@
 //!
 //! The commands are:
 //!
-//! * `found cluster groups [shards]`, `create name`, `drop name`, `fence cid group`,
-//!   `sweep cid group`, `index cid`, `change json`, `rights json`: a command in its own entry.
+//! * `bootstrap cluster groups [shards]`, `create name`, `drop name`, `fence cid group`,
+//!   `sweep cid group`, `index cid`, `change json`, `auth json`: a command in its own entry.
 //!   `HASH` stands for a token's hash, and `name*times` repeats a name. `@number` after a command
 //!   sets its request id, to cause a retry or a collision
 //! * `time MS`: the time of the entries that follow
@@ -32,18 +32,18 @@ struct Run {
 }
 
 #[test]
-fn scripts_answer_as_they_are_written() {
+fn scripts_produce_their_expected_output() {
     let new =
         || Run { harness: Harness::new(), next_id: FIRST_ID, time_ms: 1_000_000, actor: None };
-    run_scripts("meta", new, |run, block, answered| {
+    run_scripts("meta", new, |run, block, output| {
         for command in block {
-            run.perform(command, answered);
+            run.perform(command, output);
         }
     });
 }
 
 impl Run {
-    fn perform(&mut self, line: &str, answered: &mut String) {
+    fn perform(&mut self, line: &str, output: &mut String) {
         let words: Vec<&str> = line.split(' ').collect();
         match words[0] {
             "time" => self.time_ms = words[1].parse().unwrap(),
@@ -56,17 +56,17 @@ impl Run {
             "audit" => {
                 for it in self.harness.view().audit(0, &self.harness.state().topology).unwrap() {
                     let (number, who) = (it.number, it.actor.principal);
-                    writeln!(answered, "{number} {} {who} {} {}", it.time, it.action, it.detail)
+                    writeln!(output, "{number} {} {who} {} {}", it.time, it.action, it.detail)
                         .unwrap();
                 }
             }
-            "state" => self.show_state(answered),
-            "worker" => self.show_worker(GroupId(words[1].parse().unwrap()), answered),
-            _ => self.run(&words, answered),
+            "state" => self.show_state(output),
+            "worker" => self.show_worker(GroupId(words[1].parse().unwrap()), output),
+            _ => self.run(&words, output),
         }
     }
 
-    fn run(&mut self, words: &[&str], answered: &mut String) {
+    fn run(&mut self, words: &[&str], output: &mut String) {
         let id = match words.last().unwrap().strip_prefix('@') {
             Some(id) => id.parse().unwrap(),
             None => {
@@ -76,38 +76,38 @@ impl Run {
         };
         let operation = parse(words);
         let payload = payload_by(self.actor.as_ref(), id, self.time_ms, &[operation]);
-        let answers = self.harness.apply_all(&[payload]);
-        match &answers[0].0[..] {
+        let results = self.harness.apply_all(&[payload]);
+        match &results[0].0[..] {
             [CommandResult::Executed { outcome, replay }] => {
                 let again = if *replay { " again" } else { "" };
                 let (verdict, version) = (outcome.verdict, outcome.number);
                 let config = self.harness.state().config;
-                writeln!(answered, "{verdict:?} {version}{again}, config {config}").unwrap();
+                writeln!(output, "{verdict:?} {version}{again}, config {config}").unwrap();
             }
-            [CommandResult::Rejected(rejection)] => writeln!(answered, "{rejection:?}").unwrap(),
+            [CommandResult::Rejected(rejection)] => writeln!(output, "{rejection:?}").unwrap(),
             other => panic!("{other:?}"),
         }
     }
 
-    fn show_state(&self, answered: &mut String) {
+    fn show_state(&self, output: &mut String) {
         let state = self.harness.state();
         let cluster = state.cluster().map_or("none".to_owned(), |id| id.0[0].to_string());
         let (config, next) = (state.config, state.next_collection);
-        writeln!(answered, "cluster {cluster} config {config} next {next}").unwrap();
+        writeln!(output, "cluster {cluster} config {config} next {next}").unwrap();
         for (id, member) in state.topology.members() {
-            writeln!(answered, "node {id} {} {}", member.name, member.peer).unwrap();
+            writeln!(output, "node {id} {} {}", member.name, member.peer).unwrap();
         }
         for group in state.groups.iter() {
             let shards = state.shards_of(*group);
             let (first, last) = (shards.first().unwrap(), shards.last().unwrap());
             let (from, to, epoch) = (first.0, last.0, last.1);
-            writeln!(answered, "group {group} shards {from}-{to} epoch {epoch}").unwrap();
+            writeln!(output, "group {group} shards {from}-{to} epoch {epoch}").unwrap();
             assert_eq!(state.owner(ShardId(from.0)), Some(*group));
         }
         for (name, collection) in state.collections.iter() {
             let dropping = if collection.dropping { " dropping" } else { "" };
             let indexed = if collection.indexed { " indexed" } else { "" };
-            writeln!(answered, "collection {name} {}{dropping}{indexed}", collection.id).unwrap();
+            writeln!(output, "collection {name} {}{dropping}{indexed}", collection.id).unwrap();
         }
         for (id, drop) in state.drops.iter() {
             let ids = |groups: &std::collections::BTreeSet<GroupId>| {
@@ -116,21 +116,21 @@ impl Run {
             };
             let (fenced, swept) = (ids(&drop.fenced), ids(&drop.swept));
             let config = drop.config;
-            writeln!(answered, "drop {id} config {config} fenced [{fenced}] swept [{swept}]")
+            writeln!(output, "drop {id} config {config} fenced [{fenced}] swept [{swept}]")
                 .unwrap();
         }
     }
 
-    fn show_worker(&self, group: GroupId, answered: &mut String) {
+    fn show_worker(&self, group: GroupId, output: &mut String) {
         let state = self.harness.state();
         for (id, config) in state.unfenced(group) {
-            writeln!(answered, "fence {id} config {config}").unwrap();
+            writeln!(output, "fence {id} config {config}").unwrap();
         }
         for id in state.unswept(group) {
-            writeln!(answered, "sweep {id}").unwrap();
+            writeln!(output, "sweep {id}").unwrap();
         }
         for id in state.indexed() {
-            writeln!(answered, "index {id}").unwrap();
+            writeln!(output, "index {id}").unwrap();
         }
     }
 }
@@ -142,14 +142,14 @@ fn parse(words: &[&str]) -> MetaOperation {
     };
     let number = |at: usize| words[at].parse::<u32>().unwrap();
     match words[0] {
-        "found" => MetaOperation::Found {
+        "bootstrap" => MetaOperation::Found {
             cluster: ClusterId([u8::try_from(number(1)).unwrap(); 16]),
             shards: words.get(3).map_or(SHARDS, |shards| shards.parse().unwrap_or(SHARDS)),
             groups: number(2),
             members: (1..=3).map(member).collect(),
         },
         "change" => MetaOperation::Change(api::topology::decode(words[1].as_bytes()).unwrap()),
-        "rights" => {
+        "auth" => {
             let json = words[1].replace("HASH", &"07".repeat(32));
             MetaOperation::Auth(serde_json::from_str(&json).unwrap())
         }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::data;
 use super::lab::{
-    FakeLog, Lab, THIS_BOOT, answers, applied, entry, expected, log_to, membership, shown,
+    FakeLog, Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, membership, shown,
 };
 use crate::store::Entry;
 
@@ -20,10 +20,10 @@ fn applied_entries_are_visible_with_their_position() {
     let lab = Lab::new();
     let store = lab.open();
     assert_eq!(applied(&store), None);
-    let answers = lab.apply(&store, &log_to(9));
-    assert_eq!(answers.len(), 10);
-    assert_eq!(answers[0].0, vec![]);
-    let api::CommandResult::Executed { outcome, replay: false } = &answers[2].0[0] else {
+    let results = lab.apply(&store, &log_to(9));
+    assert_eq!(results.len(), 10);
+    assert_eq!(results[0].0, vec![]);
+    let api::CommandResult::Executed { outcome, replay: false } = &results[2].0[0] else {
         panic!()
     };
     assert_eq!((outcome.verdict, outcome.number), (Verdict::Done, 1));
@@ -58,7 +58,7 @@ fn nothing_is_committed_before_the_log_is_flushed() {
     lab.apply(&store, &log_to(3));
     let pending = {
         let store = store.clone();
-        lab.spawn(async move { answers(&store, vec![entry(4), entry(5)]).await })
+        lab.spawn(async move { apply_and_settle(&store, vec![entry(4), entry(5)]).await })
     };
     std::thread::sleep(Duration::from_millis(100));
     assert!(!pending.is_finished());
@@ -75,15 +75,15 @@ fn clients_of_a_data_group_wait_for_a_majority_and_not_for_this_node() {
     lab.log = FakeLog::flushed_to(3);
     let store = data::open(&lab, THIS_BOOT);
     lab.apply(&store, &data::log_to(3));
-    let (sender, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let pending = {
-        let (store, hand_out) = (store.clone(), |answers| sender.send(answers).unwrap());
+        let (store, on_results) = (store.clone(), |results| sender.send(results).unwrap());
         lab.spawn(async move {
-            store.apply(vec![data::entry(4)], hand_out).await?;
+            store.apply(vec![data::entry(4)], on_results).await?;
             store.settle().await
         })
     };
-    assert_eq!(lab.wait(answered).unwrap().len(), 1);
+    assert_eq!(lab.wait(receiver).unwrap().len(), 1);
     assert_eq!(applied(&store), Some(3), "the log may lose it");
     lab.log.flush(4);
     lab.wait(pending).unwrap().unwrap();
@@ -98,7 +98,7 @@ fn a_close_does_not_wait_for_the_log_and_leaves_a_clean_state() {
     lab.apply(&store, &log_to(3));
     let pending = {
         let store = store.clone();
-        lab.spawn(async move { answers(&store, vec![entry(4)]).await })
+        lab.spawn(async move { apply_and_settle(&store, vec![entry(4)]).await })
     };
     std::thread::sleep(Duration::from_millis(50));
     store.close().unwrap();
@@ -121,11 +121,11 @@ fn after_a_fault_nothing_is_served_and_nothing_is_marked_clean() {
     lab.apply(&store, &log_to(3));
     let unknown = Payload(Bytes::from_static(b"\xff of a later release"));
     let bad = Entry { payload: EntryPayload::Normal(unknown), ..entry(4) };
-    let fault = lab.wait(answers(&store, vec![bad])).unwrap_err();
+    let fault = lab.wait(apply_and_settle(&store, vec![bad])).unwrap_err();
     assert!(fault.to_string().contains("unknown payload version"), "{fault}");
     assert_eq!(lab.faults.lock().len(), 1);
 
-    assert!(lab.wait(answers(&store, vec![entry(4)])).is_err());
+    assert!(lab.wait(apply_and_settle(&store, vec![entry(4)])).is_err());
     assert!(store.view().is_err());
     assert!(store.build_snapshot().is_err());
     assert!(store.close().is_err());
@@ -144,9 +144,9 @@ fn a_panic_of_the_machine_is_a_fault() {
     let store = lab.open();
     lab.apply(&store, &log_to(3));
     // Out of order: openraft never does this.
-    assert!(lab.wait(answers(&store, vec![entry(2)])).is_err());
+    assert!(lab.wait(apply_and_settle(&store, vec![entry(2)])).is_err());
     assert!(store.view().is_err());
-    assert!(lab.wait(answers(&store, vec![entry(4)])).is_err());
+    assert!(lab.wait(apply_and_settle(&store, vec![entry(4)])).is_err());
     let faults = lab.faults.lock().clone();
     assert_eq!(faults.len(), 1);
     assert!(faults[0].contains("panicked"), "{faults:?}");

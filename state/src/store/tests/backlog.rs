@@ -6,9 +6,9 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::data::{entry, log_to, open, open_inline};
-use super::lab::{FakeLog, Lab, THIS_BOOT, answers, applied};
+use super::lab::{FakeLog, Lab, THIS_BOOT, applied, apply_and_settle};
 use crate::store::Store;
-use crate::store::backlog::APPLY_EVERY;
+use crate::store::backlog::APPLY_INTERVAL;
 
 /// The last entry that was applied before a test begins.
 const BEFORE: u64 = 2;
@@ -24,7 +24,7 @@ fn on_a_clock_of_its_own(test: impl AsyncFnOnce(Store)) {
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let store = open_inline(&lab);
-        answers(&store, log_to(BEFORE)).await.unwrap();
+        apply_and_settle(&store, log_to(BEFORE)).await.unwrap();
         test(store).await;
     });
 }
@@ -39,12 +39,12 @@ fn they_wait_for_each_other_but_not_for_long() {
         store.applied().wait_for(|applied| applied.covers(3)).await.unwrap();
         assert_eq!(applied(&store), Some(5));
         // An inline store cannot keep a transaction open.
-        assert_eq!(start.elapsed(), APPLY_EVERY);
+        assert_eq!(start.elapsed(), APPLY_INTERVAL);
     });
 }
 
 #[test]
-fn whoever_wants_to_read_them_does_not_wait() {
+fn a_reader_does_not_wait_for_the_commit_timer() {
     on_a_clock_of_its_own(async |store| {
         let start = Instant::now();
         store.apply_soon(vec![entry(3)]).await.unwrap();
@@ -72,36 +72,36 @@ fn many_do_not_wait_at_all() {
 }
 
 #[test]
-fn what_a_leader_answered_is_seen_when_somebody_looks() {
+fn an_acknowledged_write_becomes_visible_when_a_reader_needs_it() {
     let lab = Lab::new();
     let store = open(&lab, THIS_BOOT);
     lab.apply(&store, &log_to(BEFORE));
-    let answer = |index| lab.wait(store.apply(vec![entry(index)], drop));
+    let apply = |index| lab.wait(store.apply(vec![entry(index)], drop));
     for index in BEFORE + 1..=9 {
-        answer(index).unwrap();
+        apply(index).unwrap();
     }
     assert_eq!(applied(&store), Some(BEFORE), "one transaction, still open");
     store.want(4);
     lab.wait(async { store.applied().wait_for(|applied| applied.covers(4)).await.map(drop) })
         .unwrap();
     assert_eq!(applied(&store), Some(9));
-    answer(10).unwrap();
+    apply(10).unwrap();
     lab.wait(store.settle()).unwrap();
     assert_eq!(applied(&store), Some(10));
-    answer(11).unwrap();
+    apply(11).unwrap();
     store.close().unwrap();
     assert_eq!(applied(&open(&lab, THIS_BOOT)), Some(11), "a clean close keeps it");
 }
 
 /// G5.
 #[test]
-fn g5_entries_with_an_answer_come_after_those_that_are_kept() {
+fn g5_entries_with_a_waiting_caller_come_after_pending_ones() {
     let lab = Lab::new();
     let store = open(&lab, THIS_BOOT);
     lab.apply(&store, &log_to(2));
     lab.wait(store.apply_soon(vec![entry(3), entry(4)])).unwrap();
-    let answers = lab.apply(&store, &[entry(5)]);
-    assert_eq!(answers.len(), 1, "only the result of its own entry");
+    let results = lab.apply(&store, &[entry(5)]);
+    assert_eq!(results.len(), 1, "only the result of its own entry");
     assert_eq!(applied(&store), Some(5));
 }
 
@@ -128,10 +128,10 @@ fn nothing_overtakes_a_commit_that_waits_for_the_log_even_if_a_close_aborts_it()
     let store = open(&lab, THIS_BOOT);
     lab.apply(&store, &log_to(BEFORE));
     lab.wait(store.apply(vec![entry(3)], drop)).unwrap();
-    let (sender, mut answered) = tokio::sync::oneshot::channel();
+    let (sender, mut receiver) = tokio::sync::oneshot::channel();
     let mut first = Box::pin(store.settle());
     let mut second = Box::pin(store.settle());
-    let mut later = Box::pin(store.apply(vec![entry(4)], |answers| drop(sender.send(answers))));
+    let mut later = Box::pin(store.apply(vec![entry(4)], |results| drop(sender.send(results))));
     lab.wait(async {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
@@ -139,6 +139,6 @@ fn nothing_overtakes_a_commit_that_waits_for_the_log_even_if_a_close_aborts_it()
     });
     store.close().unwrap();
     assert!(lab.wait(first).is_err() && lab.wait(second).is_err() && lab.wait(later).is_err());
-    assert!(answered.try_recv().is_err(), "entry 4 ran without entry 3");
+    assert!(receiver.try_recv().is_err(), "entry 4 ran without entry 3");
     assert_eq!(applied(&open(&lab, THIS_BOOT)), Some(BEFORE));
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::lab::{
-    Lab, NEXT_BOOT, THIS_BOOT, answers, applied, copy_folder, expected, log_to, shown,
+    Lab, NEXT_BOOT, THIS_BOOT, applied, apply_and_settle, copy_folder, expected, log_to, shown,
 };
 use crate::snapshot::BadSnapshot;
 use crate::step::Steps;
@@ -171,7 +171,7 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
         lab.apply(&store, &log[..=4]);
         let snapshot = Lab::send_snapshot_of(&log[..=20], &store);
         *armed.lock() = true;
-        let failed = lab.wait(answers(&store, log[5..=6].to_vec())).is_err()
+        let failed = lab.wait(apply_and_settle(&store, log[5..=6].to_vec())).is_err()
             || store.build_snapshot().is_err()
             || lab.wait(store.install(snapshot)).is_err();
         let closed = store.close();

@@ -89,9 +89,9 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
     let retry = Content::Commands(vec![put(99).encode()]);
     let payload = EntryPayload::Normal(Payload::encode(1_000_101, &retry));
     let retried = vec![Entry { log_id: log_id(1, NodeId(1), 101), payload }];
-    let answers = (from.apply(&leader, &retried), to.apply(&follower, &retried));
-    assert_eq!(answers.0, answers.1);
-    let CommandResult::Executed { outcome, replay: true } = &answers.0[0].0[0] else { panic!() };
+    let results = (from.apply(&leader, &retried), to.apply(&follower, &retried));
+    assert_eq!(results.0, results.1);
+    let CommandResult::Executed { outcome, replay: true } = &results.0[0].0[0] else { panic!() };
     assert_eq!(outcome.verdict, Verdict::Done);
 
     let crashed = Lab::on_copy_of(&to.path());

@@ -127,9 +127,9 @@ impl Before {
         let what = format!("{} bit {bit}", file.display());
         let store = match open(lab) {
             Ok(store) => store,
-            Err(refused) => {
-                assert!(!refused.to_string().is_empty(), "{what}");
-                return "refused";
+            Err(error) => {
+                assert!(!error.to_string().is_empty(), "{what}");
+                return "rejected";
             }
         };
         // A corrupt snapshot is ignored, and the state does not need it.
@@ -174,7 +174,7 @@ fn flip(path: &Path, bit: u64) {
 }
 
 #[test]
-fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_refused_or_harmless() {
+fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
     let before = Before::new();
     let lab = Lab::in_memory();
     let mut random = StdRng::seed_from_u64(1);
@@ -196,17 +196,17 @@ fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_refused_or_harmless() {
     }
     println!("{ends:?}");
     assert_eq!(ends.values().sum::<usize>(), 2 * FLIPS);
-    assert!(ends["refused"] > FLIPS / 2 && ends["harmless"] > 10, "{ends:?}");
+    assert!(ends["rejected"] > FLIPS / 2 && ends["harmless"] > 10, "{ends:?}");
 }
 
 #[test]
-fn every_bit_of_a_marker_is_refused() {
+fn every_flipped_bit_of_a_marker_is_rejected() {
     let before = Before::new();
     let lab = Lab::in_memory();
     for folder in [before.closed.path(), before.killed.path()] {
         let bytes = fs::metadata(folder.join("marker")).unwrap().len();
         for bit in 0..bytes * 8 {
-            assert_eq!(before.flip(&folder, &lab, Path::new("marker"), bit), "refused", "{bit}");
+            assert_eq!(before.flip(&folder, &lab, Path::new("marker"), bit), "rejected", "{bit}");
         }
     }
 }

@@ -11,7 +11,7 @@ use disk::{Environment, Fault};
 use heed::RwTxn;
 use parking_lot::Mutex;
 
-use super::lab::{Lab, THIS_BOOT, answers, applied, entry, expected, log_to, shown};
+use super::lab::{Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown};
 use crate::flush::{FailingFlush, Flush, LmdbFlush};
 use crate::store::{OpenOptions, Store};
 
@@ -28,7 +28,8 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
         let run = |acknowledged: &mut usize| -> Result<(), String> {
             let store = Store::open(&lab.path(), options).map_err(|error| error.to_string())?;
             for chunk in log.chunks(3) {
-                lab.wait(answers(&store, chunk.to_vec())).map_err(|fault| fault.to_string())?;
+                lab.wait(apply_and_settle(&store, chunk.to_vec()))
+                    .map_err(|fault| fault.to_string())?;
                 *acknowledged += chunk.len();
             }
             store.build_snapshot().map_err(|fault| fault.to_string())?;
@@ -86,7 +87,7 @@ fn applied_after(
     lab.apply(&store, &log_to(5));
     before(&lab.path());
     *flush.0.lock() = Some(cause);
-    lab.wait(answers(&store, vec![entry(6)])).unwrap_err();
+    lab.wait(apply_and_settle(&store, vec![entry(6)])).unwrap_err();
     drop(store);
     after(&lab.path());
     applied(&lab.open())

@@ -9,7 +9,7 @@ use api::{ClusterId, GroupId};
 use flate2::{Compression, GzBuilder};
 use sha2::{Digest, Sha256};
 
-use super::lab::{Lab, THIS_BOOT, answers, applied, entry, expected, log_to, shown};
+use super::lab::{Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown};
 use crate::snapshot::{BadSnapshot, Header, SnapshotFile};
 use crate::store::{OpenOptions, Store};
 
@@ -74,7 +74,7 @@ fn an_install_waits_for_views_and_new_views_wait_for_it() {
 #[test]
 fn an_install_that_views_hold_up_too_long_stops_the_store_and_a_restart_finishes_it() {
     let mut lab = Lab::new();
-    lab.drain_patience = Duration::from_millis(50);
+    lab.drain_timeout = Duration::from_millis(50);
     let store = lab.open();
     lab.apply(&store, &log_to(3));
     let snapshot = Lab::send_snapshot_of(&log_to(20), &store);
@@ -156,7 +156,7 @@ impl Scene {
         };
         change(&mut forgery);
         let name = forgery.write(&self.lab.path().join("incoming"));
-        self.refused(&name)
+        self.rejected(&name)
     }
 
     /// Lists the directories that currently hold unpacked snapshots.
@@ -166,7 +166,7 @@ impl Scene {
     }
 
     /// Offers the file to the store, which must reject it and stay unchanged.
-    fn refused(&self, name: &str) -> BadSnapshot {
+    fn rejected(&self, name: &str) -> BadSnapshot {
         let bad = match self.store.accept(name) {
             Err(bad) => bad,
             Ok(file) => self.lab.wait(self.store.install(file)).unwrap_err(),
@@ -182,20 +182,20 @@ impl Scene {
 }
 
 #[test]
-fn torn_and_flipped_snapshots_are_refused_and_removed() {
+fn torn_and_flipped_snapshots_are_rejected_and_removed() {
     let scene = Scene::new();
     let (path, name) = (scene.good.path(), scene.good.name());
     let whole = fs::read(path).unwrap();
     for end in [0, 10, 100, whole.len() / 2, whole.len() - 1] {
         fs::write(path, &whole[..end]).unwrap();
-        scene.refused(&name);
+        scene.rejected(&name);
         assert!(!path.exists(), "a sender can start over");
     }
     for byte in [5, 40, whole.len() / 2, whole.len() - 3] {
         let mut flipped = whole.clone();
         flipped[byte] ^= 0x10;
         fs::write(path, flipped).unwrap();
-        scene.refused(&name);
+        scene.rejected(&name);
     }
     fs::write(path, &whole).unwrap();
     let accepted = scene.store.accept(&name).unwrap();
@@ -204,7 +204,7 @@ fn torn_and_flipped_snapshots_are_refused_and_removed() {
 }
 
 #[test]
-fn foreign_snapshots_are_refused() {
+fn foreign_snapshots_are_rejected() {
     let scene = Scene::new();
     let bad = scene.forge(|forgery| forgery.header.cluster = ClusterId([9; 16]));
     assert!(matches!(bad, BadSnapshot::Foreign { .. }), "{bad}");
@@ -213,7 +213,7 @@ fn foreign_snapshots_are_refused() {
 }
 
 #[test]
-fn the_content_of_another_cluster_under_our_header_is_refused() {
+fn the_content_of_another_cluster_under_our_header_is_rejected() {
     let scene = Scene::new();
     let other = Lab::new();
     let options = OpenOptions { cluster: ClusterId([9; 16]), ..other.options(THIS_BOOT) };
@@ -231,7 +231,7 @@ fn the_content_of_another_cluster_under_our_header_is_refused() {
 }
 
 #[test]
-fn bombs_are_refused() {
+fn compression_bombs_are_rejected() {
     let scene = Scene::new();
     let bad = scene.forge(|forgery| forgery.header.raw_bytes = 1 << 40);
     assert!(matches!(bad, BadSnapshot::TooLarge { .. }), "{bad}");
@@ -245,7 +245,7 @@ fn bombs_are_refused() {
 }
 
 #[test]
-fn headers_that_lie_about_the_content_are_refused() {
+fn headers_that_lie_about_the_content_are_rejected() {
     let scene = Scene::new();
     let bad = scene.forge(|forgery| forgery.header.last.as_mut().unwrap().index = 21);
     assert!(matches!(bad, BadSnapshot::Content { .. }), "{bad}");
@@ -266,7 +266,7 @@ fn a_snapshot_says_what_is_in_it_while_the_state_goes_on() {
         let store = store.clone();
         lab.spawn(async move {
             for index in 4..1_000 {
-                answers(&store, vec![entry(index)]).await.unwrap();
+                apply_and_settle(&store, vec![entry(index)]).await.unwrap();
             }
         })
     };
@@ -282,7 +282,7 @@ fn a_snapshot_says_what_is_in_it_while_the_state_goes_on() {
 }
 
 #[test]
-fn content_that_is_no_state_is_refused() {
+fn content_that_is_not_a_state_is_rejected() {
     let scene = Scene::new();
     // The header matches the truncated size, but pages are missing.
     let bad = scene.forge(|forgery| {

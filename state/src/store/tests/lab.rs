@@ -49,8 +49,8 @@ impl FakeLog {
 }
 
 impl LogWatermark for FakeLog {
-    fn wait_until(&self, index: u64, patience: Duration) -> bool {
-        let until = Instant::now() + patience.min(Duration::from_millis(20));
+    fn wait_until(&self, index: u64, timeout: Duration) -> bool {
+        let until = Instant::now() + timeout.min(Duration::from_millis(20));
         let mut flushed = self.flushed.lock();
         while *flushed < index {
             if self.moved.wait_until(&mut flushed, until).timed_out() {
@@ -70,7 +70,7 @@ pub(super) struct Lab {
     dir: TempDir,
     pub(super) log: Arc<FakeLog>,
     pub(super) faults: Arc<Mutex<Vec<String>>>,
-    pub(super) drain_patience: Duration,
+    pub(super) drain_timeout: Duration,
     pub(super) snapshot_raw_bytes_max: u64,
     runtime: Runtime,
 }
@@ -81,7 +81,7 @@ impl Lab {
             dir: tempfile::tempdir().unwrap(),
             log: FakeLog::flushed_to(u64::MAX),
             faults: Arc::default(),
-            drain_patience: Duration::from_secs(10),
+            drain_timeout: Duration::from_secs(10),
             snapshot_raw_bytes_max: 1 << 30,
             runtime: Runtime::new().unwrap(),
         }
@@ -115,13 +115,18 @@ impl Lab {
 
     pub(super) fn options(&self, boot: &str) -> OpenOptions {
         let faults = self.faults.clone();
-        let life = Incarnation([1; 16]);
-        let options =
-            OpenOptions::new(CLUSTER, GroupId::META, life, boot.to_owned(), self.log.clone());
+        let incarnation = Incarnation([1; 16]);
+        let options = OpenOptions::new(
+            CLUSTER,
+            GroupId::META,
+            incarnation,
+            boot.to_owned(),
+            self.log.clone(),
+        );
         OpenOptions {
             map_bytes: 64 << 20,
             snapshot_raw_bytes_max: self.snapshot_raw_bytes_max,
-            drain_patience: self.drain_patience,
+            drain_timeout: self.drain_timeout,
             on_fault: Arc::new(move |fault| faults.lock().push(fault.to_string())),
             ..options
         }
@@ -169,7 +174,7 @@ impl Lab {
     }
 
     pub(super) fn apply(&self, store: &Store, log: &[Entry]) -> Vec<CommandResults> {
-        self.wait(answers(store, log.to_vec())).unwrap()
+        self.wait(apply_and_settle(store, log.to_vec())).unwrap()
     }
 
     /// Gives a snapshot of `log` to `receiver` as a peer would; returns its name.
@@ -191,12 +196,15 @@ impl Lab {
 }
 
 /// Applies entries, and returns their results once they are visible.
-pub(super) async fn answers(store: &Store, log: Vec<Entry>) -> Result<Vec<CommandResults>, Fault> {
-    let (sender, mut answers) = tokio::sync::oneshot::channel();
-    let hand_out = |answers| sender.send(answers).unwrap();
-    store.apply(log, hand_out).await?;
+pub(super) async fn apply_and_settle(
+    store: &Store,
+    log: Vec<Entry>,
+) -> Result<Vec<CommandResults>, Fault> {
+    let (sender, mut results) = tokio::sync::oneshot::channel();
+    let on_results = |results| sender.send(results).unwrap();
+    store.apply(log, on_results).await?;
     store.settle().await?;
-    Ok(answers.try_recv().unwrap_or_default())
+    Ok(results.try_recv().unwrap_or_default())
 }
 
 /// The meta state that a store shows.
@@ -233,7 +241,7 @@ pub(super) fn log_to(last: u64) -> Vec<Entry> {
 pub(super) fn entry(index: u64) -> Entry {
     let payload = match index {
         0 => EntryPayload::Membership(membership()),
-        1 => EntryPayload::Normal(found()),
+        1 => EntryPayload::Normal(bootstrap()),
         index if index % 7 == 0 => EntryPayload::Blank,
         index => {
             let name = format!("collection {index}");
@@ -243,7 +251,7 @@ pub(super) fn entry(index: u64) -> Entry {
     Entry { log_id: log_id(1 + index / 10, NodeId(1), index), payload }
 }
 
-fn found() -> Payload {
+fn bootstrap() -> Payload {
     let members = vec![(NodeId(1), member())];
     payload(1, MetaOperation::Found { cluster: CLUSTER, shards: SHARDS, groups: 2, members })
 }

@@ -87,7 +87,7 @@ fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
 }
 
 #[test]
-fn foreign_and_unmarked_state_is_refused() {
+fn foreign_and_unmarked_state_is_rejected() {
     let lab = Lab::new();
     lab.open().close().unwrap();
     let own = lab.options(THIS_BOOT);
@@ -97,38 +97,38 @@ fn foreign_and_unmarked_state_is_refused() {
         OpenOptions { incarnation: Incarnation([8; 16]), ..own.clone() },
     ];
     for options in foreign {
-        let refused = Store::open(&lab.path(), options).err().unwrap();
-        assert!(matches!(refused, OpenError::Foreign { .. }), "{refused}");
+        let error = Store::open(&lab.path(), options).err().unwrap();
+        assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
     }
     fs::remove_file(lab.path().join("marker")).unwrap();
-    let refused = Store::open(&lab.path(), own.clone()).err().unwrap();
-    assert!(matches!(refused, OpenError::Unmarked { .. }), "{refused}");
+    let error = Store::open(&lab.path(), own.clone()).err().unwrap();
+    assert!(matches!(error, OpenError::Unmarked { .. }), "{error}");
     let later = disk::sealed::seal(br#"{"format": 9, "shape": "other"}"#);
     fs::write(lab.path().join("marker"), later).unwrap();
-    let refused = Store::open(&lab.path(), own).err().unwrap();
-    assert!(matches!(refused, OpenError::Format { found: 9, .. }), "{refused}");
+    let error = Store::open(&lab.path(), own).err().unwrap();
+    assert!(matches!(error, OpenError::Format { found: 9, .. }), "{error}");
 }
 
 #[test]
-fn state_under_another_groups_marker_is_refused() {
+fn state_under_another_groups_marker_is_rejected() {
     let lab = Lab::new();
     lab.open().close().unwrap();
     let other = Lab::new();
     let options = OpenOptions { group: GroupId(3), ..other.options(THIS_BOOT) };
     Store::open(&other.path(), options.clone()).unwrap().close().unwrap();
     fs::copy(lab.path().join("data.mdb"), other.path().join("data.mdb")).unwrap();
-    let refused = Store::open(&other.path(), options).err().unwrap();
-    assert!(matches!(refused, OpenError::Foreign { what: "cluster or group", .. }), "{refused}");
+    let error = Store::open(&other.path(), options).err().unwrap();
+    assert!(matches!(error, OpenError::Foreign { what: "cluster or group", .. }), "{error}");
 }
 
 #[test]
-fn state_that_its_log_cannot_reach_is_refused_and_rebuilt_from_a_peer() {
+fn state_that_its_log_cannot_reach_is_rejected_and_rebuilt_from_a_peer() {
     let lab = Lab::new();
     *lab.log.purged.lock() = Some(12);
-    let refused = lab.open_on(THIS_BOOT).err().unwrap();
-    let OpenError::Lost(lost) = &refused else { panic!("{refused}") };
+    let error = lab.open_on(THIS_BOOT).err().unwrap();
+    let OpenError::Lost(lost) = &error else { panic!("{error}") };
     assert_eq!((lost.applied, lost.purged), (None, 12));
-    assert!(refused.to_string().contains("rdb rebuild-state --config <file> --group 0"));
+    assert!(error.to_string().contains("rdb rebuild-state --config <file> --group 0"));
 
     let peer = Lab::new();
     let peers = peer.open();
@@ -201,11 +201,11 @@ fn a_stopped_nodes_folder_is_described() {
 }
 
 /// In the child process: the folder that the parent has open.
-const LOOK_AT: &str = "RDB_TEST_LOOK_AT";
+const INSPECT_DIR: &str = "RDB_TEST_INSPECT_DIR";
 
 #[test]
 fn a_running_nodes_folder_is_described_from_another_process() {
-    if let Some(folder) = std::env::var_os(LOOK_AT) {
+    if let Some(folder) = std::env::var_os(INSPECT_DIR) {
         let report = inspect::look(Path::new(&folder), Depth::Verify).unwrap();
         assert!(!report.marker.unwrap().clean);
         let environment = report.environment.unwrap();
@@ -219,19 +219,19 @@ fn a_running_nodes_folder_is_described_from_another_process() {
     let this_test = std::thread::current().name().unwrap().to_owned();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", &this_test])
-        .env(LOOK_AT, lab.path())
+        .env(INSPECT_DIR, lab.path())
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
     let mut next = 10;
-    let looked = loop {
+    let exit_status = loop {
         lab.apply(&store, &[entry(next)]);
         next += 1;
         if let Some(status) = child.try_wait().unwrap() {
             break status;
         }
     };
-    assert!(looked.success());
+    assert!(exit_status.success());
     store.close().unwrap();
 }
 
@@ -275,7 +275,7 @@ fn a_state_larger_than_what_a_peer_may_send_comes_back_from_its_own_snapshot() {
 #[test]
 fn a_peer_may_send_any_state_that_a_map_can_hold() {
     const LARGEST_MAP_SIZE: u64 = 1 << 40;
-    let (life, log) = (Incarnation([1; 16]), Lab::new().log);
-    let options = OpenOptions::new(CLUSTER, GroupId::META, life, THIS_BOOT.to_owned(), log);
+    let (incarnation, log) = (Incarnation([1; 16]), Lab::new().log);
+    let options = OpenOptions::new(CLUSTER, GroupId::META, incarnation, THIS_BOOT.to_owned(), log);
     assert!(options.snapshot_raw_bytes_max > LARGEST_MAP_SIZE);
 }
