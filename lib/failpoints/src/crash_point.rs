@@ -87,7 +87,7 @@ crash_points! {
     NodeRegistered "node-registered" "A member has registered a joining node, but not responded.";
     NodeJoining "node-joining" "A joining node has received its id, but not stored it yet.";
     TopologySaved "topology-saved" "A new topology is on disk, but has not taken effect yet.";
-    OrderTaken "order-taken" "The meta group has an admin operation, but has not responded yet.";
+    OrderTaken "order-taken" "An admin operation is committed, but not acknowledged yet.";
     PlacementChanged "placement-changed" "The meta leader has changed a group's placement.";
     LearnerAdded "learner-added" "A leader has added a learner.";
     ReplicaCaughtUp "replica-caught-up" "A new replica has caught up, but not reported it yet.";
