@@ -11,12 +11,12 @@ use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 
 use crate::error::{Error, RATE_LIMITED, is_throttling};
-use crate::response::Answer;
+use crate::response::Response;
 use crate::retry::Trouble;
 use crate::trace::Step;
 
 /// The largest response that the client reads. It fits a page of rows with every byte escaped.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The `Accept` header. It requests errors as problem documents, which include the error code.
 const ACCEPTED: &str = "application/json, application/problem+json";
@@ -24,9 +24,9 @@ const ACCEPTED: &str = "application/json, application/problem+json";
 /// The result of one attempt.
 #[derive(Debug)]
 pub(crate) enum Attempt {
-    Answered(Answer),
+    Success(Response),
     /// The condition did not hold. The response contains the current row.
-    Mismatch(Answer),
+    Mismatch(Response),
     Failed(Failed),
 }
 
@@ -62,23 +62,23 @@ pub(crate) fn command(
     post: RequestBuilder,
     body: &[u8],
     key: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> RequestBuilder {
     // Shorter than our own timeout, so that the node's report of the outcome still arrives.
-    let asked = patience.mul_f64(0.9).as_millis().max(1);
+    let server_timeout_ms = timeout.mul_f64(0.9).as_millis().max(1);
     post.header(CONTENT_TYPE, "application/json")
         .header("idempotency-key", key)
-        .header("rdb-timeout-ms", asked.to_string())
+        .header("rdb-timeout-ms", server_timeout_ms.to_string())
         .body(body.to_vec())
 }
 
 /// Sends a request and reads the whole response, both within `timeout`.
-pub(crate) async fn send(request: RequestBuilder, patience: Duration) -> Result<Received, Failed> {
-    let sent = request.timeout(patience).header(ACCEPT, ACCEPTED).send().await;
-    let mut response = sent.map_err(|error| not_answered(&error))?;
+pub(crate) async fn send(request: RequestBuilder, timeout: Duration) -> Result<Received, Failed> {
+    let sent = request.timeout(timeout).header(ACCEPT, ACCEPTED).send().await;
+    let mut response = sent.map_err(|error| transport_failure(&error))?;
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| not_answered(&error))? {
-        if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+    while let Some(chunk) = response.chunk().await.map_err(|error| transport_failure(&error))? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
             return Err(lost(0, "the response is too large"));
         }
         body.extend_from_slice(&chunk);
@@ -93,25 +93,25 @@ pub(crate) fn wrong_status(status: StatusCode) -> Failed {
 }
 
 /// Classifies a response from `/command` as a success, a failed condition or an error.
-pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Attempt {
+pub(crate) fn classify(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Attempt {
     let content = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let json = content.is_some_and(|content| content.starts_with("application/json"));
     match (status, json) {
-        (StatusCode::OK, _) => answered(headers, body, Attempt::Answered),
-        (StatusCode::CONFLICT, true) => answered(headers, body, Attempt::Mismatch),
-        _ => Attempt::Failed(refused(status, headers, body)),
+        (StatusCode::OK, _) => parse_response(headers, body, Attempt::Success),
+        (StatusCode::CONFLICT, true) => parse_response(headers, body, Attempt::Mismatch),
+        _ => Attempt::Failed(parse_error(status, headers, body)),
     }
 }
 
-fn answered(headers: &HeaderMap, body: &[u8], as_what: fn(Answer) -> Attempt) -> Attempt {
-    match Answer::read(headers, body) {
-        Ok(answer) => as_what(answer),
+fn parse_response(headers: &HeaderMap, body: &[u8], variant: fn(Response) -> Attempt) -> Attempt {
+    match Response::read(headers, body) {
+        Ok(response) => variant(response),
         Err(error) => Attempt::Failed(Failed::garbled(&error.to_string())),
     }
 }
 
 /// Parses an error response.
-pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failed {
+pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failed {
     let applied = match headers.get("rdb-applied").map(|value| value.as_bytes()) {
         Some(b"no") => Applied::No,
         Some(b"unknown") => Applied::Unknown,
@@ -123,7 +123,7 @@ pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> F
         retryable: status.is_server_error(),
     });
     let is_busy = status == StatusCode::TOO_MANY_REQUESTS;
-    let trouble = Trouble::refused(applied, is_busy, problem.retryable);
+    let trouble = Trouble::from_response(applied, is_busy, problem.retryable);
     let Problem { code, detail: message, .. } = problem;
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     // Only a rate limit has a known end. With other errors the header is a constant, and backoff
@@ -133,7 +133,7 @@ pub(crate) fn refused(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> F
     Failed { trouble, status: status.as_u16(), code, message, retry_after }
 }
 
-fn not_answered(error: &reqwest::Error) -> Failed {
+fn transport_failure(error: &reqwest::Error) -> Failed {
     if error.is_connect() {
         return Failed::new(Trouble::Unreachable, "unreachable", &cause(error));
     }

@@ -223,8 +223,8 @@ impl Builder {
     ///
     /// It is meant for logging and debugging. It runs on the async runtime, so it must not block.
     #[must_use]
-    pub fn trace(mut self, tell: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
-        self.settings.trace = Trace::new(tell);
+    pub fn trace(mut self, callback: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
+        self.settings.trace = Trace::new(callback);
         self
     }
 
@@ -371,8 +371,9 @@ mod tests {
         assert!(matches!(Client::builder().build(), Err(BuildError::NoEndpoints)));
         let no_ca = Client::builder().endpoints(["https://a"]).ca_pem("nothing").build();
         assert!(matches!(no_ca, Err(BuildError::NoCa)));
-        let nobody = Client::builder().endpoints(["https://a"]).identity_pem("nothing", "nothing");
-        assert!(matches!(nobody.build(), Err(BuildError::BadIdentity { .. })));
+        let bad_identity =
+            Client::builder().endpoints(["https://a"]).identity_pem("nothing", "nothing");
+        assert!(matches!(bad_identity.build(), Err(BuildError::BadIdentity { .. })));
         let zero = Client::builder().endpoints(["https://a"]).timeout(Duration::ZERO).build();
         assert!(matches!(zero, Err(BuildError::ZeroTimeout { name: "timeout" })));
     }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use reqwest::Url;
 
-use crate::attempt::{Attempt, Failed, command, judge};
+use crate::attempt::{Attempt, Failed, classify, command};
 use crate::builder::{Builder, Settings};
 use crate::error::Error;
 use crate::execute::{Shared, random_key};
 use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
-use crate::response::{Answer, Page, Row, Written};
+use crate::response::{Page, Response, Row, Written};
 
 /// The `consistency` value of a stale read.
 const STALE: &str = "stale";
@@ -286,12 +286,14 @@ impl Client {
             ..Payload::default()
         };
         let (shared, body) = (&*self.shared, Request { action: "get", payload }.json());
-        let post = |url| command(shared.http.post(url), &body, &random_key(), shared.patience());
-        let all = shared.ask_all("get", post, |it| match judge(it.status, &it.headers, &it.body) {
-            Attempt::Answered(answer) => Ok(Ok(Located::of(answer))),
-            Attempt::Mismatch(_) => Err(Failed::garbled("unexpected conflict for a read")),
-            Attempt::Failed(failed) => Err(failed),
-        });
+        let post =
+            |url| command(shared.http.post(url), &body, &random_key(), shared.attempt_timeout());
+        let all =
+            shared.broadcast("get", post, |it| match classify(it.status, &it.headers, &it.body) {
+                Attempt::Success(response) => Ok(Ok(Located::of(response))),
+                Attempt::Mismatch(_) => Err(Failed::garbled("unexpected conflict for a read")),
+                Attempt::Failed(failed) => Err(failed),
+            });
         all.await.map(|(endpoint, located)| Held { endpoint, located }).collect()
     }
 
@@ -393,7 +395,7 @@ impl Client {
         action: &'static str,
         collection: &'r str,
         payload: Payload<'r>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Response, Error> {
         let payload = Payload { collection: Some(collection), ..payload };
         self.call(&Request { action, payload }, false).await
     }
@@ -403,7 +405,7 @@ impl Client {
         action: &'static str,
         collection: &'r str,
         payload: Payload<'r>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Response, Error> {
         let consistency = self.stale.then_some(STALE);
         let payload = Payload { collection: Some(collection), consistency, ..payload };
         self.call(&Request { action, payload }, true).await

@@ -5,9 +5,9 @@
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
-//! let order = client::cluster::AdminOp::Drain("db3".to_owned());
-//! let plan = client.order(&order, false).await?;
-//! while !client.overview().await?.has_done(&order, &plan) {
+//! let op = client::cluster::AdminOp::Drain("db3".to_owned());
+//! let plan = client.order(&op, false).await?;
+//! while !client.overview().await?.has_done(&op, &plan) {
 //!     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
 //! }
 //! # Ok(())
@@ -66,14 +66,14 @@ impl Client {
     /// * `no_such_node` or `no_such_group` if its target does not exist. A repeated removal can
     ///   also fail this way.
     /// * `upgrade_pending` if a node may run a release that does not support the operation.
-    pub async fn order(&self, order: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
+    pub async fn order(&self, op: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
         let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
-        if let AdminOp::RemoveGroup { last: Some(id), .. } = order {
+        if let AdminOp::RemoveGroup { last: Some(id), .. } = op {
             query.extend([("last", "true"), ("confirm", id)]);
         }
-        query.extend(matches!(order, AdminOp::Shrink(_)).then_some(("shrink", "true")));
-        let (what, method, path): (_, _, &[&str]) = match order {
-            AdminOp::Drain(name) | Order::Shrink(name) => {
+        query.extend(matches!(op, AdminOp::Shrink(_)).then_some(("shrink", "true")));
+        let (what, method, path): (_, _, &[&str]) = match op {
+            AdminOp::Drain(name) | AdminOp::Shrink(name) => {
                 ("drain", Method::POST, &["nodes", name, "drain"])
             }
             AdminOp::Undrain(name) => ("undrain", Method::POST, &["nodes", name, "undrain"]),
@@ -90,12 +90,8 @@ impl Client {
             AdminOp::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
             AdminOp::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
-        self.manage(Request {
-            body: body(order),
-            query: &query,
-            ..Request::new(what, method, path)
-        })
-        .await
+        self.manage(Request { body: body(op), query: &query, ..Request::new(what, method, path) })
+            .await
     }
 
     /// Returns a version of the shard map, which assigns each shard to a group.
@@ -132,12 +128,12 @@ pub fn freshness(overview: &Overview) -> (u64, usize) {
     (changes, overview.nodes.iter().filter(|node| node.reachable).count())
 }
 
-fn body(order: &AdminOp) -> Value {
+fn body(op: &AdminOp) -> Value {
     let field = |setting: &Setting| match setting {
         Setting::Replicas(replicas) => ("replicas", json!(replicas)),
         Setting::ReplaceAfterMs(millis) => ("replace_after_ms", json!(millis)),
     };
-    match order {
+    match op {
         AdminOp::Set(settings) => settings.iter().map(field).collect(),
         AdminOp::AddGroup { replicas } => json!({"replicas": replicas}),
         AdminOp::Pin { shards, to } => json!({"shards": shards, "to": to}),

@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::{Instant, sleep};
 
-use crate::attempt::{Attempt, Failed, Received, command, judge, send};
+use crate::attempt::{Attempt, Failed, Received, classify, command, send};
 use crate::builder::Settings;
 use crate::calls::Client;
 use crate::error::Error;
 use crate::leaders::Leaders;
 use crate::request::{Payload, Request};
-use crate::response::Answer;
+use crate::response::Response;
 use crate::retry::{Budget, Decision, Progress};
 use crate::trace::Step;
 
@@ -41,17 +41,17 @@ pub(crate) struct Shared {
 
 impl Client {
     /// Sends a request to `/command`, with retries. `reads` is true if it changes nothing.
-    pub(crate) async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Answer, Error> {
+    pub(crate) async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Response, Error> {
         let (shared, body) = (&*self.shared, request.json());
-        let post = |url, key: &str, patience| command(shared.http.post(url), &body, key, patience);
-        let read = |endpoint, it: Received| match judge(it.status, &it.headers, &it.body) {
-            Attempt::Answered(answer) => {
-                shared.answered(endpoint, &answer);
-                Ok(Ok(answer))
+        let post = |url, key: &str, timeout| command(shared.http.post(url), &body, key, timeout);
+        let read = |endpoint, it: Received| match classify(it.status, &it.headers, &it.body) {
+            Attempt::Success(response) => {
+                shared.record_response(endpoint, &response);
+                Ok(Ok(response))
             }
-            Attempt::Mismatch(answer) => {
-                shared.answered(endpoint, &answer);
-                Ok(Err(Error::Conflict { present: answer.row() }))
+            Attempt::Mismatch(response) => {
+                shared.record_response(endpoint, &response);
+                Ok(Err(Error::Conflict { present: response.row() }))
             }
             Attempt::Failed(failed) => Err(failed),
         };
@@ -82,11 +82,11 @@ impl Client {
         let mut unknown = false;
         shared.budget.lock().earn();
         loop {
-            let patience = remaining(deadline).min(shared.settings.attempt_timeout);
+            let timeout = remaining(deadline).min(shared.settings.attempt_timeout);
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
             shared.settings.trace.step(Step::Asked { endpoint: &address, what });
-            let sent = send(request(url, &key, patience), patience).await;
+            let sent = send(request(url, &key, timeout), timeout).await;
             let failed = match sent.and_then(|received| read(endpoint, received)) {
                 Ok(result) => return result,
                 Err(failed) => failed,
@@ -156,10 +156,10 @@ impl Shared {
     }
 
     /// Records which endpoint responded, and which node leads the row's shard.
-    fn answered(&self, endpoint: usize, answer: &Answer) {
+    fn record_response(&self, endpoint: usize, response: &Response) {
         self.prefer(endpoint);
         if let (Some(shard), Some(name), Some(leader)) =
-            (answer.shard, &answer.served_by, &answer.leader)
+            (response.shard, &response.served_by, &response.leader)
         {
             self.leaders.told(endpoint, name, ShardId(shard), leader);
         }
@@ -170,41 +170,41 @@ impl Shared {
     }
 
     /// Returns the timeout for a request that is sent only once.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn attempt_timeout(&self) -> Duration {
         self.settings.attempt_timeout.min(self.settings.timeout)
     }
 
     /// Sends a request without a body to `path` at every endpoint.
-    pub(crate) async fn ask_path<T>(
+    pub(crate) async fn broadcast_path<T>(
         &self,
         method: Method,
         path: &str,
         read: Read<T>,
     ) -> ByEndpoint<T> {
         let at_path = |url: Url| url.join(path).expect("a constant path is valid");
-        self.ask_all(path, |url| self.http.request(method.clone(), at_path(url)), read).await
+        self.broadcast(path, |url| self.http.request(method.clone(), at_path(url)), read).await
     }
 
     /// Sends a request to all endpoints concurrently, without retries. The request must be safe to
     /// repeat, because a failure is never reported as an unknown outcome.
-    pub(crate) async fn ask_all<T>(
+    pub(crate) async fn broadcast<T>(
         &self,
         what: &str,
         request: impl Fn(Url) -> RequestBuilder,
         read: Read<T>,
     ) -> ByEndpoint<T> {
         let request = &request;
-        let asked = self.urls.iter().map(|url| async move {
+        let requests = self.urls.iter().map(|url| async move {
             let endpoint = url.origin().ascii_serialization();
             self.settings.trace.step(Step::Asked { endpoint: &endpoint, what });
-            let received = send(request(url.clone()), self.patience()).await;
+            let received = send(request(url.clone()), self.attempt_timeout()).await;
             let result = received.and_then(read).unwrap_or_else(|failed| {
                 self.settings.trace.step(failed.step(&endpoint, None));
                 Err(failed.into_error(false))
             });
             (endpoint, result)
         });
-        join_all(asked).await.into_iter()
+        join_all(requests).await.into_iter()
     }
 
     fn progress(&self, attempts: u32, deadline: Instant) -> Progress {

@@ -10,9 +10,9 @@ use fuzz::{Taken, Target};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::attempt::{Attempt, judge, refused};
+use crate::attempt::{Attempt, classify, parse_error};
 use crate::health::checkup;
-use crate::response::Answer;
+use crate::response::Response;
 
 /// A list of empty strings takes eight times its JSON size, in a vector that grows by doubling.
 const JSON_MEMORY: fn(usize) -> usize = |bytes| 64 * bytes + 16_384;
@@ -21,7 +21,7 @@ const JSON_WORDS: [&str; 10] =
     ["{", "}", "[", "]", ",", "null", "\"\"", "1e999", "\"\\ud800\"", "\"key\":\"\""];
 
 #[test]
-fn fuzz_client_answers() {
+fn fuzz_client_responses() {
     let seeds = [
         r#"{"collection":"c","key":"k","value":"v"}"#,
         r#"{"key":"","value":"","entries":[{"key":"k","value":"v"}],"cursor":"01"}"#,
@@ -29,11 +29,11 @@ fn fuzz_client_answers() {
     ];
     let mut headers = HeaderMap::new();
     headers.insert("rdb-version", HeaderValue::from_static("7"));
-    Target::new("client answers", seeds).words(JSON_WORDS).memory(JSON_MEMORY).run(|input| {
-        match input.decode(|body| Answer::read(&headers, body)) {
-            Ok(answer) => {
-                assert_eq!(answer.version, Some(7));
-                let _page = answer.page();
+    Target::new("client responses", seeds).words(JSON_WORDS).memory(JSON_MEMORY).run(|input| {
+        match input.decode(|body| Response::read(&headers, body)) {
+            Ok(response) => {
+                assert_eq!(response.version, Some(7));
+                let _page = response.page();
                 Taken::Read
             }
             Err(why) => {
@@ -60,12 +60,12 @@ fn fuzz_client_attempts() {
     ];
     let words = ["rdb-applied:no\n", "rdb-applied:unknown\n", "rdb-shard:70000\n", "\n\n"];
     Target::new("client attempts", seeds).words(words).memory(JSON_MEMORY).run(|input| {
-        let Some((status, headers, body)) = response(input.bytes) else {
+        let Some((status, headers, body)) = split_response(input.bytes) else {
             return Taken::refused("no response");
         };
         let said_no = headers.get("rdb-applied").is_some_and(|said| said == "no");
-        match input.decode(|_| judge(status, &headers, body)) {
-            Attempt::Answered(_) => assert_eq!(status, StatusCode::OK),
+        match input.decode(|_| classify(status, &headers, body)) {
+            Attempt::Success(_) => assert_eq!(status, StatusCode::OK),
             Attempt::Mismatch(_) => assert_eq!(status, StatusCode::CONFLICT),
             Attempt::Failed(failed) => {
                 assert!(said_no || failed.trouble.applied() == Applied::Unknown, "{failed:?}");
@@ -73,13 +73,13 @@ fn fuzz_client_attempts() {
                 assert!(said_no || error.applied() == Applied::Unknown, "{error:?}");
             }
         }
-        let failed = refused(status, &headers, body);
+        let failed = parse_error(status, &headers, body);
         assert!(said_no || failed.trouble.applied() == Applied::Unknown, "{failed:?}");
         Taken::Read
     });
 }
 
-fn response(bytes: &[u8]) -> Option<(StatusCode, HeaderMap, &[u8])> {
+fn split_response(bytes: &[u8]) -> Option<(StatusCode, HeaderMap, &[u8])> {
     let (status, mut rest) = bytes.split_first_chunk::<2>()?;
     let status = StatusCode::from_u16(u16::from_be_bytes(*status)).ok()?;
     let mut headers = HeaderMap::new();
@@ -122,7 +122,7 @@ fn fuzz_health_pages() {
 }
 
 #[test]
-fn fuzz_statuses_and_notes() {
+fn fuzz_status_and_snapshot_responses() {
     let status = Status {
         cluster_id: "c1".to_owned(),
         nodes: vec![NodeStatus::default()],
@@ -138,16 +138,16 @@ fn fuzz_statuses_and_notes() {
     ];
     Target::new("statuses", seeds).words(JSON_WORDS).memory(JSON_MEMORY).run(|input| {
         let status = input.decode(|body| serde_json::from_slice::<Status>(body));
-        let noted = input.decode(|body| serde_json::from_slice::<SnapshotRequested>(body));
+        let requested = input.decode(|body| serde_json::from_slice::<SnapshotRequested>(body));
         if let Ok(status) = &status {
             let again = serde_json::to_vec(status).unwrap();
             assert_eq!(serde_json::from_slice::<Status>(&again).unwrap(), *status);
         }
-        if let Ok(noted) = &noted {
-            let again = serde_json::to_vec(noted).unwrap();
-            assert_eq!(serde_json::from_slice::<SnapshotRequested>(&again).unwrap(), *noted);
+        if let Ok(requested) = &requested {
+            let again = serde_json::to_vec(requested).unwrap();
+            assert_eq!(serde_json::from_slice::<SnapshotRequested>(&again).unwrap(), *requested);
         }
-        match (status, noted) {
+        match (status, requested) {
             (Err(why), Err(_)) => Taken::refused(why),
             _ => Taken::Read,
         }

@@ -57,7 +57,7 @@ impl Client {
             Probe::Ready => "/readyz?verbose",
         };
         let read = |it: Received| Ok(checkup(it.status, &String::from_utf8_lossy(&it.body)));
-        let all = self.shared.ask_path(Method::GET, path, read);
+        let all = self.shared.broadcast_path(Method::GET, path, read);
         all.await.map(|(endpoint, checkup)| Health { endpoint, checkup }).collect()
     }
 }

@@ -50,9 +50,10 @@ impl Leaders {
         {
             *name = Some(served_by.to_owned());
         }
-        let its = |name: &Option<String>| name.as_deref() == Some(leader);
+        let is_leader = |name: &Option<String>| name.as_deref() == Some(leader);
         // An endpoint that has not responded yet may be the leader, so try it.
-        let found = names.iter().position(its).or_else(|| names.iter().position(Option::is_none));
+        let found =
+            names.iter().position(is_leader).or_else(|| names.iter().position(Option::is_none));
         if let Some(known) = shards.get_mut(usize::from(shard.0)) {
             *known = found;
         }
@@ -74,26 +75,26 @@ mod tests {
     const COLLECTION: &str = "c";
     const KEY: &[u8] = b"k";
 
-    fn told(leaders: &Leaders, endpoint: usize, served_by: &str, leader: &str) -> Option<usize> {
+    fn record(leaders: &Leaders, endpoint: usize, served_by: &str, leader: &str) -> Option<usize> {
         leaders.told(endpoint, served_by, api::shard::of_key(COLLECTION, KEY), leader);
         leaders.endpoint(COLLECTION, KEY)
     }
 
     #[test]
-    fn a_leader_is_found_by_asking_where_nobody_answered_yet() {
+    fn a_leader_is_found_by_trying_endpoints_that_have_not_responded() {
         let leaders = Leaders::among(3);
         assert_eq!(leaders.endpoint(COLLECTION, KEY), None);
-        assert_eq!(told(&leaders, 1, "b", "c"), Some(0));
-        assert_eq!(told(&leaders, 0, "a", "c"), Some(2));
-        assert_eq!(told(&leaders, 2, "c", "c"), Some(2));
-        assert_eq!(told(&leaders, 2, "c", "a"), Some(0), "another one leads");
+        assert_eq!(record(&leaders, 1, "b", "c"), Some(0));
+        assert_eq!(record(&leaders, 0, "a", "c"), Some(2));
+        assert_eq!(record(&leaders, 2, "c", "c"), Some(2));
+        assert_eq!(record(&leaders, 2, "c", "a"), Some(0), "another one leads");
         assert_eq!(leaders.endpoint(COLLECTION, b"of another shard"), None);
     }
 
     #[test]
-    fn where_no_answer_came_from_nobody_is_sent() {
+    fn an_endpoint_that_failed_is_no_longer_preferred() {
         let leaders = Leaders::among(2);
-        assert_eq!(told(&leaders, 0, "a", "a"), Some(0));
+        assert_eq!(record(&leaders, 0, "a", "a"), Some(0));
         leaders.lost(0);
         assert_eq!(leaders.endpoint(COLLECTION, KEY), None);
     }
@@ -101,7 +102,7 @@ mod tests {
     #[test]
     fn behind_a_proxy_all_are_as_good() {
         let leaders = Leaders::among(1);
-        assert_eq!(told(&leaders, 0, "a", "b"), None);
-        assert_eq!(told(&leaders, 0, "b", "c"), None);
+        assert_eq!(record(&leaders, 0, "a", "b"), None);
+        assert_eq!(record(&leaders, 0, "b", "c"), None);
     }
 }

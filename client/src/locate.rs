@@ -1,7 +1,7 @@
 //! The results of the calls that report where a row is stored, and what each node has of it.
 
 use crate::error::Error;
-use crate::response::{Answer, Row};
+use crate::response::{Response, Row};
 
 /// A row and its location, as returned by [`Client::locate`](crate::Client::locate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,9 +26,9 @@ pub struct Held {
 }
 
 impl Located {
-    pub(crate) fn of(mut answer: Answer) -> Self {
-        let (shard, group) = (answer.shard, answer.group);
-        let served_by = answer.served_by.take();
-        Self { row: answer.row(), shard, group, served_by }
+    pub(crate) fn of(mut response: Response) -> Self {
+        let (shard, group) = (response.shard, response.group);
+        let served_by = response.served_by.take();
+        Self { row: response.row(), shard, group, served_by }
     }
 }

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::attempt::{Failed, Received, command, refused, send};
+use crate::attempt::{Failed, Received, command, parse_error, send};
 use crate::builder::secret;
 use crate::calls::Client;
 use crate::error::Error;
@@ -21,10 +21,10 @@ use crate::response::json;
 use crate::retry::Trouble;
 
 /// The most attempts at one node that lacks the route. A proxy may pick another node each time.
-const OLD_ANSWERS_MAX: u32 = 3;
+const OLD_NODE_ATTEMPTS_MAX: u32 = 3;
 
 /// How long other endpoints may take to respond to a poll after the first one has.
-const STRAGGLERS_MAX: Duration = Duration::from_millis(300);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The error code that newer nodes also use to reject changes while an older node remains.
 const UPGRADE_PENDING: &str = "upgrade_pending";
@@ -63,12 +63,12 @@ impl Client {
         let shared = &*self.shared;
         let requests = shared.urls.iter().map(|url| async move {
             let request = shared.http.get(at(url.clone(), path));
-            json::<T>(&send(request, shared.patience()).await.ok()?.body).ok()
+            json::<T>(&send(request, shared.attempt_timeout()).await.ok()?.body).ok()
         });
         let mut requests: FuturesUnordered<_> = requests.collect();
         while let Some(response) = requests.next().await {
             let Some(first) = response else { continue };
-            let others: Vec<_> = requests.take_until(sleep(STRAGGLERS_MAX)).collect().await;
+            let others: Vec<_> = requests.take_until(sleep(STRAGGLER_TIMEOUT)).collect().await;
             return [first].into_iter().chain(others.into_iter().flatten()).collect();
         }
         Vec::new()
@@ -82,26 +82,27 @@ impl Client {
             return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
         }
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let request = |url, key: &str, patience| {
+        let request = |url, key: &str, timeout| {
             let mut url = at(url, path);
             for (name, value) in query {
                 url.query_pairs_mut().append_pair(name, value);
             }
             let code = code.map(|code| (ADMIN_CODE, secret(code))).into_iter().collect();
             let request = self.shared.http.request(method.clone(), url).headers(code);
-            command(request, body.as_bytes(), key, patience)
+            command(request, body.as_bytes(), key, timeout)
         };
-        let mut refusals = Refusals { endpoints: self.shared.urls.len(), ..Refusals::default() };
+        let mut errors =
+            ErrorHistory { endpoints: self.shared.urls.len(), ..ErrorHistory::default() };
         let read = |endpoint, it: Received| {
             if !it.status.is_success() {
-                return Err(refusals.note(&it));
+                return Err(errors.record(&it));
             }
             self.shared.prefer(endpoint);
             Ok(Ok(it.body))
         };
         let reads = query.contains(&("dry_run", "true")) || method.is_safe();
         let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
-        match (result, refusals.last) {
+        match (result, errors.last) {
             // Prefer a node's own error to that of a dead or outdated endpoint that came last.
             (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
             (result, _) => result,
@@ -111,7 +112,7 @@ impl Client {
 
 /// The error responses that one call has received.
 #[derive(Default)]
-struct Refusals {
+struct ErrorHistory {
     /// How often each node responded that it does not have the route.
     old: BTreeMap<String, u32>,
     /// The last error response of any other kind.
@@ -120,26 +121,27 @@ struct Refusals {
     endpoints: usize,
 }
 
-impl Refusals {
+impl ErrorHistory {
     /// Records an error response, and classifies it for the retry policy.
-    fn note(&mut self, it: &Received) -> Failed {
+    fn record(&mut self, it: &Received) -> Failed {
         let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
         let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
         let Some(node) = node.filter(|_| is_old) else {
-            let mut failed = self.last.insert(refused(it.status, &it.headers, &it.body)).clone();
+            let mut failed =
+                self.last.insert(parse_error(it.status, &it.headers, &it.body)).clone();
             if failed.code == "wrong_code" && self.endpoints > 1 {
                 self.endpoints -= 1;
                 failed.trouble = Trouble::Unavailable(failed.trouble.applied());
             }
             return failed;
         };
-        let answers = self.old.entry(node.to_owned()).or_default();
-        *answers += 1;
-        let retryable = *answers < OLD_ANSWERS_MAX || self.last.is_some();
+        let count = self.old.entry(node.to_owned()).or_default();
+        *count += 1;
+        let retryable = *count < OLD_NODE_ATTEMPTS_MAX || self.last.is_some();
         let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
         let message =
             format!("the older release that runs on {names} lacks this route: upgrade every node");
-        let trouble = Trouble::refused(Applied::No, false, retryable);
+        let trouble = Trouble::from_response(Applied::No, false, retryable);
         Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
     }
 }

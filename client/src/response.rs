@@ -48,7 +48,7 @@ pub struct Page {
 
 /// A parsed response from `/command`, for any action.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) body: Body,
     pub(crate) version: Option<u64>,
     pub(crate) replay: bool,
@@ -86,7 +86,7 @@ pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(body).map_err(|error| Error::Garbled { message: error.to_string() })
 }
 
-impl Answer {
+impl Response {
     pub(crate) fn read(headers: &HeaderMap, body: &[u8]) -> Result<Self, Error> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         Ok(Self {

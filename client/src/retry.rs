@@ -34,7 +34,7 @@ pub enum Trouble {
 
 impl Trouble {
     /// Classifies a node's error response.
-    pub(crate) fn refused(applied: Applied, is_busy: bool, retryable: bool) -> Self {
+    pub(crate) fn from_response(applied: Applied, is_busy: bool, retryable: bool) -> Self {
         match (is_busy, retryable) {
             // If a proxy retried the request, an earlier attempt may have taken effect.
             (true, _) if applied == Applied::No => Self::Busy,
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_is_asked_once_before_the_first_pause() {
+    fn every_node_is_tried_once_before_the_first_pause() {
         for trouble in [Trouble::Unreachable, Trouble::Lost, UNAVAILABLE] {
             assert_eq!(pause(trouble, 1), Duration::ZERO);
             assert_eq!(pause(trouble, 2), Duration::ZERO);

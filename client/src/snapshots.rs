@@ -9,7 +9,7 @@ pub use api::snapshot::Noted;
 pub use api::snapshot::{Goal, SnapshotRequested};
 use reqwest::{Method, StatusCode};
 
-use crate::attempt::refused;
+use crate::attempt::parse_error;
 use crate::calls::Client;
 use crate::error::Error;
 use crate::response::json;
@@ -30,9 +30,9 @@ impl Client {
     /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). Repeating the
     /// call is safe, and costs nothing if no entry was applied in between.
     pub async fn ask_snapshots(&self) -> Vec<Asked> {
-        let all = self.shared.ask_path(Method::POST, "/v1/snapshots", |it| match it.status {
+        let all = self.shared.broadcast_path(Method::POST, "/v1/snapshots", |it| match it.status {
             StatusCode::ACCEPTED => Ok(json(&it.body)),
-            status => Err(refused(status, &it.headers, &it.body)),
+            status => Err(parse_error(status, &it.headers, &it.body)),
         });
         all.await.map(|(endpoint, noted)| Asked { endpoint, noted }).collect()
     }

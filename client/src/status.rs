@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::attempt::{Failed, Received, refused, wrong_status};
+use crate::attempt::{Failed, Received, parse_error, wrong_status};
 use crate::calls::Client;
 use crate::error::Error;
 use crate::response::json;
@@ -36,7 +36,7 @@ impl Client {
     /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). An endpoint
     /// that does not respond has an error in [`Seen::status`].
     pub async fn statuses(&self) -> Vec<Seen> {
-        let responses = self.shared.ask_path(Method::GET, PATH, parse::<Status>).await;
+        let responses = self.shared.broadcast_path(Method::GET, PATH, parse::<Status>).await;
         responses.map(|(endpoint, status)| Seen { endpoint, status }).collect()
     }
 
@@ -44,7 +44,7 @@ impl Client {
     ///
     /// The diagnostics are empty if the endpoint returns no status or runs an older release.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
-        let responses = self.shared.ask_path(Method::GET, PATH, parse::<Value>).await;
+        let responses = self.shared.broadcast_path(Method::GET, PATH, parse::<Value>).await;
         let all = responses.map(|(endpoint, body)| match body.and_then(split) {
             Ok((status, diagnostics)) => (Seen { endpoint, status: Ok(status) }, diagnostics),
             Err(error) => (Seen { endpoint, status: Err(error) }, Diagnostics::default()),
@@ -58,7 +58,7 @@ fn parse<T: DeserializeOwned>(response: Received) -> Result<Result<T, Error>, Fa
     let Received { status, headers, body } = response;
     match status {
         StatusCode::OK => Ok(json(&body)),
-        _ if headers.contains_key("rdb-error") => Err(refused(status, &headers, &body)),
+        _ if headers.contains_key("rdb-error") => Err(parse_error(status, &headers, &body)),
         _ => Ok(Err(wrong_status(status).into_error(false))),
     }
 }

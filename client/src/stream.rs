@@ -34,10 +34,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::wire::kv;
-use api::wire::kv::put_request::Condition as Given;
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::put_request::Condition as PutCondition;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use api::wire::kv::stream_request::Action;
-use api::wire::kv::write_response::Result as Done;
+use api::wire::kv::write_response::Result as WriteResult;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -47,10 +47,10 @@ use crate::builder::Settings;
 use crate::error::Error;
 use crate::response;
 use driver::Driver;
-use pending::{Order, Troubles};
+use pending::{LastFailure, PendingCall};
 
 /// The capacity of the queue to the connection's task. When it is full, new calls wait.
-const ORDERS_MAX: usize = 1024;
+const QUEUED_CALLS_MAX: usize = 1024;
 
 /// A connection that carries many concurrent calls. Create it with
 /// [`Builder::stream`](crate::Builder::stream).
@@ -61,10 +61,10 @@ const ORDERS_MAX: usize = 1024;
 /// See the [module documentation](crate::stream) for ordering, errors and retries.
 #[derive(Clone, Debug)]
 pub struct Stream {
-    orders: mpsc::Sender<Order>,
+    calls: mpsc::Sender<PendingCall>,
     timeout: Duration,
     fails_when_throttled: bool,
-    troubles: Arc<Troubles>,
+    last_failure: Arc<LastFailure>,
 }
 
 /// A row's value and version.
@@ -105,12 +105,12 @@ pub enum Condition {
 impl Stream {
     pub(crate) fn open(endpoints: Vec<Endpoint>, settings: Settings) -> Self {
         let timeout = settings.timeout;
-        let (orders, waiting) = mpsc::channel(ORDERS_MAX);
-        let troubles = Arc::default();
-        let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&troubles));
+        let (calls, waiting) = mpsc::channel(QUEUED_CALLS_MAX);
+        let last_failure = Arc::default();
+        let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&last_failure));
         // The task ends when the last clone is dropped and all calls are complete.
         tokio::spawn(driver.run());
-        Self { orders, timeout, fails_when_throttled: false, troubles }
+        Self { calls, timeout, fails_when_throttled: false, last_failure }
     }
 
     /// Returns a handle to the same connection for callers that limit their own rate.
@@ -151,9 +151,9 @@ impl Stream {
         condition: Condition,
     ) -> Result<Written, Error> {
         let condition = match condition {
-            Condition::Absent => Given::IfVersion(0),
-            Condition::Version(version) => Given::IfVersion(version),
-            Condition::Value(value) => Given::IfValue(value),
+            Condition::Absent => PutCondition::IfVersion(0),
+            Condition::Version(version) => PutCondition::IfVersion(version),
+            Condition::Value(value) => PutCondition::IfValue(value),
         };
         self.put_with(collection, key.into(), value.into(), Some(condition)).await
     }
@@ -207,11 +207,13 @@ impl Stream {
         let (collection, key) = (collection.to_owned(), key.into());
         let action = Action::Delete(kv::DeleteRequest { collection, key, if_version: None });
         match self.call(action).await? {
-            Answered::Written(answer) if answer.result() == Done::NotFound => Ok(None),
-            Answered::Written(kv::WriteResponse { value, version, .. }) => {
+            StreamResult::Written(response) if response.result() == WriteResult::NotFound => {
+                Ok(None)
+            }
+            StreamResult::Written(kv::WriteResponse { value, version, .. }) => {
                 Ok(Some(Row { value: value.unwrap_or_default(), version }))
             }
-            _ => Err(mixed_up()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -222,10 +224,10 @@ impl Stream {
         let (collection, key) = (collection.to_owned(), key.into());
         let action = Action::Get(kv::GetRequest { collection, key, stale: false });
         match self.call(action).await? {
-            Answered::Found(kv::GetResponse { row }) => {
+            StreamResult::Found(kv::GetResponse { row }) => {
                 Ok(row.map(|kv::Row { value, version, .. }| Row { value, version }))
             }
-            _ => Err(mixed_up()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -234,45 +236,45 @@ impl Stream {
         collection: &str,
         key: Bytes,
         value: Bytes,
-        condition: Option<Given>,
+        condition: Option<PutCondition>,
     ) -> Result<Written, Error> {
         let (collection, row) = (collection.to_owned(), key.clone());
         let action = Action::Put(kv::PutRequest { collection, key, value, condition });
         written(&row, self.call(action).await?)
     }
 
-    async fn call(&self, action: Action) -> Result<Answered, Error> {
+    async fn call(&self, action: Action) -> Result<StreamResult, Error> {
         let deadline = Instant::now() + self.timeout;
-        let (mut order, mut ticket) = Order::new(action, deadline);
-        order.fails_when_throttled = self.fails_when_throttled;
-        let answered = timeout_at(deadline, async {
-            self.orders.send(order).await.ok()?;
-            ticket.answer().await
+        let (mut call, mut ticket) = PendingCall::new(action, deadline);
+        call.fails_when_throttled = self.fails_when_throttled;
+        let finished = timeout_at(deadline, async {
+            self.calls.send(call).await.ok()?;
+            ticket.wait().await
         });
-        match answered.await {
-            Ok(Some(answer)) => answer,
+        match finished.await {
+            Ok(Some(result)) => result,
             // The runtime is shutting down, or the deadline has passed.
-            Ok(None) | Err(_) => Err(ticket.give_up(&self.troubles)),
+            Ok(None) | Err(_) => Err(ticket.give_up(&self.last_failure)),
         }
     }
 }
 
 /// Converts the response to a put, an append or an increment.
-fn written(key: &[u8], answered: Answered) -> Result<Written, Error> {
-    let Answered::Written(answer) = answered else { return Err(mixed_up()) };
-    if answer.result() == Done::Mismatch {
+fn written(key: &[u8], result: StreamResult) -> Result<Written, Error> {
+    let StreamResult::Written(response) = result else { return Err(unexpected_response()) };
+    if response.result() == WriteResult::Mismatch {
         let text = |bytes: &[u8]| str::from_utf8(bytes).ok().map(str::to_owned);
-        let present = (answer.version != 0).then(|| response::Row {
+        let present = (response.version != 0).then(|| response::Row {
             key: String::from_utf8_lossy(key).into_owned(),
-            value: answer.value.as_deref().and_then(text),
-            version: Some(answer.version),
+            value: response.value.as_deref().and_then(text),
+            version: Some(response.version),
         });
         return Err(Error::Conflict { present });
     }
-    let kv::WriteResponse { version, value, replay, .. } = answer;
+    let kv::WriteResponse { version, value, replay, .. } = response;
     Ok(Written { version, value, replay })
 }
 
-fn mixed_up() -> Error {
+fn unexpected_response() -> Error {
     Error::Garbled { message: "the response type does not match the request".to_owned() }
 }

@@ -29,18 +29,18 @@ pub enum Step<'s> {
 
 /// The trace callback, if one is set.
 #[derive(Clone, Default)]
-pub(crate) struct Trace(Option<Arc<Tell>>);
+pub(crate) struct Trace(Option<Arc<Callback>>);
 
-type Tell = dyn Fn(Step<'_>) + Send + Sync;
+type Callback = dyn Fn(Step<'_>) + Send + Sync;
 
 impl Trace {
-    pub(crate) fn new(tell: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(tell)))
+    pub(crate) fn new(callback: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(callback)))
     }
 
     pub(crate) fn step(&self, step: Step<'_>) {
-        if let Some(tell) = &self.0 {
-            tell(step);
+        if let Some(callback) = &self.0 {
+            callback(step);
         }
     }
 }

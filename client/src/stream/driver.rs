@@ -12,7 +12,7 @@ use std::time::Duration;
 use api::Applied;
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -24,7 +24,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::attempt::Failed;
 use crate::builder::Settings;
 use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
-use crate::stream::pending::{Order, Troubles};
+use crate::stream::pending::{LastFailure, PendingCall};
 use crate::trace::{Step, Trace};
 
 /// The most open calls at a time. A node executes no more than this for one stream.
@@ -38,7 +38,7 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 const BATCHES_WAITING: usize = 1;
 
 /// The timeout for the node's greeting: its first message, which carries its clock.
-const GREETING_MAX: Duration = Duration::from_secs(2);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest message: a value of the hard maximum, plus the responses batched with it.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -48,17 +48,17 @@ pub(super) struct Driver {
     endpoints: Vec<Endpoint>,
     /// The index of the endpoint in use, modulo the number of endpoints.
     current: usize,
-    orders: mpsc::Receiver<Order>,
+    calls: mpsc::Receiver<PendingCall>,
     policy: Policy,
     budget: Budget,
     trace: Trace,
-    troubles: Arc<Troubles>,
+    last_failure: Arc<LastFailure>,
     /// The random `rdb-client` name, which identifies this stream across connections.
     name: AsciiMetadataValue,
     bearer: Option<HeaderValue>,
     /// The last sequence number that was assigned.
     sequence: u64,
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenCall>,
     /// The open calls that have not been sent on the current connection.
     unsent: VecDeque<u64>,
     /// The open calls that are backing off, with the time of their retry.
@@ -66,11 +66,11 @@ pub(super) struct Driver {
 }
 
 /// A call that has no final response yet.
-struct Open {
-    order: Order,
+struct OpenCall {
+    call: PendingCall,
     /// When the call was first sent, by a node's clock. It is 0 until then.
     sent_at_ms: u64,
-    refusals: u32,
+    rejections: u32,
     /// Whether an earlier attempt may have taken effect.
     unknown: bool,
 }
@@ -86,9 +86,9 @@ struct StreamLink {
 impl Driver {
     pub(super) fn new(
         endpoints: Vec<Endpoint>,
-        orders: mpsc::Receiver<Order>,
+        calls: mpsc::Receiver<PendingCall>,
         Settings { policy, trace, bearer, .. }: Settings,
-        troubles: Arc<Troubles>,
+        last_failure: Arc<LastFailure>,
     ) -> Self {
         let name = format!("{:032x}", rand::random::<u128>());
         let name = name.parse().expect("digits are ASCII");
@@ -97,11 +97,11 @@ impl Driver {
         Self {
             endpoints,
             current,
-            orders,
+            calls,
             policy,
             budget: Budget::default(),
             trace,
-            troubles,
+            last_failure,
             name,
             bearer,
             sequence: 0,
@@ -116,26 +116,26 @@ impl Driver {
         let mut failures = 0;
         loop {
             if self.open.is_empty() {
-                let Some(order) = self.orders.recv().await else { return };
-                self.admit(order);
+                let Some(call) = self.calls.recv().await else { return };
+                self.admit(call);
             }
             match self.connect().await {
                 Ok(link) => {
                     failures = 0;
-                    self.troubles.forget();
-                    if self.converse(link).await.is_break() {
+                    self.last_failure.clear();
+                    if self.serve(link).await.is_break() {
                         return;
                     }
                 }
                 Err(status) => {
                     failures += 1;
-                    self.lost("unreachable", &status);
-                    self.end_if_denied(&status);
-                    self.end_if_throttled(&status);
+                    self.record_failure("unreachable", &status);
+                    self.fail_if_denied(&status);
+                    self.fail_if_throttled(&status);
                 }
             }
             self.current = self.current.wrapping_add(1);
-            self.begin_anew();
+            self.requeue();
             let progress = self.progress(failures, Duration::MAX);
             sleep(match self.policy.decide(Trouble::Unreachable, progress) {
                 Decision::Again(pause) => pause,
@@ -161,36 +161,38 @@ impl Driver {
             let greeting = inbox.message().await?;
             Ok::<_, Status>((inbox, greeting))
         };
-        let late = |_| Status::deadline_exceeded("timed out waiting for the node's first message");
-        let (inbox, greeting) = timeout(GREETING_MAX, greeting).await.map_err(late)??;
-        let greeting = greeting.ok_or_else(hung_up)?;
+        let timed_out =
+            |_| Status::deadline_exceeded("timed out waiting for the node's first message");
+        let (inbox, greeting) = timeout(GREETING_TIMEOUT, greeting).await.map_err(timed_out)??;
+        let greeting = greeting.ok_or_else(stream_closed)?;
         Ok(StreamLink { outbox, inbox, greeted: (greeting.now_ms, Instant::now()) })
     }
 
     /// Sends calls and delivers responses. Returns `Continue` to reconnect to the next endpoint,
     /// or `Break` if no caller is left.
-    async fn converse(&mut self, mut link: StreamLink) -> ControlFlow<()> {
+    async fn serve(&mut self, mut link: StreamLink) -> ControlFlow<()> {
         let mut fresh = Vec::new();
-        let mut called = true;
+        let mut has_callers = true;
         loop {
-            if !called && self.open.is_empty() {
+            if !has_callers && self.open.is_empty() {
                 return ControlFlow::Break(());
             }
             let free = OPEN_MAX.saturating_sub(self.open.len());
             let due = self.later.first().map(|(due, _)| *due);
             tokio::select! {
                 biased;
-                answers = link.inbox.message() => {
-                    let answers = answers.and_then(|answers| answers.ok_or_else(hung_up));
-                    let answers = answers.inspect_err(|status| self.lost("no_answer", status));
-                    if !answers.is_ok_and(|answers| self.answered(answers)) {
+                message = link.inbox.message() => {
+                    let responses = message
+                        .and_then(|message| message.ok_or_else(stream_closed))
+                        .inspect_err(|status| self.record_failure("no_answer", status));
+                    if !responses.is_ok_and(|responses| self.handle_responses(responses)) {
                         return ControlFlow::Continue(());
                     }
                 }
                 // Receive before sending, so that calls that arrive together share a batch.
-                count = self.orders.recv_many(&mut fresh, free), if called && free > 0 => {
-                    called = count > 0;
-                    fresh.drain(..).for_each(|order| self.admit(order));
+                count = self.calls.recv_many(&mut fresh, free), if has_callers && free > 0 => {
+                    has_callers = count > 0;
+                    fresh.drain(..).for_each(|call| self.admit(call));
                 }
                 Ok(permit) = link.outbox.reserve(), if !self.unsent.is_empty() => {
                     let batch = self.batch(link.now_ms());
@@ -206,10 +208,10 @@ impl Driver {
     }
 
     /// Assigns a sequence number to a new call, and queues it for sending.
-    fn admit(&mut self, order: Order) {
+    fn admit(&mut self, call: PendingCall) {
         self.budget.earn();
         self.sequence += 1;
-        let open = Open { order, sent_at_ms: 0, refusals: 0, unknown: false };
+        let open = OpenCall { call, sent_at_ms: 0, rejections: 0, unknown: false };
         self.open.insert(self.sequence, open);
         self.unsent.push_back(self.sequence);
     }
@@ -220,14 +222,14 @@ impl Driver {
         while requests.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
             let Some(sequence) = self.unsent.pop_front() else { break };
             let Some(open) = self.open.get_mut(&sequence) else { continue };
-            if !open.order.begin() {
+            if !open.call.begin() {
                 self.open.remove(&sequence);
                 continue;
             }
             if open.sent_at_ms == 0 {
                 open.sent_at_ms = now_ms;
             }
-            let action = open.order.action.clone();
+            let action = open.call.action.clone();
             bytes += action.encoded_len();
             let sent_at_ms = open.sent_at_ms;
             requests.push(kv::StreamRequest { sequence, sent_at_ms, action: Some(action) });
@@ -236,33 +238,33 @@ impl Driver {
     }
 
     /// Delivers responses to their callers. Returns whether to stay with this node.
-    fn answered(&mut self, answers: kv::StreamAnswers) -> bool {
-        let mut fit = true;
-        for kv::StreamAnswer { sequence, result } in answers.answers {
+    fn handle_responses(&mut self, responses: kv::StreamAnswers) -> bool {
+        let mut keep_node = true;
+        for kv::StreamAnswer { sequence, result } in responses.answers {
             // The caller has given up, or the call was completed on another connection.
             let Some(open) = self.open.remove(&sequence) else { continue };
             match result {
-                Some(Answered::Refused(refused)) => {
-                    fit &= self.refused(sequence, open, refused);
+                Some(StreamResult::Refused(rejection)) => {
+                    keep_node &= self.handle_error(sequence, open, rejection);
                 }
-                Some(result) => open.order.answer(Ok(result)),
-                None => open.order.answer(Err(Failed::garbled("no result").into_error(true))),
+                Some(result) => open.call.complete(Ok(result)),
+                None => open.call.complete(Err(Failed::garbled("no result").into_error(true))),
             }
         }
-        fit
+        keep_node
     }
 
     /// Retries or fails a rejected call. Returns whether to stay with this node.
-    fn refused(&mut self, sequence: u64, mut open: Open, refused: kv::Refused) -> bool {
-        let kv::Refused { code, message, unknown, retryable, status, .. } = refused;
-        let applied = if unknown && open.order.writes() { Applied::Unknown } else { Applied::No };
-        let trouble = Trouble::refused(applied, status == 429, retryable);
-        open.refusals += 1;
+    fn handle_error(&mut self, sequence: u64, mut open: OpenCall, rejection: kv::Refused) -> bool {
+        let kv::Refused { code, message, unknown, retryable, status, .. } = rejection;
+        let applied = if unknown && open.call.writes() { Applied::Unknown } else { Applied::No };
+        let trouble = Trouble::from_response(applied, status == 429, retryable);
+        open.rejections += 1;
         open.unknown |= applied == Applied::Unknown;
-        let remaining = open.order.deadline.saturating_duration_since(Instant::now());
+        let remaining = open.call.deadline.saturating_duration_since(Instant::now());
         let status = u16::try_from(status).unwrap_or_default();
         let failed = Failed { trouble, status, code, message, retry_after: None };
-        let again = match self.policy.decide(trouble, self.progress(open.refusals, remaining)) {
+        let again = match self.policy.decide(trouble, self.progress(open.rejections, remaining)) {
             _ if failed.is_throttled() && open.fails_when_throttled() => None,
             Decision::Again(pause) => self.budget.spend().then_some(pause),
             Decision::GiveUp => None,
@@ -270,7 +272,7 @@ impl Driver {
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), again));
         let Some(pause) = again else {
             let error = failed.into_error(open.unknown);
-            open.order.answer(Err(error));
+            open.call.complete(Err(error));
             return true;
         };
         self.open.insert(sequence, open);
@@ -279,50 +281,50 @@ impl Driver {
     }
 
     /// Fails all open calls if a node denies access, because the other nodes would deny it too.
-    fn end_if_denied(&mut self, denial: &Status) {
+    fn fail_if_denied(&mut self, denial: &Status) {
         let status = match denial.code() {
             Code::Unauthenticated => 401,
             Code::PermissionDenied => 403,
             _ => return,
         };
         let failed = Failed::new(Trouble::Final(Applied::No), code_of(denial), denial.message());
-        for Open { order, unknown, .. } in std::mem::take(&mut self.open).into_values() {
-            order.answer(Err(Failed { status, ..failed.clone() }.into_error(unknown)));
+        for OpenCall { call, unknown, .. } in std::mem::take(&mut self.open).into_values() {
+            call.complete(Err(Failed { status, ..failed.clone() }.into_error(unknown)));
         }
     }
 
     /// Fails the calls with `fails_when_throttled` if a role's limit rejected the connection.
-    fn end_if_throttled(&mut self, status: &Status) {
+    fn fail_if_throttled(&mut self, status: &Status) {
         let failed = Failed::new(Trouble::Busy, code_of(status), status.message());
         if !failed.is_throttled() {
             return;
         }
         // Calls that are still queued would time out behind the others.
         while self.open.len() < OPEN_MAX
-            && let Ok(order) = self.orders.try_recv()
+            && let Ok(call) = self.calls.try_recv()
         {
-            self.admit(order);
+            self.admit(call);
         }
         for (_, open) in self.open.extract_if(.., |_, open| open.fails_when_throttled()) {
-            open.order.answer(Err(failed.clone().into_error(false)));
+            open.call.complete(Err(failed.clone().into_error(false)));
         }
     }
 
     /// Records why the connection was lost or could not be established.
-    fn lost(&self, code: &'static str, status: &Status) {
+    fn record_failure(&self, code: &'static str, status: &Status) {
         let failed = Failed::new(Trouble::Lost, code, status.message());
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), Some(Duration::ZERO)));
-        self.troubles.note(code, failed.message);
+        self.last_failure.record(code, failed.message);
     }
 
     /// Queues all open calls for a new connection. Calls that are backing off keep their pause.
-    fn begin_anew(&mut self) {
-        let refused: BTreeSet<u64> = self.later.iter().map(|(_, sequence)| *sequence).collect();
+    fn requeue(&mut self) {
+        let backing_off: BTreeSet<u64> = self.later.iter().map(|(_, sequence)| *sequence).collect();
         self.unsent.clear();
         for (sequence, open) in &mut self.open {
-            if !refused.contains(sequence) {
+            if !backing_off.contains(sequence) {
                 // A write that was sent and got no response may have taken effect (E2).
-                open.unknown |= open.order.has_begun() && open.order.writes();
+                open.unknown |= open.call.has_begun() && open.call.writes();
                 self.unsent.push_back(*sequence);
             }
         }
@@ -339,11 +341,11 @@ impl Driver {
     }
 }
 
-impl Open {
+impl OpenCall {
     /// A call with an unknown outcome is always retried here, because a retry is safe only with the
     /// same sequence number.
     fn fails_when_throttled(&self) -> bool {
-        self.order.fails_when_throttled && !self.unknown
+        self.call.fails_when_throttled && !self.unknown
     }
 }
 
@@ -361,6 +363,6 @@ fn code_of(status: &Status) -> &str {
     status.metadata().get("rdb-code").and_then(|code| code.to_str().ok()).unwrap_or_default()
 }
 
-fn hung_up() -> Status {
+fn stream_closed() -> Status {
     Status::unavailable("the node closed the stream")
 }

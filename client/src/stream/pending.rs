@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use api::wire::kv::stream_request::Action;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -21,18 +21,18 @@ const SENT: u8 = 1;
 /// The caller gave up before the call was sent.
 const GIVEN_UP: u8 = 2;
 
-type Answer = Result<Answered, Error>;
+type CallResult = Result<StreamResult, Error>;
 
 /// The driver's half of a call.
 #[derive(Debug)]
-pub(super) struct Order {
+pub(super) struct PendingCall {
     pub(super) action: Action,
     /// When the caller stops waiting.
     pub(super) deadline: Instant,
     /// Whether the call fails at a limit of the caller's role instead of being retried.
     pub(super) fails_when_throttled: bool,
     stage: Arc<AtomicU8>,
-    done: oneshot::Sender<Answer>,
+    done: oneshot::Sender<CallResult>,
 }
 
 /// The caller's half of a call.
@@ -40,21 +40,21 @@ pub(super) struct Order {
 pub(super) struct Ticket {
     writes: bool,
     stage: Arc<AtomicU8>,
-    answer: oneshot::Receiver<Answer>,
+    result: oneshot::Receiver<CallResult>,
 }
 
 /// The code and message of the last connection failure. A new connection clears it.
 #[derive(Debug, Default)]
-pub(super) struct Troubles(Mutex<Option<(&'static str, String)>>);
+pub(super) struct LastFailure(Mutex<Option<(&'static str, String)>>);
 
-impl Order {
+impl PendingCall {
     pub(super) fn new(action: Action, deadline: Instant) -> (Self, Ticket) {
         let stage = Arc::new(AtomicU8::new(WAITING));
-        let (done, answer) = oneshot::channel();
-        let order =
+        let (done, result) = oneshot::channel();
+        let call =
             Self { action, deadline, fails_when_throttled: false, stage: Arc::clone(&stage), done };
-        let ticket = Ticket { writes: order.writes(), stage, answer };
-        (order, ticket)
+        let ticket = Ticket { writes: call.writes(), stage, result };
+        (call, ticket)
     }
 
     /// Returns whether the call is a write.
@@ -75,23 +75,23 @@ impl Order {
         self.stage.load(Ordering::Acquire) == SENT
     }
 
-    pub(super) fn answer(self, answer: Answer) {
-        let _given_up = self.done.send(answer);
+    pub(super) fn complete(self, result: CallResult) {
+        let _given_up = self.done.send(result);
     }
 }
 
 impl Ticket {
     /// Waits for the result. Returns `None` if the driver has dropped the call.
-    pub(super) async fn answer(&mut self) -> Option<Answer> {
-        (&mut self.answer).await.ok()
+    pub(super) async fn wait(&mut self) -> Option<CallResult> {
+        (&mut self.result).await.ok()
     }
 
     /// Abandons the call, and returns its error: `Unknown` for a write that was sent, and otherwise
     /// `NotApplied`.
-    pub(super) fn give_up(&self, troubles: &Troubles) -> Error {
-        let trouble = troubles.0.lock().clone();
+    pub(super) fn give_up(&self, last_failure: &LastFailure) -> Error {
+        let last = last_failure.0.lock().clone();
         let (code, message) =
-            trouble.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
+            last.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         let unsent = self.stage.compare_exchange(WAITING, GIVEN_UP, success, failure);
         let code = code.to_owned();
@@ -102,12 +102,12 @@ impl Ticket {
     }
 }
 
-impl Troubles {
-    pub(super) fn note(&self, code: &'static str, message: String) {
+impl LastFailure {
+    pub(super) fn record(&self, code: &'static str, message: String) {
         *self.0.lock() = Some((code, message));
     }
 
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         *self.0.lock() = None;
     }
 }
@@ -119,24 +119,25 @@ mod tests {
 
     use super::*;
 
-    fn put() -> (Order, Ticket) {
-        Order::new(Action::Put(kv::PutRequest::default()), Instant::now())
+    fn put() -> (PendingCall, Ticket) {
+        PendingCall::new(Action::Put(kv::PutRequest::default()), Instant::now())
     }
 
     #[test]
     fn a_call_that_was_given_up_as_not_applied_is_never_sent() {
-        let (order, ticket) = put();
-        assert_eq!(ticket.give_up(&Troubles::default()).applied(), Applied::No);
-        assert!(!order.begin());
+        let (call, ticket) = put();
+        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::No);
+        assert!(!call.begin());
     }
 
     #[test]
     fn a_call_that_was_sent_is_unknown_unless_it_reads() {
-        let (order, ticket) = put();
-        assert!(order.begin() && order.begin(), "it may be sent again");
-        assert_eq!(ticket.give_up(&Troubles::default()).applied(), Applied::Unknown);
-        let (order, ticket) = Order::new(Action::Get(kv::GetRequest::default()), Instant::now());
-        assert!(order.begin());
-        assert_eq!(ticket.give_up(&Troubles::default()).applied(), Applied::No);
+        let (call, ticket) = put();
+        assert!(call.begin() && call.begin(), "it may be sent again");
+        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::Unknown);
+        let (call, ticket) =
+            PendingCall::new(Action::Get(kv::GetRequest::default()), Instant::now());
+        assert!(call.begin());
+        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::No);
     }
 }

@@ -9,7 +9,7 @@ use server::Options;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, builder, impostor, nobody};
+use crate::cluster::{Cluster, builder, canned_server, unused_address};
 
 #[tokio::test]
 async fn rows_are_written_read_and_removed() {
@@ -90,7 +90,7 @@ async fn collections_come_and_go() {
 }
 
 #[tokio::test]
-async fn reads_are_stale_only_when_asked() {
+async fn reads_are_stale_only_on_request() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     client.get("c", "k").await.unwrap();
@@ -146,13 +146,13 @@ async fn only_the_given_certificates_are_trusted() {
 }
 
 #[tokio::test]
-async fn every_endpoint_tells_its_status_and_silence_is_told_too() {
+async fn every_endpoint_has_a_status_or_an_error() {
     let cluster = Cluster::start(2).await;
-    let silent = nobody().await;
-    let doors = [cluster.doors[0], silent, cluster.doors[1]];
-    let seen = builder(&doors).build().unwrap().statuses().await;
+    let silent = unused_address().await;
+    let addresses = [cluster.doors[0], silent, cluster.doors[1]];
+    let seen = builder(&addresses).build().unwrap().statuses().await;
     let endpoints: Vec<_> = seen.iter().map(|seen| seen.endpoint.clone()).collect();
-    assert_eq!(endpoints, doors.map(|door| format!("http://{door}")));
+    assert_eq!(endpoints, addresses.map(|address| format!("http://{address}")));
     assert!(seen[0].status.is_ok() && seen[2].status.is_ok());
     let error = seen[1].status.clone().unwrap_err();
     assert!(matches!(&error, Error::NotApplied { code, .. } if code == "unreachable"), "{error}");
@@ -163,8 +163,8 @@ async fn every_endpoint_tells_its_status_and_silence_is_told_too() {
 async fn a_status_that_is_none_is_an_error() {
     let page = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok";
     let missing = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-    let doors = [impostor(page).await, impostor(missing).await];
-    let seen = builder(&doors).build().unwrap().statuses().await;
+    let addresses = [canned_server(page).await, canned_server(missing).await];
+    let seen = builder(&addresses).build().unwrap().statuses().await;
     assert!(matches!(seen[0].status, Err(Error::Garbled { .. })), "{seen:?}");
     assert!(matches!(seen[1].status, Err(Error::NotApplied { .. })), "{seen:?}");
 }

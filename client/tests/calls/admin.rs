@@ -8,29 +8,31 @@ use client::Error;
 use client::cluster::{AdminOp, NodeState, Overview, freshness};
 use fake::Mishap;
 
-use crate::cluster::{Cluster, builder, impostor, nobody};
+use crate::cluster::{Cluster, builder, canned_server, unused_address};
 
 /// The response of release 0.1.0 for an unknown path.
 const OLD: &str =
     "HTTP/1.1 404 Not Found\r\nrdb-served-by: n7\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 #[tokio::test]
-async fn an_order_passes_nodes_that_are_dead_old_or_not_ready() {
+async fn an_admin_op_skips_nodes_that_are_dead_old_or_not_ready() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Draining);
     let not_ready = Mishap::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
     cluster.fake.plan(vec![not_ready; 4]);
-    let client = builder(&[impostor(OLD).await, nobody().await, cluster.doors[0]]).build().unwrap();
-    let order = AdminOp::Drain("n1".into());
-    assert_eq!(client.order(&order, false).await.unwrap().node_id, Some(1));
-    assert_eq!(*cluster.fake.orders.lock(), [(order, false)]);
+    let client = builder(&[canned_server(OLD).await, unused_address().await, cluster.doors[0]])
+        .build()
+        .unwrap();
+    let op = AdminOp::Drain("n1".into());
+    assert_eq!(client.order(&op, false).await.unwrap().node_id, Some(1));
+    assert_eq!(*cluster.fake.orders.lock(), [(op, false)]);
 }
 
 #[tokio::test]
-async fn if_only_old_nodes_answer_they_are_named() {
-    let client = builder(&[impostor(OLD).await, nobody().await]).build().unwrap();
-    let ordered = client.order(&AdminOp::Remove("n1".into()), false).await;
-    for error in [ordered.unwrap_err(), client.overview().await.unwrap_err()] {
+async fn if_only_old_nodes_respond_the_error_names_them() {
+    let client = builder(&[canned_server(OLD).await, unused_address().await]).build().unwrap();
+    let removed = client.order(&AdminOp::Remove("n1".into()), false).await;
+    for error in [removed.unwrap_err(), client.overview().await.unwrap_err()] {
         let Error::Rejected { code, message, .. } = error else { panic!("{error}") };
         assert!(code == "upgrade_pending" && message.contains("runs on n7"), "{message}");
     }
@@ -41,8 +43,8 @@ async fn a_name_is_never_read_as_part_of_the_url() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Drained);
     for name in ["n1?", "n1#", "x/../n1", "..", ""] {
-        let refused = cluster.client().order(&AdminOp::Remove(name.into()), true).await;
-        assert!(matches!(refused, Err(Error::Rejected { .. })), "{name}: {refused:?}");
+        let result = cluster.client().order(&AdminOp::Remove(name.into()), true).await;
+        assert!(matches!(result, Err(Error::Rejected { .. })), "{name}: {result:?}");
     }
 }
 
@@ -65,10 +67,10 @@ fn of_two_overviews_of_one_version_that_with_the_later_map_is_newer() {
 }
 
 #[tokio::test]
-async fn orders_about_groups_and_shards_arrive_as_they_were_given() {
+async fn admin_ops_on_groups_and_shards_arrive_unchanged() {
     let cluster = Cluster::start(1).await;
     let (client, shards) = (cluster.client(), "17,40-63".parse().unwrap());
-    for order in [
+    for op in [
         AdminOp::AddGroup { replicas: None },
         AdminOp::AddGroup { replicas: Some(3) },
         AdminOp::RemoveGroup { gid: 2, last: None },
@@ -79,8 +81,8 @@ async fn orders_about_groups_and_shards_arrive_as_they_were_given() {
         AdminOp::BalanceLeaders,
     ] {
         for dry_run in [false, true] {
-            client.order(&order, dry_run).await.unwrap();
-            assert_eq!(cluster.fake.orders.lock().pop(), Some((order.clone(), dry_run)));
+            client.order(&op, dry_run).await.unwrap();
+            assert_eq!(cluster.fake.orders.lock().pop(), Some((op.clone(), dry_run)));
         }
     }
 }
@@ -98,11 +100,11 @@ async fn maps_and_moves_are_read() {
 }
 
 #[tokio::test]
-async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refused() {
+async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_rejected() {
     let cluster = Cluster::start(2).await;
     let lost = Unavailable::Unknown { group: GroupId::META, waited: Duration::ZERO };
-    let refused = RequestError::ChangeRefused("too few nodes answer".into());
-    cluster.fake.plan([Mishap::RunThenFail(lost.into()), Mishap::Fail(refused)]);
+    let rejected = RequestError::ChangeRefused("too few nodes respond".into());
+    cluster.fake.plan([Mishap::RunThenFail(lost.into()), Mishap::Fail(rejected)]);
     let client = cluster.client().with_idempotency_key("k");
     let added = client.order(&AdminOp::AddGroup { replicas: None }, false).await;
     assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
@@ -111,7 +113,7 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_refuse
 }
 
 #[tokio::test]
-async fn a_moving_shard_is_asked_again_and_a_cluster_without_groups_is_not() {
+async fn a_moving_shard_is_retried_and_a_cluster_without_groups_is_not() {
     let cluster = Cluster::start(2).await;
     let mishaps =
         [RequestError::ShardMoving { shard: ShardId(7) }, RequestError::NoGroups].map(Mishap::Fail);

@@ -14,12 +14,12 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 
 /// A CA that issues certificates for `localhost`.
-struct Authority {
+struct Ca {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl Ca {
     fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -29,7 +29,7 @@ impl Authority {
     }
 
     /// Issues a certificate, and returns it with its key, both as PEM.
-    fn signs(&self) -> (String, String) {
+    fn issue(&self) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
@@ -37,16 +37,16 @@ impl Authority {
 
     /// Starts a server that requires a client certificate from this CA, and responds `ok` to every
     /// request. Returns its URL.
-    fn guards_a_door(&self) -> String {
+    fn serve(&self) -> String {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.pem.as_bytes()).unwrap()).unwrap();
-        let guard = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-        let (certificate, key) = self.signs();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let (certificate, key) = self.issue();
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
-            .with_client_cert_verifier(guard.build().unwrap())
+            .with_client_cert_verifier(verifier.build().unwrap())
             .with_single_cert(
                 vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
                 PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
@@ -59,8 +59,8 @@ impl Authority {
                 let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
                 let mut stream = StreamOwned::new(connection, socket);
                 if stream.read(&mut [0; 4096]).is_ok() {
-                    let answer = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
-                    let _answered = stream.write_all(answer.as_bytes());
+                    let response = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+                    let _written = stream.write_all(response.as_bytes());
                 } else {
                     // Closing with unread data would reset the connection before the client has
                     // read the TLS alert.
@@ -73,36 +73,36 @@ impl Authority {
 }
 
 /// Returns the error message of a liveness probe, or an empty string if the probe succeeds.
-async fn trouble(builder: Builder) -> String {
+async fn probe_error(builder: Builder) -> String {
     let healths = builder.build().unwrap().healths(Probe::Live).await;
     healths[0].checkup.as_ref().err().map(ToString::to_string).unwrap_or_default()
 }
 
 async fn lives(builder: Builder) -> bool {
-    trouble(builder).await.is_empty()
+    probe_error(builder).await.is_empty()
 }
 
 #[tokio::test]
-async fn a_client_introduces_itself_to_who_asks() {
-    let authority = Authority::new();
-    let door = authority.guards_a_door();
-    let anonymous = || Client::builder().endpoints([&door]).ca_pem(&authority.pem);
-    let refused = trouble(anonymous()).await;
-    assert!(refused.contains("CertificateRequired"), "{refused}");
-    let (certificate, key) = authority.signs();
+async fn a_client_presents_its_certificate_when_required() {
+    let ca = Ca::new();
+    let url = ca.serve();
+    let anonymous = || Client::builder().endpoints([&url]).ca_pem(&ca.pem);
+    let error = probe_error(anonymous()).await;
+    assert!(error.contains("CertificateRequired"), "{error}");
+    let (certificate, key) = ca.issue();
     assert!(lives(anonymous().identity_pem(&certificate, &key)).await);
-    let (certificate, key) = Authority::new().signs();
+    let (certificate, key) = Ca::new().issue();
     assert!(!lives(anonymous().identity_pem(&certificate, &key)).await);
 }
 
 #[tokio::test]
 async fn only_who_skips_verification_trusts_anybody() {
-    let authority = Authority::new();
-    let door = authority.guards_a_door();
-    let (certificate, key) = authority.signs();
-    let other = Authority::new().pem;
+    let ca = Ca::new();
+    let url = ca.serve();
+    let (certificate, key) = ca.issue();
+    let other = Ca::new().pem;
     let stranger =
-        || Client::builder().endpoints([&door]).identity_pem(&certificate, &key).ca_pem(&other);
+        || Client::builder().endpoints([&url]).identity_pem(&certificate, &key).ca_pem(&other);
     assert!(!lives(stranger()).await);
     assert!(lives(stranger().insecure_skip_verify()).await);
 }

@@ -16,16 +16,17 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Several servers that share the same rows.
 pub struct Cluster {
     pub fake: Arc<Fake>,
+    /// The address of each server.
     pub doors: Vec<SocketAddr>,
     stops: Vec<CancellationToken>,
     _end: Vec<DropGuard>,
 }
 
 impl Cluster {
-    pub async fn start(doors: usize) -> Self {
+    pub async fn start(servers: usize) -> Self {
         let fake = Arc::new(Fake::default());
         let mut cluster = Self { fake, doors: vec![], stops: vec![], _end: vec![] };
-        for n in 0..doors {
+        for n in 0..servers {
             let options = Options::new(format!("n{n}"));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             cluster.doors.push(listener.local_addr().unwrap());
@@ -38,9 +39,9 @@ impl Cluster {
     }
 
     /// Stops one server, and waits until its port is closed.
-    pub async fn close(&self, door: usize) {
-        self.stops[door].cancel();
-        while TcpStream::connect(self.doors[door]).await.is_ok() {
+    pub async fn close(&self, index: usize) {
+        self.stops[index].cancel();
+        while TcpStream::connect(self.doors[index]).await.is_ok() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     }
@@ -59,41 +60,41 @@ pub fn builder(addresses: &[SocketAddr]) -> Builder {
 }
 
 /// A TCP proxy that loses responses by closing the connection.
-pub struct Thief {
+pub struct LossyProxy {
     pub address: SocketAddr,
-    pub stolen: Arc<AtomicUsize>,
+    pub dropped: Arc<AtomicUsize>,
 }
 
-impl Thief {
+impl LossyProxy {
     /// Forwards requests to `server`, and drops the first `drops` responses.
-    pub async fn before(door: SocketAddr, steals: usize) -> Self {
-        Self::of_long_answers(door, 0, steals).await
+    pub async fn before(server: SocketAddr, drops: usize) -> Self {
+        Self::for_long_responses(server, 0, drops).await
     }
 
     /// Like [`Self::before`], but drops only reads of at least `bytes` bytes.
-    pub async fn of_long_answers(door: SocketAddr, bytes: usize, steals: usize) -> Self {
+    pub async fn for_long_responses(server: SocketAddr, bytes: usize, drops: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let stolen = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&stolen);
+        let dropped = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&dropped);
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let count = Arc::clone(&count);
                 tokio::spawn(async move {
-                    let mut far = TcpStream::connect(door).await.unwrap();
-                    pass(&mut near, &mut far, &count, (bytes, steals)).await
+                    let mut far = TcpStream::connect(server).await.unwrap();
+                    pass(&mut near, &mut far, &count, (bytes, drops)).await
                 });
             }
         });
-        Self { address, stolen }
+        Self { address, dropped }
     }
 }
 
 async fn pass(
     near: &mut TcpStream,
     far: &mut TcpStream,
-    stolen: &AtomicUsize,
-    (bytes, steals): (usize, usize),
+    dropped: &AtomicUsize,
+    (bytes, drops): (usize, usize),
 ) -> Option<()> {
     let (mut up, mut down) = ([0; 4096], [0; 4096]);
     loop {
@@ -104,8 +105,8 @@ async fn pass(
             },
             read = far.read(&mut down) => match read.ok()? {
                 0 => return None,
-                read if read >= bytes && stolen.load(Ordering::SeqCst) < steals => {
-                    stolen.fetch_add(1, Ordering::SeqCst);
+                read if read >= bytes && dropped.load(Ordering::SeqCst) < drops => {
+                    dropped.fetch_add(1, Ordering::SeqCst);
                     return None;
                 }
                 read => near.write_all(&down[..read]).await.ok()?,
@@ -115,20 +116,20 @@ async fn pass(
 }
 
 /// Starts a server that responds to every request with these bytes.
-pub async fn impostor(answer: &'static str) -> SocketAddr {
+pub async fn canned_server(response: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let mut buffer = [0; 4096];
             let _request = socket.read(&mut buffer).await;
-            let _answered = socket.write_all(answer.as_bytes()).await;
+            let _written = socket.write_all(response.as_bytes()).await;
         }
     });
     address
 }
 
 /// Returns an address on which nothing listens.
-pub async fn nobody() -> SocketAddr {
+pub async fn unused_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }

@@ -10,7 +10,7 @@ use client::{Error, Step};
 use fake::Mishap;
 use parking_lot::Mutex;
 
-use crate::cluster::{Cluster, builder, impostor, nobody};
+use crate::cluster::{Cluster, builder, canned_server, unused_address};
 
 fn no_leader() -> Mishap {
     Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
@@ -21,8 +21,8 @@ async fn every_endpoint_speaks_for_its_own_health() {
     let cluster = Cluster::start(1).await;
     *cluster.fake.unready.lock() = Some("read-only".to_owned());
     let page = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nnone";
-    let doors = [cluster.doors[0], nobody().await, impostor(page).await];
-    let client = builder(&doors).build().unwrap();
+    let addresses = [cluster.doors[0], unused_address().await, canned_server(page).await];
+    let client = builder(&addresses).build().unwrap();
     let healths = client.healths(Probe::Ready).await;
     let checkup = healths[0].checkup.clone().unwrap();
     assert!(!checkup.well);
@@ -30,30 +30,30 @@ async fn every_endpoint_speaks_for_its_own_health() {
     assert!(healths[1].checkup.is_err() && healths[2].checkup.is_err(), "{healths:?}");
     let healths = client.healths(Probe::Live).await;
     assert!(healths[0].checkup.clone().unwrap().well);
-    assert_eq!(healths[1].endpoint, format!("http://{}", doors[1]));
+    assert_eq!(healths[1].endpoint, format!("http://{}", addresses[1]));
 }
 
 #[tokio::test]
-async fn every_endpoint_is_asked_for_snapshots_and_says_what_it_noted() {
+async fn every_endpoint_reports_the_snapshots_that_it_will_take() {
     let cluster = Cluster::start(1).await;
     let group = GroupStatus { gid: 1, applied: 7, ..GroupStatus::default() };
     let known = Status { node: "n0".to_owned(), groups: vec![group], ..Status::default() };
     *cluster.fake.known.lock() = Some(known);
     let page = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
-    let doors = [cluster.doors[0], nobody().await, impostor(page).await];
-    let client = builder(&doors).build().unwrap();
-    let asked = client.ask_snapshots().await;
-    let noted = asked[0].noted.clone().unwrap();
-    assert_eq!((&*noted.node, &*noted.groups), ("n0", &[Goal { gid: 1, index: 7 }][..]));
-    assert!(asked[1].noted.is_err() && asked[2].noted.is_err(), "{asked:?}");
+    let addresses = [cluster.doors[0], unused_address().await, canned_server(page).await];
+    let client = builder(&addresses).build().unwrap();
+    let results = client.ask_snapshots().await;
+    let requested = results[0].noted.clone().unwrap();
+    assert_eq!((&*requested.node, &*requested.groups), ("n0", &[Goal { gid: 1, index: 7 }][..]));
+    assert!(results[1].noted.is_err() && results[2].noted.is_err(), "{results:?}");
 
     *cluster.fake.snapshots_refused.lock() = Some(Unavailable::Stopping.into());
-    let refused = client.ask_snapshots().await.remove(0).noted;
-    assert!(matches!(refused, Err(Error::NotApplied { code, .. }) if code == "stopping"));
+    let rejected = client.ask_snapshots().await.remove(0).noted;
+    assert!(matches!(rejected, Err(Error::NotApplied { code, .. }) if code == "stopping"));
 }
 
 #[tokio::test]
-async fn a_row_tells_where_it_lives() {
+async fn locate_reports_the_shard_and_group_of_a_row() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     let version = client.put("c", "k", "v").await.unwrap().version;
@@ -67,32 +67,32 @@ async fn a_row_tells_where_it_lives() {
 }
 
 #[tokio::test]
-async fn what_each_endpoint_has_is_asked_once_and_stale() {
+async fn locate_everywhere_reads_each_endpoint_once_and_stale() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plant("c", b"k", b"v");
     cluster.fake.plan([no_leader(), Mishap::Smooth]);
-    let doors = [cluster.doors[0], nobody().await];
-    let client = builder(&doors).build().unwrap();
+    let addresses = [cluster.doors[0], unused_address().await];
+    let client = builder(&addresses).build().unwrap();
     let held = client.locate_everywhere("c", "k").await;
     assert!(held[0].located.is_err() && held[1].located.is_err(), "{held:?}");
     assert_eq!(cluster.fake.calls(), 1);
     let held = client.locate_everywhere("c", "k").await;
     let row = held[0].located.clone().unwrap().row.unwrap();
     assert_eq!(row.value.as_deref(), Some("v"));
-    let asked = *cluster.fake.last_consistency.lock();
-    assert_eq!(asked, Some(api::service::Consistency::Stale));
+    let consistency = *cluster.fake.last_consistency.lock();
+    assert_eq!(consistency, Some(api::service::Consistency::Stale));
 }
 
 #[tokio::test]
-async fn every_attempt_is_told() {
+async fn every_attempt_is_traced() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plan([no_leader()]);
     let steps = Arc::new(Mutex::new(Vec::new()));
-    let told = Arc::clone(&steps);
+    let recorded = Arc::clone(&steps);
     let client = cluster
         .builder()
         .trace(move |step| {
-            told.lock().push(match step {
+            recorded.lock().push(match step {
                 Step::Asked { endpoint, what } => format!("{what} {endpoint}"),
                 Step::Failed { code, again, .. } => format!("{code} {}", again.is_some()),
             });
@@ -100,6 +100,6 @@ async fn every_attempt_is_told() {
         .build()
         .unwrap();
     client.put("c", "k", "v").await.unwrap();
-    let asked = format!("put http://{}", cluster.doors[0]);
-    assert_eq!(*steps.lock(), [&asked, "no_leader true", &asked]);
+    let attempt = format!("put http://{}", cluster.doors[0]);
+    assert_eq!(*steps.lock(), [&attempt, "no_leader true", &attempt]);
 }

@@ -8,7 +8,7 @@ use client::Error;
 use client::retry::Policy;
 use fake::Mishap;
 
-use crate::cluster::{Cluster, Thief, builder, impostor, nobody};
+use crate::cluster::{Cluster, LossyProxy, builder, canned_server, unused_address};
 
 fn no_leader() -> Mishap {
     Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
@@ -19,19 +19,19 @@ fn unknown() -> Unavailable {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again_and_the_effect_is_one() {
+async fn a_write_whose_response_is_lost_is_retried_and_applied_once() {
     let cluster = Cluster::start(1).await;
-    let thief = Thief::before(cluster.doors[0], 3).await;
-    let client = builder(&[thief.address]).build().unwrap();
+    let proxy = LossyProxy::before(cluster.doors[0], 3).await;
+    let client = builder(&[proxy.address]).build().unwrap();
     let appended = client.append("c", "k", "x").await.unwrap();
-    assert_eq!(thief.stolen.load(Ordering::SeqCst), 3);
+    assert_eq!(proxy.dropped.load(Ordering::SeqCst), 3);
     assert_eq!(cluster.fake.value("c", b"k").unwrap(), "x");
     assert!(appended.replay);
     assert_eq!(appended.value.as_deref(), Some("x"));
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_settled_through_another_door() {
+async fn an_unknown_outcome_is_resolved_through_another_endpoint() {
     let cluster = Cluster::start(3).await;
     cluster.fake.plan([Mishap::RunThenFail(unknown().into()), no_leader(), no_leader()]);
     let appended = cluster.client().append("c", "k", "x").await.unwrap();
@@ -56,7 +56,7 @@ async fn two_calls_are_two_requests() {
 }
 
 #[tokio::test]
-async fn a_closed_door_costs_no_call() {
+async fn a_closed_endpoint_fails_no_call() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();
     cluster.close(0).await;
@@ -75,8 +75,8 @@ async fn an_election_is_sat_out() {
 }
 
 #[tokio::test]
-async fn when_nobody_can_the_call_says_nothing_happened() {
-    let client = builder(&[nobody().await, nobody().await])
+async fn a_call_that_reaches_no_endpoint_is_not_applied() {
+    let client = builder(&[unused_address().await, unused_address().await])
         .timeout(Duration::from_millis(300))
         .build()
         .unwrap();
@@ -113,13 +113,13 @@ async fn a_node_that_hangs_is_left_for_another() {
 async fn an_error_page_of_something_in_between_proves_nothing() {
     let page = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
     let policy = Policy { attempts_max: 1, ..Policy::default() };
-    let client = builder(&[impostor(page).await]).retries(policy).build().unwrap();
+    let client = builder(&[canned_server(page).await]).retries(policy).build().unwrap();
     let error = client.put("c", "k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error}");
     // A read is never unknown, whichever server responds.
     assert_eq!(client.get("c", "k").await.unwrap_err().applied(), Applied::No);
     let nonsense = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
-    let client = builder(&[impostor(nonsense).await]).build().unwrap();
+    let client = builder(&[canned_server(nonsense).await]).build().unwrap();
     let error = client.put("c", "k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Garbled { .. }), "{error}");
 }

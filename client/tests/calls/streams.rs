@@ -9,7 +9,7 @@ use client::stream::{Condition, Stream};
 use fake::Mishap;
 use futures::future::join_all;
 
-use crate::cluster::{Cluster, Thief, builder, nobody};
+use crate::cluster::{Cluster, LossyProxy, builder, unused_address};
 
 const BINARY: &[u8] = b"\x00\xff\n";
 
@@ -63,38 +63,38 @@ async fn thousands_of_calls_share_a_connection() {
 async fn what_a_lost_connection_had_takes_effect_once() {
     let cluster = Cluster::start(1).await;
     // The greeting is shorter than 500 bytes, and a batch of responses is longer.
-    let thief = Thief::of_long_answers(cluster.doors[0], 500, 3).await;
-    let stream = builder(&[thief.address]).stream().unwrap();
+    let proxy = LossyProxy::for_long_responses(cluster.doors[0], 500, 3).await;
+    let stream = builder(&[proxy.address]).stream().unwrap();
     let appends = (0..500).map(|n| {
         let (stream, key) = (stream.clone(), format!("k{n}"));
         async move { stream.append("c", key, "x").await.unwrap() }
     });
     let replays = join_all(appends).await.iter().filter(|written| written.replay).count();
     assert!(replays > 0, "nothing was sent twice");
-    assert_eq!(thief.stolen.load(Ordering::SeqCst), 3);
+    assert_eq!(proxy.dropped.load(Ordering::SeqCst), 3);
     for n in 0..500 {
         assert_eq!(cluster.fake.value("c", format!("k{n}").as_bytes()).unwrap(), "x", "k{n}");
     }
 }
 
 #[tokio::test]
-async fn a_door_that_closes_costs_no_call() {
+async fn an_endpoint_that_closes_fails_no_call() {
     let cluster = Cluster::start(3).await;
     let stream = stream(&cluster);
     stream.put("c", "k", "v").await.unwrap();
-    for door in [0, 2] {
+    for index in [0, 2] {
         let put = async {
             for n in 0..50 {
                 stream.put("c", format!("{n}"), "v").await.unwrap();
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::join!(put, cluster.close(door));
+        tokio::join!(put, cluster.close(index));
     }
 }
 
 #[tokio::test]
-async fn refusals_are_sat_out_and_told_truthfully() {
+async fn temporary_errors_are_retried_and_permanent_ones_reported() {
     let cluster = Cluster::start(2).await;
     let stream = stream(&cluster);
     let no_leader = || Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
@@ -114,7 +114,10 @@ async fn refusals_are_sat_out_and_told_truthfully() {
 #[tokio::test]
 async fn without_a_node_nothing_was_applied() {
     let timeout = Duration::from_millis(300);
-    let stream = builder(&[nobody().await, nobody().await]).timeout(timeout).stream().unwrap();
+    let stream = builder(&[unused_address().await, unused_address().await])
+        .timeout(timeout)
+        .stream()
+        .unwrap();
     let started = Instant::now();
     let error = stream.put("c", "k", "v").await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());

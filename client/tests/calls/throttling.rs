@@ -7,7 +7,7 @@ use client::Builder;
 use client::retry::Policy;
 use serde_json::json;
 
-use crate::cluster::{Cluster, builder, impostor};
+use crate::cluster::{Cluster, builder, canned_server};
 
 /// Returns a builder for a client whose role may transfer 1,000 bytes a second.
 fn limited(cluster: &Cluster) -> Builder {
@@ -30,7 +30,7 @@ async fn a_retry_waits_as_long_as_retry_after_says() {
                     Connection: close\r\n\r\n\
                     {\"code\":\"rate_limited\",\"detail\":\"slow down\",\"retryable\":true}";
     let policy = Policy { attempts_max: 2, ..Policy::default() };
-    let client = builder(&[impostor(response).await]).timeout(Duration::from_secs(60));
+    let client = builder(&[canned_server(response).await]).timeout(Duration::from_secs(60));
     let client = client.retries(policy).build().unwrap();
     let started = Instant::now();
     assert!(client.get("c", "k").await.unwrap_err().is_throttled());
