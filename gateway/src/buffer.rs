@@ -13,10 +13,10 @@ pub(crate) struct Buffer<B = BytesMut> {
 impl Buffer {
     /// Appends a chunk if the budget allows it, and returns whether it did. The chunk is copied, so
     /// that the larger network buffer that contains it can be freed.
-    pub(crate) fn add(&mut self, piece: &[u8], budget: &MemoryBudget) -> bool {
-        let fits = budget.grow(&mut self.reservation, piece.len());
+    pub(crate) fn add(&mut self, chunk: &[u8], budget: &MemoryBudget) -> bool {
+        let fits = budget.grow(&mut self.reservation, chunk.len());
         if fits {
-            self.bytes.extend_from_slice(piece);
+            self.bytes.extend_from_slice(chunk);
         }
         fits
     }

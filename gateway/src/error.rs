@@ -8,7 +8,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::Body;
-use crate::response::Answer;
+use crate::response::HttpResponse;
 
 /// The header that says whether the request took effect: `no` or `unknown`.
 const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
@@ -19,7 +19,7 @@ pub(crate) const GRPC_ERROR: HeaderName = HeaderName::from_static("rdb-code");
 
 /// An error that the gateway returns in place of a node's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct GatewayError {
     status: StatusCode,
     /// The gRPC code. Libraries retry `Unavailable` automatically, so it is never used for a
     /// request that may have taken effect.
@@ -30,7 +30,7 @@ pub(crate) struct Refusal {
 }
 
 /// The client disconnected in the middle of its request.
-pub(crate) const CUT_SHORT: Refusal = Refusal {
+pub(crate) const INCOMPLETE_BODY: GatewayError = GatewayError {
     status: StatusCode::BAD_REQUEST,
     code: Code::Cancelled,
     name: "bad_request",
@@ -39,7 +39,7 @@ pub(crate) const CUT_SHORT: Refusal = Refusal {
 };
 
 /// The client took too long to send its request.
-pub(crate) const TOO_SLOW: Refusal = Refusal {
+pub(crate) const SLOW_BODY: GatewayError = GatewayError {
     status: StatusCode::REQUEST_TIMEOUT,
     code: Code::DeadlineExceeded,
     name: "body_timeout",
@@ -48,7 +48,7 @@ pub(crate) const TOO_SLOW: Refusal = Refusal {
 };
 
 /// Nothing was sent to any node.
-pub(crate) const UNREACHABLE: Refusal = Refusal {
+pub(crate) const UNREACHABLE: GatewayError = GatewayError {
     status: StatusCode::SERVICE_UNAVAILABLE,
     code: Code::Unavailable,
     name: "no_node",
@@ -57,7 +57,7 @@ pub(crate) const UNREACHABLE: Refusal = Refusal {
 };
 
 /// The connection to the node that had the request was lost, and no retry succeeded.
-pub(crate) const LOST: Refusal = Refusal {
+pub(crate) const LOST: GatewayError = GatewayError {
     status: StatusCode::BAD_GATEWAY,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
@@ -66,7 +66,7 @@ pub(crate) const LOST: Refusal = Refusal {
 };
 
 /// The node that has the request did not respond in time.
-pub(crate) const LATE: Refusal = Refusal {
+pub(crate) const TIMED_OUT: GatewayError = GatewayError {
     status: StatusCode::GATEWAY_TIMEOUT,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
@@ -75,7 +75,7 @@ pub(crate) const LATE: Refusal = Refusal {
 };
 
 /// The node's response does not fit the memory budget.
-pub(crate) const TOO_LONG: Refusal = Refusal {
+pub(crate) const TOO_LONG: GatewayError = GatewayError {
     status: StatusCode::SERVICE_UNAVAILABLE,
     code: Code::DeadlineExceeded,
     name: "outcome_unknown",
@@ -84,33 +84,33 @@ pub(crate) const TOO_LONG: Refusal = Refusal {
            Idempotency-Key",
 };
 
-impl Refusal {
+impl GatewayError {
     /// Renders the error as the response to an HTTP request.
-    pub(crate) fn http(self, format: Format) -> Answer {
+    pub(crate) fn http(self, format: Format) -> HttpResponse {
         let problem = Problem {
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
             detail: self.text,
             code: self.name,
             applied: self.applied,
-            retryable: self != CUT_SHORT,
+            retryable: self != INCOMPLETE_BODY,
             ..Problem::default()
         };
         let (media_type, body) = format.render(&problem, self.code);
-        let mut answer = Response::new(Body::new(Full::from(body)));
-        *answer.status_mut() = self.status;
-        let headers = answer.headers_mut();
+        let mut response = Response::new(Body::new(Full::from(body)));
+        *response.status_mut() = self.status;
+        let headers = response.headers_mut();
         *headers = self.headers(ERROR);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(RETRY_AFTER, 1.into());
         }
-        answer
+        response
     }
 
     /// Renders the error as the response to a gRPC call.
-    pub(crate) fn grpc(self) -> Answer {
+    pub(crate) fn grpc(self) -> HttpResponse {
         let trailers = MetadataMap::from_headers(self.headers(GRPC_ERROR));
         Status::with_metadata(self.code, self.text, trailers).into_http()
     }

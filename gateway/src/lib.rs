@@ -85,7 +85,7 @@ pub async fn serve(
         };
         match accepted {
             Ok((stream, _)) => {
-                tokio::spawn(converse(stream, Arc::clone(&relay)));
+                tokio::spawn(serve_proxy(stream, Arc::clone(&relay)));
             }
             Err(error) => {
                 error!(%error, "cannot accept a connection from the proxy; retrying shortly");
@@ -96,18 +96,18 @@ pub async fn serve(
 }
 
 /// Serves one connection from the proxy, without an idle timeout.
-async fn converse(stream: UnixStream, relay: Arc<Relay>) {
-    let answer = service_fn(move |request| {
+async fn serve_proxy(stream: UnixStream, relay: Arc<Relay>) {
+    let service = service_fn(move |request| {
         let relay = Arc::clone(&relay);
         async move {
             let (request, arrival) = linger::watch(request, ());
-            let mut answer = relay.answer(request).await;
-            arrival.sign(&mut answer);
-            Ok::<_, Infallible>(answer)
+            let mut response = relay.handle(request).await;
+            arrival.sign(&mut response);
+            Ok::<_, Infallible>(response)
         }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
     // An error means that the proxy disconnected or sent invalid HTTP, which it notices itself.
-    let _ended = http.serve_connection(TokioIo::new(stream), answer).await;
+    let _ended = http.serve_connection(TokioIo::new(stream), service).await;
 }

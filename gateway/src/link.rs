@@ -24,22 +24,22 @@ use tracing::{info, warn};
 
 use crate::Body;
 use crate::request::PendingRequest;
-use crate::response::{self, Answer};
+use crate::response::{self, HttpResponse};
 use crate::stream::Stream;
 
 /// The timeout for establishing a connection, including its handshakes.
-const CONNECT_MAX: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pause between two attempts to connect.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Interval and timeout of HTTP/2 pings. They detect a frozen or unreachable node.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-const PING_MAX: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval and timeout of `/readyz` checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const CHECK_MAX: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// HTTP/2 flow control windows, per stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -79,7 +79,7 @@ struct Session {
 #[derive(Debug)]
 pub(crate) enum Attempt {
     /// The node responded.
-    Answer(Answer),
+    Response(HttpResponse),
     /// The node responded, but the response does not fit the memory budget.
     TooLong,
     /// No part of the request was sent.
@@ -87,7 +87,7 @@ pub(crate) enum Attempt {
     /// The connection broke before the response arrived.
     Lost,
     /// The node did not respond in time.
-    Late,
+    TimedOut,
 }
 
 impl NodeLink {
@@ -106,48 +106,48 @@ impl NodeLink {
     }
 
     /// Sends the request to the node, and waits for the response.
-    pub(crate) async fn ask(&self, asked: &mut PendingRequest) -> Attempt {
+    pub(crate) async fn send(&self, pending: &mut PendingRequest) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
         // An older node would apply a repeated gRPC call twice.
-        let cannot_dedup = asked.is_grpc() && !session.takes_calls();
-        if cannot_dedup && asked.is_repeat() {
+        let cannot_dedup = pending.is_grpc() && !session.takes_calls();
+        if cannot_dedup && pending.is_repeat() {
             return Attempt::Unsent;
         }
-        let patience = asked.patience();
-        let answered = async {
-            match (&session.stream, asked.sharing()) {
-                (Some(stream), Some(request)) if !cannot_dedup => stream.ask(request).await,
+        let attempt_timeout = pending.attempt_timeout();
+        let exchange = async {
+            match (&session.stream, pending.stream_message()) {
+                (Some(stream), Some(request)) if !cannot_dedup => stream.send(request).await,
                 // Boxed, so that this rare path does not enlarge every request's future.
-                _ => Box::pin(self.ask_alone(session.connection.clone(), asked)).await,
+                _ => Box::pin(self.send_alone(session.connection.clone(), pending)).await,
             }
         };
-        let attempt = timeout(patience, answered).await.unwrap_or(Attempt::Late);
+        let attempt = timeout(attempt_timeout, exchange).await.unwrap_or(Attempt::TimedOut);
         if cannot_dedup && matches!(attempt, Attempt::Lost) {
-            asked.give_up();
+            pending.forbid_retry();
         }
         attempt
     }
 
     /// Sends the request on its own stream, from its own task. Otherwise every client that
     /// hangs up would reset a stream, and the node treats many resets as an attack.
-    async fn ask_alone(
+    async fn send_alone(
         &self,
         mut connection: SendRequest<Body>,
-        asked: &mut PendingRequest,
+        pending: &mut PendingRequest,
     ) -> Attempt {
-        let Some(request) = asked.request() else { return Attempt::Unsent };
+        let Some(request) = pending.request() else { return Attempt::Unsent };
         let budget = self.budget.clone();
         let sent = tokio::spawn(async move {
             match connection.try_send_request(request).await {
-                Ok(answer) => response::take(answer, &budget).await.map_err(|_lost| None),
+                Ok(response) => response::read(response, &budget).await.map_err(|_lost| None),
                 Err(mut error) => Err(error.take_message()),
             }
         });
         match sent.await {
             Ok(Ok(attempt)) => attempt,
             Ok(Err(Some(request))) => {
-                asked.take_back(request);
+                pending.take_back(request);
                 Attempt::Unsent
             }
             Ok(Err(None)) | Err(_) => Attempt::Lost,
@@ -156,22 +156,24 @@ impl NodeLink {
 
     /// Keeps the node connected, and reconnects as needed, until the future is dropped.
     pub(crate) async fn maintain(self: Arc<Self>) {
-        let mut said = String::new();
+        let mut last_reason = String::new();
         loop {
-            match timeout(CONNECT_MAX, self.connect()).await.unwrap_or_else(|late| Err(late.into()))
+            match timeout(CONNECT_TIMEOUT, self.connect())
+                .await
+                .unwrap_or_else(|elapsed| Err(elapsed.into()))
             {
                 Ok((session, ended)) => {
                     info!(node = self.node.name, "connected to a node");
-                    said.clear();
+                    last_reason.clear();
                     self.monitor(Arc::new(session), ended).await;
                     info!(node = self.node.name, "disconnected from a node");
                 }
                 Err(error) => {
                     let reason = handshake::reason(&error, "--ca");
-                    if said != reason {
+                    if last_reason != reason {
                         let Node { name, address } = &self.node;
                         warn!(node = name, address, reason, "cannot connect to a node");
-                        said = reason;
+                        last_reason = reason;
                     }
                 }
             }
@@ -193,11 +195,11 @@ impl NodeLink {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_MAX)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
         let handshake = http.handshake(TokioIo::new(stream)).await;
-        let (connection, spoken) = handshake.map_err(io::Error::other)?;
-        let ended = tokio::spawn(async { drop(spoken.await) });
+        let (connection, driver) = handshake.map_err(io::Error::other)?;
+        let ended = tokio::spawn(async { drop(driver.await) });
         let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
         Ok((Session { connection, stream }, ended))
     }
@@ -208,8 +210,8 @@ impl NodeLink {
         *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
             while !session.stream.as_ref().is_some_and(Stream::has_ended) {
-                let says = timeout(CHECK_MAX, says_it_is_ready(session.connection.clone())).await;
-                self.is_ready.store(says.unwrap_or(false), Ordering::Relaxed);
+                let ready = timeout(CHECK_TIMEOUT, check_ready(session.connection.clone())).await;
+                self.is_ready.store(ready.unwrap_or(false), Ordering::Relaxed);
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -228,8 +230,8 @@ impl Session {
     }
 }
 
-async fn says_it_is_ready(mut connection: SendRequest<Body>) -> bool {
+async fn check_ready(mut connection: SendRequest<Body>) -> bool {
     let request = Request::get("https://node/readyz").body(Body::empty());
-    let answer = connection.send_request(request.expect("a constant request is valid")).await;
-    answer.is_ok_and(|answer| answer.status() == StatusCode::OK)
+    let response = connection.send_request(request.expect("a constant request is valid")).await;
+    response.is_ok_and(|response| response.status() == StatusCode::OK)
 }

@@ -73,8 +73,8 @@ impl Nodes {
     }
 
     /// Records the leader that a response names.
-    pub(crate) fn note_leader(&self, answer: &HeaderMap) {
-        let Some(named) = answer.get(LEADER) else { return };
+    pub(crate) fn record_leader(&self, response: &HeaderMap) {
+        let Some(named) = response.get(LEADER) else { return };
         let is_named = |kept: &Maintained| kept.link.node.name.as_bytes() == named.as_bytes();
         let links = self.links.read();
         if links.get(self.leader()).is_some_and(is_named) {

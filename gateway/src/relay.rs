@@ -12,24 +12,24 @@ use linger::Arriving;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
-use crate::error::{self, Refusal};
+use crate::error::{self, GatewayError};
 use crate::link::Attempt;
 use crate::nodes::Nodes;
 use crate::request::{self, PendingRequest};
-use crate::response::Answer;
+use crate::response::HttpResponse;
 
 /// The memory budget for all buffered requests and responses.
 const BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// How long a lost request is retried. Nodes remember its id for longer.
-const REPEATED_FOR: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a request may be lost with its node. Two nodes may die at once, but a request that
 /// crashes its node must not reach them all.
 const LOSSES_MAX: u32 = 3;
 
 /// How long a request waits while no node is connected and ready.
-const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after each round over all nodes.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -52,18 +52,17 @@ impl Relay {
     }
 
     /// Returns a node's response to the request, or the gateway's own error.
-    pub(crate) async fn answer(&self, request: Request<Arriving>) -> Answer {
+    pub(crate) async fn handle(&self, request: Request<Arriving>) -> HttpResponse {
         let is_grpc = request::is_grpc(request.uri());
         let format = Format::of(request.uri().path(), request.headers());
-        let answered = match PendingRequest::receive(request, &self.budget).await {
-            Ok(mut asked) => self.ask(&mut asked).await,
-            Err(refused) => Err(refused),
+        let result = match PendingRequest::receive(request, &self.budget).await {
+            Ok(mut pending) => self.forward(&mut pending).await,
+            Err(error) => Err(error),
         };
-        answered
-            .unwrap_or_else(|refused| if is_grpc { refused.grpc() } else { refused.http(format) })
+        result.unwrap_or_else(|error| if is_grpc { error.grpc() } else { error.http(format) })
     }
 
-    async fn ask(&self, asked: &mut PendingRequest) -> Result<Answer, Refusal> {
+    async fn forward(&self, pending: &mut PendingRequest) -> Result<HttpResponse, GatewayError> {
         let start = Instant::now();
         let mut index = self.nodes.leader();
         let mut attempts = 0;
@@ -71,39 +70,39 @@ impl Relay {
         let mut last = Err(error::UNREACHABLE);
         let mut losses = 0;
         let mut unrouted = 0;
-        while asked.can_be_sent() {
+        while pending.can_be_sent() {
             let attempt = match self.nodes.from(index) {
                 Some((found, link)) => {
                     index = found + 1;
-                    link.ask(asked).await
+                    link.send(pending).await
                 }
                 None => Attempt::Unsent,
             };
             match attempt {
                 // During an upgrade, another node may have the route.
-                Attempt::Answer(answer) if lacks_route(&answer) && asked.is_new_route() => {
-                    last = Ok(answer);
+                Attempt::Response(response) if lacks_route(&response) && pending.is_new_route() => {
+                    last = Ok(response);
                     unrouted += 1;
                     if unrouted >= self.nodes.count() {
                         break;
                     }
                 }
-                Attempt::Answer(answer) if !is_unavailable(&answer) => {
-                    self.nodes.note_leader(answer.headers());
-                    return Ok(answer);
+                Attempt::Response(response) if !is_unavailable(&response) => {
+                    self.nodes.record_leader(response.headers());
+                    return Ok(response);
                 }
-                Attempt::Answer(refused) => last = Ok(refused),
+                Attempt::Response(response) => last = Ok(response),
                 Attempt::TooLong => return Err(error::TOO_LONG),
                 Attempt::Unsent => {}
                 Attempt::Lost => {
-                    asked.may_have_run();
+                    pending.mark_repeat();
                     losses += 1;
                     last = Err(error::LOST);
                 }
-                Attempt::Late => return Err(error::LATE),
+                Attempt::TimedOut => return Err(error::TIMED_OUT),
             }
-            let patience = if losses > 0 { REPEATED_FOR } else { UNREACHABLE_MAX };
-            if losses == LOSSES_MAX || start.elapsed() > patience {
+            let timeout = if losses > 0 { RETRY_TIMEOUT } else { UNREACHABLE_TIMEOUT };
+            if losses == LOSSES_MAX || start.elapsed() > timeout {
                 break;
             }
             attempts += 1;
@@ -117,13 +116,13 @@ impl Relay {
 }
 
 /// Whether the node does not have the route. A 404 from an existing route has an error code.
-fn lacks_route(answer: &Answer) -> bool {
-    answer.status() == StatusCode::NOT_FOUND
-        && !ERRORS.into_iter().any(|error| answer.headers().contains_key(error))
+fn lacks_route(response: &HttpResponse) -> bool {
+    response.status() == StatusCode::NOT_FOUND
+        && !ERRORS.into_iter().any(|error| response.headers().contains_key(error))
 }
 
 /// Whether the node is starting or stopping, so that another node may serve the request.
-fn is_unavailable(answer: &Answer) -> bool {
-    let mut errors = ERRORS.into_iter().filter_map(|error| answer.headers().get(error));
+fn is_unavailable(response: &HttpResponse) -> bool {
+    let mut errors = ERRORS.into_iter().filter_map(|error| response.headers().get(error));
     errors.any(|error| UNAVAILABLE.contains(&error.as_bytes()))
 }

@@ -25,19 +25,19 @@ use tokio_stream::StreamExt;
 
 use crate::Body;
 use crate::buffer::Buffer;
-use crate::error::{self, Refusal};
+use crate::error::{self, GatewayError};
 
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
 
 /// The longest body that is sent on the shared stream. A longer one would delay other requests.
-const SHARING_BYTES_MAX: usize = 32 << 10;
+const MULTIPLEXED_BYTES_MAX: usize = 32 << 10;
 
 /// The timeout for receiving a body from a client. It equals that of a node.
-const BODY_MAX: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for a node's response. It exceeds `limits.request_timeout`, which is at most 10 s.
-const ANSWER_MAX: Duration = Duration::from_secs(12);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A client's request that has no response yet.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct PendingRequest {
 #[derive(Debug)]
 enum PendingBody {
     /// A buffered body. All attempts share its bytes.
-    Whole(Bytes),
+    Buffered(Bytes),
     /// A body that can be sent only once. It is `None` after it was passed to a node.
     Streamed(Option<Body>),
 }
@@ -62,12 +62,12 @@ impl PendingRequest {
     pub(crate) async fn receive(
         request: Request<Arriving>,
         budget: &MemoryBudget,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, GatewayError> {
         let (head, body) = request.into_parts();
-        let body = match timeout(BODY_MAX, PendingBody::read(body, budget)).await {
+        let body = match timeout(BODY_TIMEOUT, PendingBody::read(body, budget)).await {
             Ok(Ok(body)) => body,
-            Ok(Err(_)) => return Err(error::CUT_SHORT),
-            Err(_) => return Err(error::TOO_SLOW),
+            Ok(Err(_)) => return Err(error::INCOMPLETE_BODY),
+            Err(_) => return Err(error::SLOW_BODY),
         };
         let mut headers = head.headers;
         headers.remove(PROXY_HOST);
@@ -77,12 +77,12 @@ impl PendingRequest {
             headers.insert(PROXY_HOST, host);
         }
         // These headers apply to one hop only, or are expressed differently in HTTP/2.
-        for of_connection in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING] {
-            headers.remove(of_connection);
+        for hop_header in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING] {
+            headers.remove(hop_header);
         }
-        headers.insert(PROXY_REQUEST, name());
+        headers.insert(PROXY_REQUEST, request_id());
         headers.remove(PROXY_REPEAT);
-        Ok(Self { method: head.method, uri: to_a_node(head.uri), headers, body })
+        Ok(Self { method: head.method, uri: node_uri(head.uri), headers, body })
     }
 
     /// Whether the request is a gRPC call.
@@ -114,7 +114,7 @@ impl PendingRequest {
     }
 
     /// Marks the request as a retry of an attempt that a node may have executed, or still may.
-    pub(crate) fn may_have_run(&mut self) {
+    pub(crate) fn mark_repeat(&mut self) {
         self.headers.insert(PROXY_REPEAT, HeaderValue::from_static("true"));
     }
 
@@ -124,14 +124,14 @@ impl PendingRequest {
     }
 
     /// Forbids retries, because the node that got the request ignores its id.
-    pub(crate) fn give_up(&mut self) {
+    pub(crate) fn forbid_retry(&mut self) {
         self.body = PendingBody::Streamed(None);
     }
 
     /// Builds the HTTP request for one attempt. Returns `None` if the body cannot be sent again.
     pub(crate) fn request(&mut self) -> Option<Request<Body>> {
         let body = match &mut self.body {
-            PendingBody::Whole(body) => Body::new(Full::new(body.clone())),
+            PendingBody::Buffered(body) => Body::new(Full::new(body.clone())),
             PendingBody::Streamed(body) => body.take()?,
         };
         let mut request = Request::new(body);
@@ -142,9 +142,9 @@ impl PendingRequest {
     }
 
     /// Builds a message for the shared stream. Returns `None` if the body is long or streamed.
-    pub(crate) fn sharing(&self) -> Option<gateway::Request> {
-        let PendingBody::Whole(body) = &self.body else { return None };
-        (body.len() <= SHARING_BYTES_MAX).then(|| gateway::Request {
+    pub(crate) fn stream_message(&self) -> Option<gateway::Request> {
+        let PendingBody::Buffered(body) = &self.body else { return None };
+        (body.len() <= MULTIPLEXED_BYTES_MAX).then(|| gateway::Request {
             number: 0,
             method: self.method.to_string(),
             path: self.uri.path_and_query().map_or("/", PathAndQuery::as_str).to_owned(),
@@ -154,10 +154,10 @@ impl PendingRequest {
     }
 
     /// Returns the timeout of one attempt, which includes the time to receive a streamed body.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn attempt_timeout(&self) -> Duration {
         match self.body {
-            PendingBody::Whole(_) => ANSWER_MAX,
-            PendingBody::Streamed(_) => BODY_MAX + ANSWER_MAX,
+            PendingBody::Buffered(_) => RESPONSE_TIMEOUT,
+            PendingBody::Streamed(_) => BODY_TIMEOUT + RESPONSE_TIMEOUT,
         }
     }
 
@@ -184,7 +184,7 @@ impl PendingBody {
         let mut reservation = Reservation::default();
         if length.exact().is_some_and(|bytes| budget.grow(&mut reservation, bytes)) {
             let bytes = body.collect().await?.to_bytes();
-            return Ok(Self::Whole(Bytes::from_owner(Buffer { bytes, reservation })));
+            return Ok(Self::Buffered(Bytes::from_owner(Buffer { bytes, reservation })));
         }
         let mut begun: Buffer = Buffer::default();
         while let Some(frame) = body.frame().await.transpose()? {
@@ -196,7 +196,7 @@ impl PendingBody {
                 return Ok(Self::Streamed(Some(Body::new(StreamBody::new(all)))));
             }
         }
-        Ok(Self::Whole(Bytes::from_owner(begun)))
+        Ok(Self::Buffered(Bytes::from_owner(begun)))
     }
 }
 
@@ -206,15 +206,15 @@ pub(crate) fn is_grpc(uri: &Uri) -> bool {
 }
 
 /// Generates a request id from the current time and a random number.
-fn name() -> HeaderValue {
+fn request_id() -> HeaderValue {
     // A clock before 1970 gives the time 0, which nodes reject with a clock error.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let name = format!("{}-{:032x}", now.as_millis(), rand::random::<u128>());
-    HeaderValue::try_from(name).expect("digits are ASCII")
+    let id = format!("{}-{:032x}", now.as_millis(), rand::random::<u128>());
+    HeaderValue::try_from(id).expect("digits are ASCII")
 }
 
 /// Adds the scheme and authority that HTTP/2 requires.
-fn to_a_node(uri: Uri) -> Uri {
+fn node_uri(uri: Uri) -> Uri {
     let mut parts = uri.into_parts();
     parts.scheme = Some(Scheme::HTTPS);
     parts.authority = Some(Authority::from_static("node"));

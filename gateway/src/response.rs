@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 
 use api::budget::MemoryBudget;
-use api::wire::gateway::Answer as Piece;
+use api::wire::gateway::Answer as Chunk;
 use api::wire::headers;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -19,11 +19,11 @@ use crate::buffer::Buffer;
 use crate::link::Attempt;
 
 /// A response for the proxy.
-pub(crate) type Answer = Response<Body>;
+pub(crate) type HttpResponse = Response<Body>;
 
 /// A response that is being assembled from chunks.
 #[derive(Debug)]
-pub(crate) struct PartialAnswer {
+pub(crate) struct PartialResponse {
     head: Response<()>,
     /// The body so far, or `None` if it has exceeded the memory budget.
     body: Option<Buffer>,
@@ -31,28 +31,28 @@ pub(crate) struct PartialAnswer {
 }
 
 /// Reads the response to a request that has its own HTTP/2 stream.
-pub(crate) async fn take(
-    answer: Response<Incoming>,
+pub(crate) async fn read(
+    response: Response<Incoming>,
     budget: &MemoryBudget,
 ) -> hyper::Result<Attempt> {
-    let (head, mut body) = answer.into_parts();
-    let mut partial = PartialAnswer::new(Response::from_parts(head, ()));
+    let (head, mut body) = response.into_parts();
+    let mut partial = PartialResponse::new(Response::from_parts(head, ()));
     while let Some(frame) = body.frame().await.transpose()? {
         match frame.into_data() {
-            Ok(piece) => partial.add_data(&piece, budget),
+            Ok(chunk) => partial.add_data(&chunk, budget),
             Err(frame) => partial.trailers = frame.into_trailers().unwrap_or_default(),
         }
     }
-    Ok(partial.whole())
+    Ok(partial.finish())
 }
 
-impl PartialAnswer {
+impl PartialResponse {
     fn new(head: Response<()>) -> Self {
         Self { head, body: Some(Buffer::default()), trailers: HeaderMap::new() }
     }
 
     /// Starts a response from the head in its first chunk. Returns `None` if that is malformed.
-    pub(crate) fn begin(first: &Piece) -> Option<Self> {
+    pub(crate) fn begin(first: &Chunk) -> Option<Self> {
         let mut head = Response::new(());
         *head.status_mut() = StatusCode::from_u16(first.status.try_into().ok()?).ok()?;
         *head.headers_mut() = headers::read(&first.headers)?;
@@ -60,10 +60,10 @@ impl PartialAnswer {
     }
 
     /// Adds a chunk's data and trailers. Returns `None` if the trailers are malformed.
-    pub(crate) fn add(&mut self, piece: &Piece, budget: &MemoryBudget) -> Option<()> {
-        self.add_data(&piece.body, budget);
-        if !piece.trailers.is_empty() {
-            self.trailers = headers::read(&piece.trailers)?;
+    pub(crate) fn add(&mut self, chunk: &Chunk, budget: &MemoryBudget) -> Option<()> {
+        self.add_data(&chunk.body, budget);
+        if !chunk.trailers.is_empty() {
+            self.trailers = headers::read(&chunk.trailers)?;
         }
         Some(())
     }
@@ -75,11 +75,11 @@ impl PartialAnswer {
     }
 
     /// Completes the response after its last chunk was added.
-    pub(crate) fn whole(mut self) -> Attempt {
+    pub(crate) fn finish(mut self) -> Attempt {
         let Some(body) = self.body else { return Attempt::TooLong };
         let body = Bytes::from_owner(body);
         if self.trailers.is_empty() {
-            return Attempt::Answer(self.head.map(|()| Body::new(Full::new(body))));
+            return Attempt::Response(self.head.map(|()| Body::new(Full::new(body))));
         }
         // Over HTTP/1.1, only trailers that the head announces are sent.
         let names: Vec<_> = self.trailers.keys().map(HeaderName::as_str).collect();
@@ -87,6 +87,6 @@ impl PartialAnswer {
         self.head.headers_mut().insert(TRAILER, names);
         let frames = [Frame::data(body), Frame::trailers(self.trailers)];
         let frames = tokio_stream::iter(frames.map(Ok::<_, Infallible>));
-        Attempt::Answer(self.head.map(|()| Body::new(StreamBody::new(frames))))
+        Attempt::Response(self.head.map(|()| Body::new(StreamBody::new(frames))))
     }
 }

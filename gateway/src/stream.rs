@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::budget::MemoryBudget;
 use api::wire::gateway::node_client::NodeClient;
-use api::wire::gateway::{Answer as Piece, Request};
+use api::wire::gateway::{Answer as Chunk, Request};
 use api::wire::headers::{MANY, PROXY_REQUEST, TAKES_CALLS};
 use hyper::Uri;
 use hyper::client::conn::http2::SendRequest;
@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 
 use crate::Body;
 use crate::link::Attempt;
-use crate::response::PartialAnswer;
+use crate::response::PartialResponse;
 
 /// The most requests that may be queued for the connection.
 const REQUESTS_WAITING: usize = 256;
@@ -64,10 +64,10 @@ impl Stream {
         let node = NodeClient::with_origin(send, Uri::from_static("https://node"));
         // Nodes limit the size of their responses, and the memory budget limits it here.
         let mut node = node.max_decoding_message_size(usize::MAX);
-        let answers = node.relay(requests).await?;
-        let takes_calls = answers.metadata().as_ref().contains_key(TAKES_CALLS);
+        let responses = node.relay(requests).await?;
+        let takes_calls = responses.metadata().as_ref().contains_key(TAKES_CALLS);
         let open = Arc::new(InFlight::default());
-        tokio::spawn(read(answers.into_inner(), Arc::clone(&open), budget));
+        tokio::spawn(read(responses.into_inner(), Arc::clone(&open), budget));
         Ok(Self { outbox, open, takes_calls })
     }
 
@@ -82,12 +82,12 @@ impl Stream {
     }
 
     /// Sends a request, and waits for the response.
-    pub(crate) async fn ask(&self, mut request: Request) -> Attempt {
+    pub(crate) async fn send(&self, mut request: Request) -> Attempt {
         let Ok(permit) = self.outbox.reserve().await else { return Attempt::Unsent };
-        let Some((number, answer)) = self.open.admit() else { return Attempt::Unsent };
+        let Some((number, response)) = self.open.admit() else { return Attempt::Unsent };
         request.number = number;
         permit.send(request);
-        answer.await.unwrap_or(Attempt::Lost)
+        response.await.unwrap_or(Attempt::Lost)
     }
 }
 
@@ -99,14 +99,14 @@ impl InFlight {
         if state.has_ended {
             return None;
         }
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         state.number += 1;
         let number = state.number;
         state.waiting.insert(number, done);
-        Some((number, answer))
+        Some((number, response))
     }
 
-    fn answer(&self, number: u64, attempt: Attempt) {
+    fn complete(&self, number: u64, attempt: Attempt) {
         // There is no entry if the node has responded twice.
         let Some(waiting) = self.0.lock().waiting.remove(&number) else { return };
         // The client may have given up.
@@ -122,18 +122,18 @@ impl InFlight {
 }
 
 /// Assembles and delivers responses until the stream ends or a chunk is malformed.
-async fn read(mut answers: Streaming<Piece>, open: Arc<InFlight>, budget: MemoryBudget) {
-    let mut begun: HashMap<u64, PartialAnswer> = HashMap::new();
-    while let Ok(Some(piece)) = answers.message().await {
-        let partial = begun.remove(&piece.number).or_else(|| PartialAnswer::begin(&piece));
+async fn read(mut responses: Streaming<Chunk>, open: Arc<InFlight>, budget: MemoryBudget) {
+    let mut begun: HashMap<u64, PartialResponse> = HashMap::new();
+    while let Ok(Some(chunk)) = responses.message().await {
+        let partial = begun.remove(&chunk.number).or_else(|| PartialResponse::begin(&chunk));
         let Some(mut partial) = partial else { break };
-        if partial.add(&piece, &budget).is_none() {
+        if partial.add(&chunk, &budget).is_none() {
             break;
         }
-        if piece.more {
-            begun.insert(piece.number, partial);
+        if chunk.more {
+            begun.insert(chunk.number, partial);
         } else {
-            open.answer(piece.number, partial.whole());
+            open.complete(chunk.number, partial.finish());
         }
     }
     open.end();
@@ -154,63 +154,63 @@ mod tests {
 
     use super::*;
 
-    const PIECE_BYTES: usize = 32 << 10;
+    const CHUNK_BYTES: usize = 32 << 10;
 
     /// Opens a stream to a node that responds with as many chunks as the request's path says.
     async fn stream(budget: &MemoryBudget) -> Stream {
         let (here, there) = tokio::io::duplex(1 << 20);
         let relayed = relayed::service(|request: HttpRequest<Bytes>| async move {
             let count: u8 = request.uri().path().trim_start_matches('/').parse().unwrap();
-            let piece = |n| Ok::<_, Infallible>(Frame::data(Bytes::from(vec![n; PIECE_BYTES])));
-            Response::new(StreamBody::new(tokio_stream::iter((0..count).map(piece))))
+            let chunk = |n| Ok::<_, Infallible>(Frame::data(Bytes::from(vec![n; CHUNK_BYTES])));
+            Response::new(StreamBody::new(tokio_stream::iter((0..count).map(chunk))))
         });
         let relayed =
             service_fn(move |request: HttpRequest<Incoming>| relayed.clone().oneshot(request));
         let http = server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(http.serve_connection(TokioIo::new(there), relayed));
         let http = http2::Builder::new(TokioExecutor::new());
-        let (connection, spoken) = http.handshake(TokioIo::new(here)).await.unwrap();
-        tokio::spawn(spoken);
+        let (connection, driver) = http.handshake(TokioIo::new(here)).await.unwrap();
+        tokio::spawn(driver);
         Stream::open(connection, budget.clone()).await.unwrap()
     }
 
-    async fn ask(stream: &Stream, pieces: u8) -> (u16, Bytes) {
-        let (method, path) = ("GET".to_owned(), format!("/{pieces}"));
-        let attempt = stream.ask(Request { method, path, ..Request::default() }).await;
-        let answer = match attempt {
-            Attempt::Answer(answer) => answer,
+    async fn get(stream: &Stream, chunks: u8) -> (u16, Bytes) {
+        let (method, path) = ("GET".to_owned(), format!("/{chunks}"));
+        let attempt = stream.send(Request { method, path, ..Request::default() }).await;
+        let response = match attempt {
+            Attempt::Response(response) => response,
             Attempt::TooLong => return (503, Bytes::new()),
             _ => panic!("no response"),
         };
-        (answer.status().as_u16(), answer.into_body().collect().await.unwrap().to_bytes())
+        (response.status().as_u16(), response.into_body().collect().await.unwrap().to_bytes())
     }
 
     #[tokio::test]
-    async fn a_short_answer_does_not_wait_for_the_end_of_a_long_one() {
+    async fn a_short_response_does_not_wait_for_the_end_of_a_long_one() {
         let stream = stream(&MemoryBudget::new(256 << 20)).await;
         let long = async {
-            let (status, body) = ask(&stream, 255).await;
-            let expected = (0..255).flat_map(|n| vec![n; PIECE_BYTES]);
+            let (status, body) = get(&stream, 255).await;
+            let expected = (0..255).flat_map(|n| vec![n; CHUNK_BYTES]);
             assert!(status == 200 && body.iter().copied().eq(expected));
         };
-        let short = async { assert_eq!(ask(&stream, 0).await, (200, Bytes::new())) };
+        let short = async { assert_eq!(get(&stream, 0).await, (200, Bytes::new())) };
         tokio::select! {
             biased;
             () = long => panic!("the short response waited for the long one"),
             () = short => {}
         }
-        assert_eq!(ask(&stream, 255).await.1.len(), 255 * PIECE_BYTES);
+        assert_eq!(get(&stream, 255).await.1.len(), 255 * CHUNK_BYTES);
     }
 
     #[tokio::test]
-    async fn an_answer_without_room_is_refused_and_the_next_has_it_again() {
+    async fn a_response_over_the_budget_is_rejected_and_frees_its_memory() {
         let budget = MemoryBudget::new(256 << 20);
         let stream = stream(&budget).await;
         let mut taken = api::budget::Reservation::default();
-        assert!(budget.grow(&mut taken, (256 << 20) - 2 * PIECE_BYTES));
+        assert!(budget.grow(&mut taken, (256 << 20) - 2 * CHUNK_BYTES));
         for _ in 0..3 {
-            assert_eq!(ask(&stream, 3).await.0, 503);
-            assert_eq!(ask(&stream, 2).await.1.len(), 2 * PIECE_BYTES);
+            assert_eq!(get(&stream, 3).await.0, 503);
+            assert_eq!(get(&stream, 2).await.1.len(), 2 * CHUNK_BYTES);
         }
     }
 }
