@@ -60,9 +60,9 @@ pub fn run() -> Result<(), Failure> {
     })?;
     let (machine, mut seeds) = (Machine::open()?, Vec::new());
     for (id, rpc) in cluster.iter().filter(|(id, _)| id != name) {
-        seeds.push((id.clone(), machine.peers_of(rpc.port())?));
+        seeds.push((id.clone(), machine.peer_address(rpc.port())?));
     }
-    let (data, peers) = (&machine::expanded(&db_path)?, machine.peers_of(rpc_port)?);
+    let (data, peers) = (&machine::expand_home(&db_path)?, machine.peer_address(rpc_port)?);
     let clients = SocketAddr::new(rpc.ip(), rest_port);
     let mut node = machine.node(Node { name, data, clients, peers, seeds })?;
     let level = match log_level.to_lowercase().as_str() {
@@ -76,5 +76,5 @@ pub fn run() -> Result<(), Failure> {
     node.args(["--log-level", &format!("{level},openraft=error")]);
     // Every node lists all members, so none can bootstrap a second cluster. No delay is needed.
     node.args(["--cluster-groups", "1", "--cluster-founding-delay", "0s"]);
-    programs::replace_by(&mut node)
+    programs::exec(&mut node)
 }

@@ -47,10 +47,10 @@ impl From<disk::Fault> for Failure {
 #[must_use]
 pub fn end(result: Result<(), Failure>) -> ExitCode {
     let Err(Failure(code, message)) = result else { return ExitCode::SUCCESS };
-    say(format_args!("error: {message}"));
+    report(format_args!("error: {message}"));
     code.into()
 }
 
-fn say(line: impl Display) {
+fn report(line: impl Display) {
     let _closed = writeln!(io::stderr(), "{}", escape(&line.to_string(), Text::Lines));
 }

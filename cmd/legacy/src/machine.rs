@@ -40,8 +40,8 @@ impl Machine {
             .mode(0o700)
             .create(&path)
             .or_fault("create directory", &path)?;
-        let made = path.metadata().or_fault("stat directory", &path)?;
-        if made.uid() != nix::unistd::geteuid().as_raw() || made.mode() & 0o077 != 0 {
+        let metadata = path.metadata().or_fault("stat directory", &path)?;
+        if metadata.uid() != nix::unistd::geteuid().as_raw() || metadata.mode() & 0o077 != 0 {
             let path = path.display();
             return Err(Failure::usage(format!(
                 "{path} contains private keys, so only you may own and access it: chmod 700 {path}"
@@ -52,7 +52,7 @@ impl Machine {
 
     /// Returns the peer address of the node with this client port. The first process to need it
     /// picks a free port and records it for the others.
-    pub(crate) fn peers_of(&self, port: u16) -> Result<SocketAddr, Failure> {
+    pub(crate) fn peer_address(&self, port: u16) -> Result<SocketAddr, Failure> {
         let folder = self.0.join("peer-ports");
         fs::create_dir_all(&folder).or_fault("create directory", &folder)?;
         let lock = File::open(&folder).or_fault("open directory", &folder)?;
@@ -100,7 +100,7 @@ impl Machine {
 }
 
 /// Expands a leading `~`, which a shell leaves unchanged inside quotes.
-pub(crate) fn expanded(path: &Path) -> Result<PathBuf, Failure> {
+pub(crate) fn expand_home(path: &Path) -> Result<PathBuf, Failure> {
     path.strip_prefix("~").map_or_else(|_| Ok(path.to_owned()), |rest| Ok(home()?.join(rest)))
 }
 

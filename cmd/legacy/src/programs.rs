@@ -26,7 +26,7 @@ pub(crate) fn rdbctl(nodes: &[SocketAddr], args: &[&str]) -> Command {
 /// Runs a program to completion, and returns its stdout. Its stderr goes to the user by default.
 pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>, Failure> {
     let ran = output(command.stdout(Stdio::piped()));
-    let (status, stdout) = ran.map_err(missing(command))?;
+    let (status, stdout) = ran.map_err(cannot_run(command))?;
     if status.success() {
         return Ok(stdout);
     }
@@ -42,12 +42,12 @@ fn output(command: &mut Command) -> io::Result<(ExitStatus, Vec<u8>)> {
 }
 
 /// Replaces this process with the program, which then gets the signals and sets the exit code.
-pub(crate) fn replace_by(command: &mut Command) -> Result<(), Failure> {
+pub(crate) fn exec(command: &mut Command) -> Result<(), Failure> {
     let error = command.exec();
-    Err(missing(command)(error))
+    Err(cannot_run(command)(error))
 }
 
-pub(crate) fn missing(command: &Command) -> impl FnOnce(io::Error) -> Failure + use<> {
+pub(crate) fn cannot_run(command: &Command) -> impl FnOnce(io::Error) -> Failure + use<> {
     let program = command.get_program().display();
     Failure::cannot(format!("run {program}, which must be in this program's directory or the PATH"))
 }

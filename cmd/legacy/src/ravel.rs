@@ -18,6 +18,9 @@ const REPLICAS: &str = "3";
 
 /// Returns the name and peer address of the controller that bootstraps the cluster, given its gRPC
 /// address. Only the node whose name sorts first bootstraps, and `admin-` sorts before all others.
-fn founder(machine: &Machine, grpc: SocketAddr) -> Result<(String, SocketAddr), Failure> {
-    Ok((format!("admin-{}", grpc.port()), machine.peers_of(grpc.port())?))
+fn bootstrap_controller(
+    machine: &Machine,
+    grpc: SocketAddr,
+) -> Result<(String, SocketAddr), Failure> {
+    Ok((format!("admin-{}", grpc.port()), machine.peer_address(grpc.port())?))
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use super::{REPLICAS, founder};
+use super::{REPLICAS, bootstrap_controller};
 use crate::address::loopback;
 use crate::machine::{self, Machine, Node};
 use crate::{Failure, programs};
@@ -41,14 +41,15 @@ struct Args {
 pub fn run() -> Result<(), Failure> {
     let Args { http, grpc, backup_path, join } = Args::parse();
     let machine = Machine::open()?;
-    let (mut name, peers) = founder(&machine, grpc)?;
+    let (mut name, peers) = bootstrap_controller(&machine, grpc)?;
     if join.is_some() {
         name = format!("controller-{}", grpc.port());
     }
-    let seeds = Vec::from_iter(join.map(|first| founder(&machine, first)).transpose()?);
-    let data = &machine::expanded(&backup_path)?;
+    let seeds =
+        Vec::from_iter(join.map(|first| bootstrap_controller(&machine, first)).transpose()?);
+    let data = &machine::expand_home(&backup_path)?;
     let mut node = machine.node(Node { name: &name, data, clients: http, peers, seeds })?;
     node.args(["--https-also-listen", &grpc.to_string(), "--node-controller"]);
     node.args(["--cluster-groups", "0", "--cluster-replicas", REPLICAS]);
-    programs::replace_by(&mut node)
+    programs::exec(&mut node)
 }

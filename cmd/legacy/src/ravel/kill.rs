@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 
 use super::storage::{Config, Storage};
 use crate::children::{self, Child};
-use crate::{Failure, programs, say};
+use crate::{Failure, programs, report};
 
 /// How long to wait for a node to start or to exit.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node that was started only to be drained.
 struct Started(Child);
@@ -33,10 +33,10 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
     let config = storage.config()?.ok_or_else(no_node)?;
     let mut started = None;
     if storage.data().exists() && !storage.is_in_use() {
-        say(format_args!("starting {} to drain it", config.name));
+        report(format_args!("starting {} to drain it", config.name));
         let mut node = storage.node(&config)?;
         let child = Child::spawn(node.args(["--log-level", "off"]));
-        started = Some(Started(child.map_err(programs::missing(&node))?));
+        started = Some(Started(child.map_err(programs::cannot_run(&node))?));
     }
     if storage.data().exists() && started.as_mut().map_or(Ok(true), |it| it.is_member(&config))? {
         remove(&config, force)?;
@@ -44,34 +44,36 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
     }
     // A node cannot start from a half-deleted directory, so the command could not be repeated.
     children::uninterrupted(|| storage.delete())?;
-    say(format_args!("removed {}, and deleted its files in {directory}", config.name));
+    report(format_args!("removed {}, and deleted its files in {directory}", config.name));
     Ok(())
 }
 
 fn remove(config: &Config, force: bool) -> Result<(), Failure> {
-    let ask = |args: &[&str]| {
+    let rdbctl = |args: &[&str]| {
         programs::run(&mut programs::rdbctl(&[config.adminrpcaddr, config.grpcaddr], args))
     };
-    let nodes: Vec<Node> = json(&ask(&["node", "list", "-o", "json"])?)?;
+    let nodes: Vec<Node> = json(&rdbctl(&["node", "list", "-o", "json"])?)?;
     let holders = nodes.iter().filter(|node| node.replicas.iter().any(|replica| replica.gid > 0));
     let is_last = holders.map(|node| &node.name).eq([&config.name]);
     if is_last && force {
-        let Status { cluster_id } = json(&ask(&["status", "-o", "json"])?)?;
-        let groups: Vec<Group> = json(&ask(&["group", "list", "-o", "json"])?)?;
+        let Status { cluster_id } = json(&rdbctl(&["status", "-o", "json"])?)?;
+        let groups: Vec<Group> = json(&rdbctl(&["group", "list", "-o", "json"])?)?;
         // No removal completes until all groups are leaving, so request all and then wait for each.
         for flags in [&["--no-wait"][..], &[]] {
             for gid in groups.iter().filter(|it| it.gid > 0).map(|it| it.gid.to_string()) {
-                ask(&[&["group", "remove", &gid, "--last", "--confirm", &cluster_id], flags]
-                    .concat())?;
+                rdbctl(
+                    &[&["group", "remove", &gid, "--last", "--confirm", &cluster_id], flags]
+                        .concat(),
+                )?;
             }
         }
     }
-    let drained = ask(&["node", "drain", &config.name, "--shrink"]);
+    let drained = rdbctl(&["node", "drain", &config.name, "--shrink"]);
     if is_last && drained.as_ref().is_err_and(|it| it.0 == Exit::Conflict.code()) {
         let message = "no other node holds data; start one first, or delete every row with --force";
         return Err(Failure(Exit::Conflict.code(), message.to_owned()));
     }
-    drained.and_then(|_| ask(&["node", "remove", &config.name])).map(drop)
+    drained.and_then(|_| rdbctl(&["node", "remove", &config.name])).map(drop)
 }
 
 fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
@@ -79,7 +81,7 @@ fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
 }
 
 fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + WAIT_TIMEOUT;
     while !is_done()? {
         if Instant::now() > until {
             let message =

@@ -16,7 +16,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::storage::{Config, Storage};
 use super::{REPLICAS, kill};
 use crate::address::loopback;
-use crate::{Failure, children, programs, say};
+use crate::{Failure, children, programs, report};
 
 const STORAGE_DEFAULT: &str = "~/ravel_replica";
 
@@ -132,14 +132,14 @@ fn start(flags: &Start) -> Result<(), Failure> {
         name: last.name,
     };
     let mut node = storage.node(&config)?;
-    storage.keep(&config)?;
+    storage.save(&config)?;
     if config.leader && !storage.group_added().exists() {
         let this = std::env::current_exe().map_err(Failure::cannot("find this program"))?;
         let mut helper = Command::new(this);
         helper.arg("add-group").arg(&storage.0).arg(std::process::id().to_string());
         helper.spawn().map_err(Failure::cannot("start the process that adds the group"))?;
     }
-    programs::replace_by(&mut node)
+    programs::exec(&mut node)
 }
 
 /// Adds a group through the node itself, which accepts no admin operation until it has joined.
@@ -149,8 +149,8 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     set_pdeathsig(Signal::SIGTERM).map_err(Failure::cannot("watch the node"))?;
     let is = |code, exits: [Exit; 2]| exits.iter().any(|exit| code == Some(exit.code().into()));
     let is_early = |code| is(code, [Exit::Unreachable, Exit::Unavailable]);
-    let order = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];
-    let mut refused = Vec::new();
+    let add_args = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];
+    let mut last_stderr = Vec::new();
     while parent_id() == pid {
         thread::sleep(Duration::from_millis(200));
         // Poll with a read, which a signal can safely interrupt at any time.
@@ -158,9 +158,10 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
         if programs::run(read.stderr(Stdio::null())).is_err_and(|it| is_early(Some(it.0.into()))) {
             continue;
         }
-        let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &order);
+        let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &add_args);
         let failed = children::uninterrupted(|| {
-            let ran = rdbctl.stdout(Stdio::null()).output().map_err(programs::missing(&rdbctl))?;
+            let ran =
+                rdbctl.stdout(Stdio::null()).output().map_err(programs::cannot_run(&rdbctl))?;
             // After an unknown outcome, a retry might add a second group.
             if is(ran.status.code(), [Exit::Success, Exit::Unknown]) {
                 disk::file::write_durably(&storage.group_added(), b"")?;
@@ -170,10 +171,10 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
         })?;
         let Some(ran) = failed else { break };
         // Print each new error once. If the node is not ready yet, its own log says why.
-        if !is_early(ran.status.code()) && ran.stderr != refused {
-            say(String::from_utf8_lossy(&ran.stderr).trim_end());
+        if !is_early(ran.status.code()) && ran.stderr != last_stderr {
+            report(String::from_utf8_lossy(&ran.stderr).trim_end());
         }
-        refused = ran.stderr;
+        last_stderr = ran.stderr;
     }
     Ok(())
 }

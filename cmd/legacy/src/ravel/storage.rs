@@ -10,7 +10,7 @@ use std::{fs, io};
 use disk::fault::OrFault;
 use serde::{Deserialize, Serialize};
 
-use super::founder;
+use super::bootstrap_controller;
 use crate::Failure;
 use crate::machine::{self, Machine, Node};
 
@@ -35,15 +35,15 @@ pub(super) struct Config {
 impl Config {
     pub(super) fn new(grpcaddr: Option<SocketAddr>) -> Self {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let (grpcaddr, chance) = (grpcaddr.unwrap_or(at(50_000)), RandomState::new().hash_one(()));
-        let name = format!("node-{}-{:06x}", grpcaddr.port(), chance >> 40);
+        let (grpcaddr, random) = (grpcaddr.unwrap_or(at(50_000)), RandomState::new().hash_one(()));
+        let name = format!("node-{}-{:06x}", grpcaddr.port(), random >> 40);
         Self { name, grpcaddr, raftaddr: at(60_000), adminrpcaddr: at(42_000), leader: false }
     }
 }
 
 impl Storage {
     pub(super) fn at(path: &Path) -> Result<Self, Failure> {
-        machine::expanded(path).map(Self)
+        machine::expand_home(path).map(Self)
     }
 
     pub(super) fn data(&self) -> PathBuf {
@@ -77,7 +77,7 @@ impl Storage {
         }
     }
 
-    pub(super) fn keep(&self, config: &Config) -> Result<(), Failure> {
+    pub(super) fn save(&self, config: &Config) -> Result<(), Failure> {
         fs::create_dir_all(&self.0).or_fault("create directory", &self.0)?;
         let text = serde_json::to_vec_pretty(config).expect("the settings always serialize");
         Ok(disk::file::write_durably(&self.0.join(CONFIG), &text)?)
@@ -86,7 +86,7 @@ impl Storage {
     /// Returns the command that runs the node in this directory.
     pub(super) fn node(&self, config: &Config) -> Result<Command, Failure> {
         let (machine, data) = (Machine::open()?, &self.data());
-        let seeds = vec![founder(&machine, config.adminrpcaddr)?];
+        let seeds = vec![bootstrap_controller(&machine, config.adminrpcaddr)?];
         let Config { name, grpcaddr: clients, raftaddr: peers, .. } = config;
         machine.node(Node { name, data, clients: *clients, peers: *peers, seeds })
     }
