@@ -31,7 +31,7 @@ pub(crate) use plan::{Description, Work};
 use progress::{obstacles, steps_left};
 
 /// How long a wait continues while no endpoint responds. It is long enough for a node to restart.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long `rdb dev` may take to notice a removal.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ pub(crate) trait AdminCommand {
     const WORK: Work;
 
     /// The operation to submit.
-    fn order(&self) -> AdminOp;
+    fn op(&self) -> AdminOp;
 
     /// Describes the change for the command's output.
     fn describe(&self, plan: &Plan) -> Description;
@@ -90,17 +90,17 @@ pub(crate) struct Outcome {
 /// Submits the change and, unless the flags say otherwise, waits until it is done.
 pub(crate) async fn execute(
     connection: &Connection,
-    op: &impl AdminCommand,
+    command: &impl AdminCommand,
     flags: &ChangeFlags,
 ) -> Result<Output, CommandError> {
-    let (order, format) = (&op.order(), connection.format());
-    let is_new_group = matches!(order, AdminOp::AddGroup { .. });
+    let (op, format) = (&command.op(), connection.format());
+    let is_new_group = matches!(op, AdminOp::AddGroup { .. });
     let kind = if is_new_group { RequestKind::NewGroup } else { RequestKind::Admin };
     let waits = !flags.dry_run && !flags.no_wait;
     let mut interrupt = pin!(interrupt());
     let mut submit = pin!(async {
-        let is_own_removal = waits && removes_only_endpoint(connection, order).await;
-        match connection.client.order(order, flags.dry_run).await {
+        let is_own_removal = waits && removes_only_endpoint(connection, op).await;
+        match connection.client.order(op, flags.dry_run).await {
             Ok(plan) => Ok((plan, is_own_removal)),
             Err(error) => Err(CommandError::from_client(&error, kind)),
         }
@@ -111,7 +111,7 @@ pub(crate) async fn execute(
             let max_wait = if is_new_group { NEW_GROUP_TIMEOUT } else { Duration::ZERO };
             let error = unfinished("interrupted");
             return Err(match timeout(max_wait, submit).await {
-                Ok(accepted) => with_new_group(error, op, &accepted?.0, format),
+                Ok(accepted) => with_new_group(error, command, &accepted?.0, format),
                 Err(_) => CommandError { hint: retry_hint(kind), ..error },
             });
         }
@@ -121,13 +121,13 @@ pub(crate) async fn execute(
         output::progress(connection.verbosity).note(&format!("created group {gid}"));
     }
     let outcome = async {
-        if !waits || *order == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
-            return Ok(op.outcome_now(&connection.client, &plan).await);
+        if !waits || *op == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
+            return Ok(command.outcome_now(&connection.client, &plan).await);
         }
         let max_wait = flags.max_wait.unwrap_or(Duration::MAX);
-        let followed = timeout(max_wait, follow(connection, op, &plan, is_own_removal)).await;
+        let followed = timeout(max_wait, follow(connection, command, &plan, is_own_removal)).await;
         let note = followed.map_err(|_| unfinished(&format!("not done after {max_wait:?}")))??;
-        until_unlisted(connection, order).await;
+        until_unlisted(connection, op).await;
         Ok(Outcome { is_done: true, note })
     };
     let outcome = tokio::select! {
@@ -136,8 +136,8 @@ pub(crate) async fn execute(
         outcome = outcome => outcome,
     };
     let Outcome { is_done, note } =
-        outcome.map_err(|error| with_new_group(error, op, &plan, format))?;
-    Ok(Output { note, ..render(op, &plan, is_done && !plan.dry_run, format).into() })
+        outcome.map_err(|error| with_new_group(error, command, &plan, format))?;
+    Ok(Output { note, ..render(command, &plan, is_done && !plan.dry_run, format).into() })
 }
 
 /// Shows a part of the cluster's overview, with a note on what may hold up changes.
@@ -152,8 +152,8 @@ pub(crate) async fn list(
 
 /// Waits until `rdb dev` has dropped a removed node from `dev.json`. Otherwise the next command
 /// would use that node as an endpoint, and report that it does not respond.
-async fn until_unlisted(connection: &Connection, order: &AdminOp) {
-    let (AdminOp::Remove(name), true) = (order, connection.is_dev) else { return };
+async fn until_unlisted(connection: &Connection, op: &AdminOp) {
+    let (AdminOp::Remove(name), true) = (op, connection.is_dev) else { return };
     let until = Instant::now() + UNLIST_TIMEOUT;
     while dev::lists(name) && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
@@ -161,25 +161,25 @@ async fn until_unlisted(connection: &Connection, order: &AdminOp) {
 }
 
 /// Whether the operation removes the only node that responds. That node exits when it is removed.
-async fn removes_only_endpoint(connection: &Connection, order: &AdminOp) -> bool {
-    let AdminOp::Remove(name) = order else { return false };
+async fn removes_only_endpoint(connection: &Connection, op: &AdminOp) -> bool {
+    let AdminOp::Remove(name) = op else { return false };
     let seen = connection.client.statuses().await;
     let names = seen.iter().filter_map(|seen| Some(&seen.status.as_ref().ok()?.node));
     names.collect::<BTreeSet<_>>() == BTreeSet::from([name])
 }
 
 /// Shows progress until the operation is complete. Returns a note for the user, if there is one.
-async fn follow<Op: AdminCommand>(
+async fn follow<C: AdminCommand>(
     connection: &Connection,
-    op: &Op,
+    command: &C,
     plan: &Plan,
     is_own_removal: bool,
 ) -> Result<Option<String>, CommandError> {
     let mut progress = output::progress(connection.verbosity);
     progress.update(&escape_field(&steps_left(&plan.steps).unwrap_or_default()));
-    let (client, order) = (&connection.client, &op.order());
+    let (client, op) = (&connection.client, &command.op());
     let mut warned = BTreeSet::new();
-    let mut heard = Instant::now();
+    let mut last_response = Instant::now();
     loop {
         let overview = tokio::select! {
             overview = client.overview() => overview,
@@ -190,10 +190,10 @@ async fn follow<Op: AdminCommand>(
             }
         };
         match overview {
-            Ok(overview) if !overview.knows(plan) => heard = Instant::now(),
+            Ok(overview) if !overview.knows(plan) => last_response = Instant::now(),
             Ok(overview) => {
-                heard = Instant::now();
-                if let Some(error) = op.superseded(&overview, plan) {
+                last_response = Instant::now();
+                if let Some(error) = command.superseded(&overview, plan) {
                     return Err(error);
                 }
                 for warning in obstacles(&overview) {
@@ -201,16 +201,16 @@ async fn follow<Op: AdminCommand>(
                         progress.note(&warning);
                     }
                 }
-                if overview.has_done(order, plan) && op.verify(client, &overview).await? {
+                if overview.has_done(op, plan) && command.verify(client, &overview).await? {
                     return Ok(None);
                 }
-                let left = Op::WORK.remaining(&overview);
+                let left = C::WORK.remaining(&overview);
                 let left = left.as_deref().unwrap_or("waiting for the cluster");
                 progress.update(&escape_field(left));
             }
             Err(error) => {
                 let what = escape_field(&format!("no endpoint responds: {}", error_reason(&error)));
-                if heard.elapsed() > SILENCE_MAX {
+                if last_response.elapsed() > NO_RESPONSE_TIMEOUT {
                     return Err(unfinished(&what));
                 }
                 progress.update(&what);
@@ -253,16 +253,17 @@ pub(crate) fn unfinished(why: &str) -> CommandError {
 /// prints the plan, so that programs get the id.
 fn with_new_group(
     error: CommandError,
-    op: &impl AdminCommand,
+    command: &impl AdminCommand,
     plan: &Plan,
     format: OutputFormat,
 ) -> CommandError {
-    let (AdminOp::AddGroup { .. }, Some(gid), Exit::Unknown) = (op.order(), plan.group, error.exit)
+    let (AdminOp::AddGroup { .. }, Some(gid), Exit::Unknown) =
+        (command.op(), plan.group, error.exit)
     else {
         return error;
     };
     if matches!(format, OutputFormat::Json | OutputFormat::Ndjson) {
-        let _also_in_the_message = output::text(&render(op, plan, false, format));
+        let _also_in_the_message = output::text(&render(command, plan, false, format));
     }
     CommandError {
         message: format!("{}; group {gid} was created", error.message),

@@ -8,34 +8,34 @@ use crate::output;
 
 /// Succeeds if `yes` is set or the user confirms by typing `name`. `what` describes the action.
 pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
-    confirm_with(yes, what, name, io::stdin().is_terminal().then_some(ask))
+    confirm_with(yes, what, name, io::stdin().is_terminal().then_some(prompt))
 }
 
 /// Prompts on the terminal and reads one line. A read error counts as an empty line.
-fn ask(question: &str) -> String {
-    output::prompt(question);
+fn prompt(text: &str) -> String {
+    output::prompt(text);
     let mut line = String::new();
     let _unread = io::stdin().read_line(&mut line);
     line
 }
 
-/// Succeeds if `--yes` was given, or if `ask` returns the `name` of what is to be destroyed.
-/// Without a terminal, `ask` is `None` and only `--yes` confirms.
+/// Succeeds if `--yes` was given, or if `prompt` returns the `name` of what is to be destroyed.
+/// Without a terminal, `prompt` is `None` and only `--yes` confirms.
 fn confirm_with(
     yes: bool,
     what: &str,
     name: &str,
-    ask: Option<impl FnOnce(&str) -> String>,
+    prompt: Option<impl FnOnce(&str) -> String>,
 ) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
-    let ask = ask.ok_or_else(|| CommandError {
+    let prompt = prompt.ok_or_else(|| CommandError {
         exit: Exit::Usage,
         message: format!("{what} cannot be undone, and there is no terminal to confirm it on"),
         hint: "add --yes to confirm".to_owned(),
     })?;
-    let line = ask(&format!("{what} cannot be undone. Type its name to confirm: "));
+    let line = prompt(&format!("{what} cannot be undone. Type its name to confirm: "));
     if line.trim_end_matches(['\r', '\n']) == name {
         return Ok(());
     }
@@ -51,13 +51,13 @@ mod tests {
     use super::*;
 
     fn obtain(yes: bool, terminal: bool, typed: &str) -> Result<(), Exit> {
-        let asked =
+        let result =
             confirm_with(yes, "dropping `c`", "c", terminal.then_some(|_: &str| typed.to_owned()));
-        asked.map_err(|failure| failure.exit)
+        result.map_err(|failure| failure.exit)
     }
 
     #[test]
-    fn nothing_is_destroyed_unasked() {
+    fn nothing_is_destroyed_without_confirmation() {
         assert_eq!(obtain(true, false, ""), Ok(()));
         assert_eq!(obtain(true, true, ""), Ok(()));
         assert_eq!(obtain(false, false, "c\n"), Err(Exit::Usage));

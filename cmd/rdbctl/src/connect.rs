@@ -17,15 +17,15 @@ pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 
 /// Builds a client for the endpoints and credentials in the flags.
 pub(crate) fn connect(global: &GlobalFlags) -> Result<Client, CommandError> {
-    builder(global)?.build().map_err(unbuilt)
+    builder(global)?.build().map_err(build_error)
 }
 
 /// Builds a stream for the endpoints and credentials in the flags. Must be called on a runtime.
 pub(crate) fn stream(global: &GlobalFlags) -> Result<Stream, CommandError> {
-    builder(global)?.stream().map_err(unbuilt)
+    builder(global)?.stream().map_err(build_error)
 }
 
-fn unbuilt(error: BuildError) -> CommandError {
+fn build_error(error: BuildError) -> CommandError {
     usage(error.to_string(), "`rdbctl --help` shows how to set endpoints and certificates")
 }
 

@@ -90,14 +90,14 @@ pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
 /// Returns an error that lists each endpoint's failure, or `None` if any endpoint succeeded. The
 /// first failure determines the exit code and the hint.
 pub(crate) fn all_failed<'s>(
-    said: impl Iterator<Item = (&'s str, Option<&'s Error>)>,
+    results: impl Iterator<Item = (&'s str, Option<&'s Error>)>,
     what: &str,
 ) -> Option<CommandError> {
-    let silent: Vec<_> =
-        said.map(|(endpoint, error)| Some((endpoint, error?))).collect::<Option<_>>()?;
-    let (_, first) = silent.first()?;
+    let failures: Vec<_> =
+        results.map(|(endpoint, error)| Some((endpoint, error?))).collect::<Option<_>>()?;
+    let (_, first) = failures.first()?;
     let each =
-        silent.iter().map(|(endpoint, error)| format!("\n  {endpoint}: {}", error_reason(error)));
+        failures.iter().map(|(endpoint, error)| format!("\n  {endpoint}: {}", error_reason(error)));
     let message = format!("{what}:{}", each.collect::<String>());
     Some(CommandError { message, ..read_error((*first).clone()) })
 }
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn want_of_trust_is_told_from_want_of_a_node() {
+    fn certificate_errors_and_connection_errors_have_different_hints() {
         let untrusted = not_applied("unreachable", "invalid peer certificate: UnknownIssuer");
         assert_eq!(untrusted.exit, Exit::Unreachable);
         assert!(untrusted.hint.contains("--cacert"), "{untrusted}");
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_chain_of_causes_the_last_is_told() {
+    fn only_the_end_of_a_chain_of_causes_is_shown() {
         let chain = "error sending request for url (https://a:1/command): \
                      client error (Connect): tcp connect error: refused";
         let failure = not_applied("unreachable", chain);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_value_is_refused() {
+    fn invalid_values_from_stdin_are_rejected() {
         assert_eq!(resolved(&["-", "-"], b"x"), Err(Exit::Usage));
         assert_eq!(resolved(&["-"], b""), Err(Exit::Usage));
         assert_eq!(resolved(&["-"], b"\xff"), Err(Exit::Usage));

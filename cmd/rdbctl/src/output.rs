@@ -98,8 +98,8 @@ pub(crate) fn note(line: impl Display) {
 }
 
 /// Prints text to stderr without adding a newline.
-pub(crate) fn prompt(question: impl Display) {
-    let _closed = print(io::stderr(), &escaped(question));
+pub(crate) fn prompt(text: impl Display) {
+    let _closed = print(io::stderr(), &escaped(text));
 }
 
 /// Starts a progress line on stderr.

@@ -107,20 +107,20 @@ impl Work {
 }
 
 /// Formats what was done, is being done, or would be done.
-pub(super) fn render<Op: AdminCommand>(
-    op: &Op,
+pub(super) fn render<C: AdminCommand>(
+    command: &C,
     plan: &Plan,
     done: bool,
     format: OutputFormat,
 ) -> String {
-    let Description { verb, participle, subject, node, warning } = op.describe(plan);
-    let (noun, table) = (Op::WORK.noun(), Op::WORK.table(plan));
+    let Description { verb, participle, subject, node, warning } = command.describe(plan);
+    let (noun, table) = (C::WORK.noun(), C::WORK.table(plan));
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
             format!("{}\n", json!(Report { action: verb, node, done, plan }))
         }
         OutputFormat::Plain => table.plain(),
-        OutputFormat::Table if Op::WORK == Work::Leaders && table.is_empty() => {
+        OutputFormat::Table if C::WORK == Work::Leaders && table.is_empty() => {
             "no leader moves\n".to_owned()
         }
         OutputFormat::Table if done => format!("{participle} {subject}\n"),

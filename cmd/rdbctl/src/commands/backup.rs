@@ -146,7 +146,7 @@ async fn fetch(
         read = download.read(chunks, output::progress(connection.verbosity)) => read?,
         never = download.keep_alive() => match never {},
     }
-    writer.await.expect("writing does not panic").map_err(|error| written(error, name))
+    writer.await.expect("writing does not panic").map_err(|error| write_error(error, name))
 }
 
 /// Writes the file. It runs on its own thread, because a pipe may stall.
@@ -205,8 +205,8 @@ impl Download<'_> {
 
 fn verify(context: &Context, file: &Path) -> Result<Output, CommandError> {
     let mut progress = output::progress(context.global.verbosity());
-    let tell = |rows| progress.count(|| format!("checked {rows} rows"));
-    let summary = backup::verify(BufReader::new(input::open(file)?), tell).map_err(|error| {
+    let report = |rows| progress.count(|| format!("checked {rows} rows"));
+    let summary = backup::verify(BufReader::new(input::open(file)?), report).map_err(|error| {
         failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
     })?;
     let format = context.format();
@@ -231,7 +231,7 @@ fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
     }
 }
 
-fn written(error: backup::Error, to: &Path) -> CommandError {
+fn write_error(error: backup::Error, to: &Path) -> CommandError {
     match error {
         backup::Error::Io(error) => failed(
             &format!("backup failed: cannot write {}: {error}", to.display()),

@@ -50,7 +50,7 @@ pub(super) async fn run(
     let mut target = Rows { client: client.clone(), collections: Vec::new() };
     let ran = async {
         prepare(&mut target, bench, collections).await?;
-        let ran = ask(&target, &bench.plan(), &mut output::progress(*verbosity)).await;
+        let ran = generate_load(&target, &bench.plan(), &mut output::progress(*verbosity)).await;
         ran.map_err(|Failed(error)| read_error(error))
     };
     let ran = ran.await;
@@ -89,7 +89,11 @@ async fn prepare(
 }
 
 /// Generates load until the time is up or a signal arrives.
-async fn ask(target: &Rows, plan: &Plan, progress: &mut Progress) -> Result<Ran<Failed>, Failed> {
+async fn generate_load(
+    target: &Rows,
+    plan: &Plan,
+    progress: &mut Progress,
+) -> Result<Ran<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
     let mut ran = pin!(load::run(target, plan, &watch));
     let mut interrupt = pin!(signals::interrupt());

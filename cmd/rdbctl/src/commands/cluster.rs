@@ -103,7 +103,7 @@ impl SetArgs {
 impl AdminCommand for SettingsChange {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::Set(self.0.clone())
     }
 

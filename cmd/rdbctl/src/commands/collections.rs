@@ -103,14 +103,14 @@ mod tests {
     use crate::commands::{Cli, Command};
 
     #[test]
-    fn drop_asks_for_confirmation_by_default() {
+    fn drop_needs_confirmation_by_default() {
         let command = Cli::try_parse_from(["rdbctl", "collections", "drop", "c"]).unwrap().command;
         let Command::Collections(CollectionsCommand::Drop { yes, .. }) = command else { panic!() };
         assert!(!yes);
     }
 
     #[test]
-    fn collections_in_every_form() {
+    fn collections_in_every_format() {
         let names = ["a".to_owned(), "b c".to_owned()];
         assert_eq!(collections(&names, OutputFormat::Table), "COLLECTION\na\nb c\n");
         assert_eq!(collections(&names, OutputFormat::Plain), "a\nb c\n");

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_learns_the_verbs() {
+    fn a_completion_script_has_the_commands() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             assert!(completion(shell).contains("inspect-key"), "{shell}");
         }

@@ -28,7 +28,7 @@ pub(super) fn run(context: &Context) -> Output {
 fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> String {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let output = global.output.map(value::name);
-    let said = |yes: bool| Some(yes.to_string());
+    let flag = |yes: bool| Some(yes.to_string());
     let timeout = format!("{}ms", global.timeout.as_millis());
     let mut table = Table::new(["SETTING", "VALUE", "ORIGIN"]);
     let mut objects = Vec::new();
@@ -38,11 +38,11 @@ fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> S
         ("cert", "client_cert", Some("RDBCTL_CERT"), path(&global.cert)),
         ("key", "client_key", Some("RDBCTL_KEY"), path(&global.key)),
         ("token-file", "token_file", Some("RDBCTL_TOKEN_FILE"), path(&global.token_file)),
-        ("insecure-skip-verify", "insecure_skip_verify", None, said(global.insecure_skip_verify)),
+        ("insecure-skip-verify", "insecure_skip_verify", None, flag(global.insecure_skip_verify)),
         ("timeout", "timeout", Some("RDBCTL_TIMEOUT"), Some(timeout)),
         ("output", "output", None, output),
-        ("quiet", "quiet", None, said(global.quiet)),
-        ("verbose", "verbose", None, said(global.verbose)),
+        ("quiet", "quiet", None, flag(global.quiet)),
+        ("verbose", "verbose", None, flag(global.verbose)),
     ] {
         let origin = match (matches.value_source(id), variable) {
             (Some(ValueSource::CommandLine), _) => "flag".to_owned(),
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_its_origin_wherever_the_flag_stands() {
+    fn every_setting_has_its_origin_wherever_the_flag_is_placed() {
         for args in [["config", "--timeout", "2s"], ["--timeout", "2s", "config"]] {
             let text = shown(&args, OutputFormat::Plain);
             assert!(text.contains("\ntimeout\t2000ms\tflag\n"), "{text}");

@@ -199,9 +199,9 @@ impl Job<'_> {
 }
 
 /// Returns the requested collections, or all if none was requested. Fails if one does not exist.
-async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, CommandError> {
+async fn names(client: &Client, requested: &[String]) -> Result<BTreeSet<String>, CommandError> {
     let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_error)?);
-    if let Some(name) = asked.iter().find(|name| !all.contains(*name)) {
+    if let Some(name) = requested.iter().find(|name| !all.contains(*name)) {
         return Err(CommandError {
             exit: Exit::NotFound,
             message: format!("there is no collection {name:?}"),
@@ -209,7 +209,7 @@ async fn names(client: &Client, asked: &[String]) -> Result<BTreeSet<String>, Co
                 .to_owned(),
         });
     }
-    Ok(if asked.is_empty() { all } else { asked.iter().cloned().collect() })
+    Ok(if requested.is_empty() { all } else { requested.iter().cloned().collect() })
 }
 
 /// Opens the output and writes its header. When resuming, also returns the file's last row.

@@ -112,7 +112,7 @@ pub(super) async fn run(
 impl AdminCommand for AddArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::AddGroup { replicas: self.replicas }
     }
 
@@ -133,7 +133,7 @@ impl AdminCommand for AddArgs {
 impl AdminCommand for RemoveArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::RemoveGroup { gid: self.group, last: self.confirm.clone().filter(|_| self.last) }
     }
 
@@ -150,7 +150,7 @@ impl AdminCommand for RemoveArgs {
 
     /// A group may still exist although it has no shards to move, so this queries the cluster.
     async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
-        let is_gone = |overview: Overview| overview.has_done(&self.order(), plan);
+        let is_gone = |overview: Overview| overview.has_done(&self.op(), plan);
         Outcome { is_done: !plan.dry_run && client.overview().await.is_ok_and(is_gone), note: None }
     }
 }
@@ -158,7 +158,7 @@ impl AdminCommand for RemoveArgs {
 impl AdminCommand for KeepArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::KeepGroup(self.group)
     }
 

@@ -36,9 +36,9 @@ pub(super) async fn run(
     if let Some(failure) = all_failed(silent, "no endpoint responded to the health check") {
         return Err(CommandError { exit: Exit::Unreachable, ..failure });
     }
-    let ill_only = connection.verbosity == Verbosity::Quiet;
-    let text = render(&healths, probe, ill_only, format);
-    if all_well(&healths) {
+    let unhealthy_only = connection.verbosity == Verbosity::Quiet;
+    let text = render(&healths, probe, unhealthy_only, format);
+    if all_healthy(&healths) {
         return Ok(text.into());
     }
     let note = Some("hint: `rdbctl status` shows what is wrong".to_owned());
@@ -46,29 +46,29 @@ pub(super) async fn run(
 }
 
 /// Whether every endpoint reports that it is healthy.
-fn all_well(healths: &[Health]) -> bool {
-    healths.iter().all(is_well)
+fn all_healthy(healths: &[Health]) -> bool {
+    healths.iter().all(is_healthy)
 }
 
 /// Formats the result of each endpoint, or only those of the unhealthy ones.
-fn render(healths: &[Health], probe: Probe, ill_only: bool, format: OutputFormat) -> String {
-    let shown = || healths.iter().filter(|health| !(ill_only && is_well(health)));
-    if ill_only && all_well(healths) {
+fn render(healths: &[Health], probe: Probe, unhealthy_only: bool, format: OutputFormat) -> String {
+    let shown = || healths.iter().filter(|health| !(unhealthy_only && is_healthy(health)));
+    if unhealthy_only && all_healthy(healths) {
         return String::new();
     }
-    let question = match probe {
+    let column = match probe {
         Probe::Live => "LIVE",
         Probe::Ready => "READY",
     };
-    let mut table = Table::new(["ENDPOINT", question, "WHY NOT"]);
+    let mut table = Table::new(["ENDPOINT", column, "WHY NOT"]);
     for health in shown() {
-        let answer = if is_well(health) { "yes" } else { "no" };
-        table.add([health.endpoint.clone(), answer.to_owned(), why_not(health)]);
+        let result = if is_healthy(health) { "yes" } else { "no" };
+        table.add([health.endpoint.clone(), result.to_owned(), why_not(health)]);
     }
     table.render(format, || shown().map(object).collect())
 }
 
-fn is_well(health: &Health) -> bool {
+fn is_healthy(health: &Health) -> bool {
     health.checkup.as_ref().is_ok_and(|checkup| checkup.well)
 }
 
@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn all_must_answer_and_be_well() {
-        assert!(all_well(&[says(None), says(None)]));
-        assert!(!all_well(&[says(None), says(Some("full"))]));
-        assert!(!all_well(&[says(None), silent()]));
+    fn all_endpoints_must_respond_and_be_healthy() {
+        assert!(all_healthy(&[says(None), says(None)]));
+        assert!(!all_healthy(&[says(None), says(Some("full"))]));
+        assert!(!all_healthy(&[says(None), silent()]));
     }
 
     #[test]
-    fn who_is_not_well_says_why() {
+    fn an_unhealthy_endpoint_shows_its_reason() {
         let all = [says(None), says(Some("disk is full")), silent()];
         let expected = "\
 ENDPOINT     READY  WHY NOT
@@ -139,8 +139,8 @@ https://a:1  no     storage: disk is full
 https://b:1  no     no response: refused
 ";
         assert_eq!(render(&all, Probe::Ready, false, OutputFormat::Table), expected);
-        let ill = render(&all, Probe::Live, true, OutputFormat::Plain);
-        assert_eq!(ill.lines().count(), 2, "{ill}");
+        let unhealthy = render(&all, Probe::Live, true, OutputFormat::Plain);
+        assert_eq!(unhealthy.lines().count(), 2, "{unhealthy}");
         assert_eq!(render(&[says(None)], Probe::Ready, true, OutputFormat::Json), "");
     }
 

@@ -45,7 +45,7 @@ pub(super) async fn run(
 impl AdminCommand for BalanceArgs {
     const WORK: Work = Work::Leaders;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::BalanceLeaders
     }
 

@@ -37,13 +37,13 @@ fn page() -> String {
 
 /// Writes a page for the program and for every command into `dir`.
 fn write_pages(dir: &Path) -> Result<(), CommandError> {
-    let refused = |error: io::Error| CommandError {
+    let write_error = |error: io::Error| CommandError {
         exit: Exit::Failure,
         message: format!("cannot write the man pages to {}: {error}", dir.display()),
         hint: "choose a writable directory".to_owned(),
     };
-    fs::create_dir_all(dir).map_err(refused)?;
-    clap_mangen::generate_to(Cli::command(), dir).map_err(refused)
+    fs::create_dir_all(dir).map_err(write_error)?;
+    clap_mangen::generate_to(Cli::command(), dir).map_err(write_error)
 }
 
 #[cfg(test)]
@@ -51,13 +51,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_verb_has_a_page() {
+    fn every_command_has_a_page() {
         assert!(page().contains(".TH rdbctl 1"), "{}", page());
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path().join("man1");
         write_pages(&dir).unwrap();
-        for verb in Cli::command().get_subcommands() {
-            let page = dir.join(format!("rdbctl-{}.1", verb.get_name()));
+        for command in Cli::command().get_subcommands() {
+            let page = dir.join(format!("rdbctl-{}.1", command.get_name()));
             assert!(page.exists(), "{}", page.display());
         }
     }

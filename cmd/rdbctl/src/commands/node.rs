@@ -103,7 +103,7 @@ pub(super) async fn run(
 impl AdminCommand for DrainArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         let name = self.name.clone();
         if self.shrink { AdminOp::Shrink(name) } else { AdminOp::Drain(name) }
     }
@@ -121,7 +121,7 @@ impl AdminCommand for DrainArgs {
 impl AdminCommand for UndrainArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::Undrain(self.name.clone())
     }
 
@@ -139,7 +139,7 @@ impl AdminCommand for UndrainArgs {
 impl AdminCommand for RemoveArgs {
     const WORK: Work = Work::Replicas;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::Remove(self.name.clone())
     }
 

@@ -71,7 +71,7 @@ pub(super) async fn run(
 impl AdminCommand for MoveArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::Pin { shards: self.shards, to: self.to }
     }
 
@@ -96,7 +96,7 @@ impl AdminCommand for MoveArgs {
 impl AdminCommand for UnpinArgs {
     const WORK: Work = Work::Shards;
 
-    fn order(&self) -> AdminOp {
+    fn op(&self) -> AdminOp {
         AdminOp::Unpin(self.shards)
     }
 

@@ -49,15 +49,15 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     let format = connection.format();
     let deadline = Instant::now() + args.max_wait;
-    let asked = connection.client.ask_snapshots().await;
-    let errors = asked.iter().map(|asked| (&*asked.endpoint, asked.noted.as_ref().err()));
+    let requests = connection.client.ask_snapshots().await;
+    let errors = requests.iter().map(|it| (&*it.endpoint, it.noted.as_ref().err()));
     if let Some(failure) = all_failed(errors, "no endpoint accepted the snapshot request") {
         return Err(failure);
     }
-    let mut round = Round::of(&asked);
+    let mut round = Round::of(&requests);
     let mut progress = output::progress(connection.verbosity);
     while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
-        round.look(&seen);
+        round.observe(&seen);
         if round.is_over() {
             break;
         }
@@ -84,9 +84,9 @@ struct Round {
     /// Endpoints that did not accept the request, and why.
     failed: Vec<String>,
     /// Nodes that responded to the last poll.
-    met: BTreeSet<String>,
+    responded: BTreeSet<String>,
     /// Whether any endpoint failed to respond to the last poll.
-    silence: bool,
+    has_failed_poll: bool,
     /// All nodes of the cluster, according to the responses.
     known: BTreeSet<String>,
 }
@@ -102,13 +102,13 @@ struct Wanted {
 
 impl Round {
     /// Collects the expected snapshots from the endpoints' responses to the request.
-    fn of(asked: &[Asked]) -> Self {
+    fn of(requests: &[Asked]) -> Self {
         let mut round = Self::default();
-        for Asked { endpoint, noted } in asked {
+        for Asked { endpoint, noted } in requests {
             match noted {
-                Ok(noted) => {
-                    for goal in &noted.groups {
-                        let place = (noted.node.clone(), goal.gid);
+                Ok(accepted) => {
+                    for goal in &accepted.groups {
+                        let place = (accepted.node.clone(), goal.gid);
                         let wanted = round.wanted.entry(place).or_default();
                         // Two endpoints may lead to one node.
                         wanted.index = wanted.index.max(goal.index);
@@ -121,11 +121,11 @@ impl Round {
     }
 
     /// Records the snapshots that the latest statuses report.
-    fn look(&mut self, seen: &[Seen]) {
-        self.met.clear();
-        self.silence = seen.iter().any(|seen| seen.status.is_err());
+    fn observe(&mut self, seen: &[Seen]) {
+        self.responded.clear();
+        self.has_failed_poll = seen.iter().any(|seen| seen.status.is_err());
         for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
-            self.met.insert(status.node.clone());
+            self.responded.insert(status.node.clone());
             self.known.extend(status.nodes.iter().map(|node| node.name.clone()));
             // Stop waiting for a replica that has moved to another node.
             if let Some(own) = status.cluster.as_ref().and_then(|it| it.node(&status.node)) {
@@ -155,8 +155,8 @@ impl Round {
         let of = self.wanted.len();
         let text = format!("{} of {of} snapshots are complete", of - self.left().count());
         let missing = self.by_node().into_iter().map(|(node, gids)| {
-            let met = if self.met.contains(node) { "" } else { ", which did not respond" };
-            format!("; missing: group {} of {node}{met}", gids.join(", "))
+            let suffix = if self.responded.contains(node) { "" } else { ", which did not respond" };
+            format!("; missing: group {} of {node}{suffix}", gids.join(", "))
         });
         escape_field(&(text + &missing.collect::<String>()))
     }
@@ -168,10 +168,10 @@ impl Round {
             .iter()
             .map(|failed| format!("; request failed at {}", escape_field(failed)));
         let what = self.progress() + &failed.collect::<String>();
-        let unmet = self.by_node().keys().any(|node| !self.met.contains(*node));
-        let hint = if unmet && self.silence {
+        let has_absent_node = self.by_node().keys().any(|node| !self.responded.contains(*node));
+        let hint = if has_absent_node && self.has_failed_poll {
             "`rdbctl health` shows which endpoints are down; retry when all respond"
-        } else if unmet {
+        } else if has_absent_node {
             "a proxy reaches only one node per request; list the nodes themselves in --endpoints"
         } else if !self.is_over() {
             "the nodes are still working, and --for waits longer; a node needs free space for \
@@ -186,8 +186,8 @@ impl Round {
 
     /// Returns a note that lists the nodes that did not get the request, if there are any.
     fn note(&self) -> Option<String> {
-        let asked: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
-        let others = self.known.iter().filter(|name| !asked.contains(name));
+        let requested: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
+        let others = self.known.iter().filter(|name| !requested.contains(name));
         let others: Vec<_> = others.map(|name| escape_field(name)).collect();
         (!others.is_empty()).then(|| {
             format!("not requested from {}; add each node to --endpoints", others.join(", "))
@@ -241,7 +241,7 @@ mod tests {
 
     use super::*;
 
-    fn noted(node: &str, goals: &[(u32, u64)]) -> Asked {
+    fn accepted(node: &str, goals: &[(u32, u64)]) -> Asked {
         let groups = goals.iter().map(|&(gid, index)| Goal { gid, index }).collect();
         let noted = Ok(SnapshotRequested { node: node.to_owned(), groups });
         Asked { endpoint: format!("https://{node}:1"), noted }
@@ -271,12 +271,12 @@ mod tests {
 
     #[test]
     fn it_is_over_when_every_group_of_every_node_has_one_that_holds_enough() {
-        let mut round = Round::of(&[noted("a", &[(0, 5), (1, 9)]), noted("b", &[(1, 9)])]);
+        let mut round = Round::of(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
         assert!(!round.is_over());
-        round.look(&[has("a", &[(0, 5), (1, 8)]), has("b", &[(1, 12)])]);
+        round.observe(&[has("a", &[(0, 5), (1, 8)]), has("b", &[(1, 12)])]);
         assert_eq!(round.progress(), "2 of 3 snapshots are complete; missing: group 1 of a");
         assert!(round.shortfall().unwrap().1.starts_with("the nodes are still working, "));
-        round.look(&[has("a", &[(0, 7), (1, 9)])]);
+        round.observe(&[has("a", &[(0, 7), (1, 9)])]);
         assert!(round.is_over());
         assert_eq!((round.shortfall(), round.note()), (None, None));
         let expected = "\
@@ -290,12 +290,12 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn a_replica_that_has_moved_away_is_not_waited_for() {
-        let mut round = Round::of(&[noted("a", &[(0, 5), (1, 9)]), noted("b", &[(1, 9)])]);
+        let mut round = Round::of(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
         let replicas = vec![Replica::default()];
         let nodes = vec![Node { name: "a".to_owned(), replicas, ..Node::default() }];
         let mut drained = has("a", &[(0, 5)]);
         drained.status.as_mut().unwrap().cluster = Some(Overview { nodes, ..Overview::default() });
-        round.look(&[drained]);
+        round.observe(&[drained]);
         assert!(
             round.progress().starts_with("1 of 2 snapshots are complete; missing: group 1 of b")
         );
@@ -303,8 +303,8 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn what_is_missing_is_shown_as_such() {
-        let mut round = Round::of(&[noted("a", &[(1, 9)])]);
-        round.look(&[has("a", &[(1, 3)])]);
+        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
+        round.observe(&[has("a", &[(1, 3)])]);
         assert_eq!(round.render(OutputFormat::Plain), "a\t1\t-\t-\t-\n");
         let object = "{\"bytes\":null,\"file\":null,\"group\":1,\"index\":null,\
                       \"node\":\"a\",\"wanted\":9}\n";
@@ -312,36 +312,36 @@ b     1      12     2.0 KiB  state_12.gz
     }
 
     #[test]
-    fn behind_a_proxy_another_node_than_the_asked_one_proves_nothing() {
-        let mut round = Round::of(&[noted("a", &[(1, 9)])]);
-        round.look(&[has("b", &[(1, 9)])]);
+    fn behind_a_proxy_the_status_of_another_node_proves_nothing() {
+        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
+        round.observe(&[has("b", &[(1, 9)])]);
         let (what, hint) = round.shortfall().unwrap();
         let expected =
             "0 of 1 snapshots are complete; missing: group 1 of a, which did not respond";
         assert_eq!(what, expected);
         assert!(hint.starts_with("a proxy reaches only one node per request; "), "{hint}");
-        round.look(&[has("a", &[(1, 9)])]);
+        round.observe(&[has("a", &[(1, 9)])]);
         assert_eq!(round.shortfall(), None);
         let note = "not requested from b; add each node to --endpoints";
         assert_eq!(round.note().as_deref(), Some(note));
     }
 
     #[test]
-    fn a_node_that_fell_silent_is_told_from_a_proxy() {
-        let mut round = Round::of(&[noted("a", &[(1, 9)])]);
+    fn a_node_that_stops_responding_is_not_mistaken_for_a_proxy() {
+        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
         let message = "timed out".to_owned();
         let status = Err(Error::NotApplied { code: "no_answer".to_owned(), message });
-        round.look(&[has("a", &[(1, 3)])]);
-        round.look(&[Seen { endpoint: "https://a:1".to_owned(), status }]);
+        round.observe(&[has("a", &[(1, 3)])]);
+        round.observe(&[Seen { endpoint: "https://a:1".to_owned(), status }]);
         let (what, hint) = round.shortfall().unwrap();
         assert!(what.ends_with("missing: group 1 of a, which did not respond"), "{what}");
         assert!(hint.starts_with("`rdbctl health` shows which endpoints are down"), "{hint}");
     }
 
     #[test]
-    fn who_took_no_note_is_named() {
-        let mut round = Round::of(&[noted("a", &[(1, 9)]), failed("b")]);
-        round.look(&[has("a", &[(1, 9)])]);
+    fn an_endpoint_whose_request_failed_is_named() {
+        let mut round = Round::of(&[accepted("a", &[(1, 9)]), failed("b")]);
+        round.observe(&[has("a", &[(1, 9)])]);
         assert!(round.is_over());
         let (what, hint) = round.shortfall().unwrap();
         assert_eq!(what, "1 of 1 snapshots are complete; request failed at https://b:1: refused");

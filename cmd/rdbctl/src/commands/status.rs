@@ -64,8 +64,8 @@ pub(super) async fn run(
     let report = fetch_report(connection).await?;
     let problems = problem::problems(&report);
     let text = screen::render(&report, &problems, format);
-    let sick = args.check && !problems.is_empty();
-    let exit = if sick { Exit::Unhealthy } else { Exit::Success };
+    let is_unhealthy = args.check && !problems.is_empty();
+    let exit = if is_unhealthy { Exit::Unhealthy } else { Exit::Success };
     Ok(Output { text, exit, ..Output::default() })
 }
 
@@ -83,7 +83,7 @@ async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
             return Err(failure);
         }
         let report = Report::diagnosed(seen);
-        if is_last || !report.may_miss_a_death() {
+        if is_last || !report.may_miss_a_failure() {
             return Ok(report);
         }
         sleep(POLL_INTERVAL).await;

@@ -57,7 +57,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
         let report = Report::of(&seen);
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
         match missing(&report, args.nodes) {
-            None if is_early && report.may_miss_a_death() => {
+            None if is_early && report.may_miss_a_failure() => {
                 reason = "an endpoint is not responding; its node may have just failed".to_owned();
             }
             None => return Ok(render(&report, started.elapsed().as_millis(), format).into()),
@@ -92,7 +92,7 @@ pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
 }
 
 fn cluster(report: &Report) -> Option<String> {
-    if !report.has_answers() {
+    if !report.has_responses() {
         return Some(format!("no endpoint responds ({})", silent(report).unwrap_or_default()));
     }
     if report.nodes.is_empty() {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn who_names_an_endpoint_waits_for_it_unless_nodes_are_counted() {
+    fn every_endpoint_must_respond_unless_nodes_are_counted() {
         let mut report = whole();
         report.endpoints.push(silent_endpoint());
         let expected = "no status from https://b:1: refused";
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn before_there_is_a_cluster_the_reason_is_told() {
+    fn before_there_is_a_cluster_the_reason_is_reported() {
         let report = Report { endpoints: vec![silent_endpoint()], ..Report::default() };
         let expected = "no endpoint responds (https://b:1: refused)";
         assert_eq!(missing(&report, None).as_deref(), Some(expected));

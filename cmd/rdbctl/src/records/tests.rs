@@ -175,7 +175,7 @@ fn no_separator_makes_a_formula_of_an_exported_row() {
 }
 
 #[test]
-fn the_json_formats_are_told_apart() {
+fn the_json_formats_are_distinguished() {
     use InputFormat::{Consul, Etcd, Jsonl, Object};
     let etcd = r#"{"header":{"revision":3},"kvs":[{"key":"YQ==","version":1,"value":"MQ=="},
         {"key":"Yg==","mod_revision":3}],"count":2}"#;

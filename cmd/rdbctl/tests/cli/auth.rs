@@ -5,15 +5,15 @@ use std::fs;
 use serde_json::Value;
 
 use crate::process::command;
-use crate::servers::Doors;
+use crate::servers::Servers;
 
 #[test]
-fn rights_are_switched_on_given_and_taken() {
+fn auth_is_enabled_and_permissions_are_granted_and_revoked() {
     let folder = tempfile::tempdir().unwrap();
-    let doors = Doors::open_with(1, Some(&folder.path().join("admin-code")));
+    let servers = Servers::open_with(1, Some(&folder.path().join("admin-code")));
     let run = |token: &str, line: &str, code: i32| {
         let mut command = command(&Vec::from_iter(line.split(' ')));
-        command.env("RDBCTL_ENDPOINTS", &doors.endpoints).env("RDBCTL_TOKEN", token);
+        command.env("RDBCTL_ENDPOINTS", &servers.endpoints).env("RDBCTL_TOKEN", token);
         let output = command.current_dir(folder.path()).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         String::from_utf8(if code == 0 { output.stdout } else { output.stderr }).unwrap()
@@ -38,7 +38,7 @@ fn rights_are_switched_on_given_and_taken() {
     let list = run(admin, "auth token list", 0);
     assert!(list.contains(id) && !list.contains(app), "{list}");
 
-    doors.fake.unconfirmed.lock().push("n7".to_owned());
+    servers.fake.unconfirmed.lock().push("n7".to_owned());
     assert!(run(admin, &format!("auth token revoke {id}"), 0).contains("not confirmed by n7"));
     assert!(run(app, "get c a/n", 7).contains("revoked"));
     let audit = run(admin, "auth audit --after 2", 0);

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use api::backup::{Cut, Spool};
 
 use crate::cluster::interrupt;
-use crate::process::{answering, command};
+use crate::process::{command, responding};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn an_interrupted_backup_is_released_and_does_not_flush_into_a_full_pipe() {
     let (sender, requests) = sync_channel(1);
-    let node = answering("200 OK", "", move |request| {
+    let node = responding("200 OK", "", move |request| {
         let _test_is_over = sender.send(request.split(' ').next().unwrap().to_owned());
         let cut = Cut { spools: vec![Spool { group: 1, node: 1 }], ..Cut::default() };
         if request.starts_with("POST") { serde_json::to_string(&cut).unwrap() } else { "".into() }

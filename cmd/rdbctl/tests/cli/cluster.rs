@@ -5,8 +5,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::process::{nobody, ran, started};
-use crate::servers::{Doors, whole};
+use crate::process::{ran, started, unused_address};
+use crate::servers::{Servers, whole};
 
 /// Sends SIGINT, as Ctrl-C does.
 pub(crate) fn interrupt(process: u32) {
@@ -17,9 +17,9 @@ pub(crate) fn interrupt(process: u32) {
 
 #[test]
 fn nodes_and_groups_are_lists_of_their_own() {
-    let doors = Doors::open(1);
-    doors.knows(whole());
-    let (code, out, err) = ran(&["nodes", "-e", &doors.endpoints], b"");
+    let servers = Servers::open(1);
+    servers.knows(whole());
+    let (code, out, err) = ran(&["nodes", "-e", &servers.endpoints], b"");
     let expected = "\
 NODE  ID  READY      REACHABLE  LEADS  LAG  LOG      FREE     WHY NOT
 n0    1   yes        yes        0,1    0    3.0 MiB  5.0 GiB
@@ -27,63 +27,64 @@ n1    2   not asked  yes        -      0    -        -
 n2    3   not asked  yes        -      0    -        -
 ";
     assert_eq!((code, &*out, &*err), (0, expected, ""));
-    let (code, out, _) = ran(&["groups", "-o", "plain", "-e", &doors.endpoints], b"");
+    let (code, out, _) = ran(&["groups", "-o", "plain", "-e", &servers.endpoints], b"");
     let expected = "\
 0 (meta)\tn0\t1\t9\t9\t0\t3 of 3\t4194304\t-
 1\tn0\t1\t9\t9\t1024\t3 of 3\t4194304\t7
 ";
     assert_eq!((code, &*out), (0, expected));
-    for (verb, field, values) in [("nodes", "name", ["n0", "n1"]), ("groups", "leader", ["n0"; 2])]
+    for (command, field, values) in
+        [("nodes", "name", ["n0", "n1"]), ("groups", "leader", ["n0"; 2])]
     {
-        let (_, out, _) = ran(&[verb, "-o", "ndjson", "-e", &doors.endpoints], b"");
+        let (_, out, _) = ran(&[command, "-o", "ndjson", "-e", &servers.endpoints], b"");
         for (line, value) in out.lines().zip(values) {
             let object: Value = serde_json::from_str(line).unwrap();
             assert_eq!(object[field], value, "{line}");
         }
     }
-    let (code, out, err) = ran(&["nodes", "-e", &nobody()], b"");
+    let (code, out, err) = ran(&["nodes", "-e", &unused_address()], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
 }
 
 #[test]
 fn a_node_that_has_just_died_is_not_counted() {
-    let doors = Doors::open(1);
+    let servers = Servers::open(1);
     let mut known = whole();
     known.nodes[1].reachable = false;
-    doors.knows(known.clone());
-    let endpoints = format!("{},{}", doors.endpoints, nobody());
+    servers.knows(known.clone());
+    let endpoints = format!("{},{}", servers.endpoints, unused_address());
     let mut status = started(&["status", "-v", "-o", "json", "-e", &endpoints]);
     let mut trace = BufReader::new(status.stderr.take().unwrap()).lines().map(Result::unwrap);
     // A third request shows that the first round of responses, which counted the node, is over.
     assert!(trace.by_ref().filter(|line| line.starts_with("request ")).nth(2).is_some());
     known.nodes[2].reachable = false;
-    doors.knows(known);
+    servers.knows(known);
     let json: Value = serde_json::from_slice(&status.wait_with_output().unwrap().stdout).unwrap();
     assert_eq!(json.get("spare"), Some(&Value::Null));
 }
 
 #[test]
 fn health_is_a_code_and_a_reason() {
-    let doors = Doors::open(2);
-    let ask = |flags: &[&str], endpoints: &str| {
+    let servers = Servers::open(2);
+    let health = |flags: &[&str], endpoints: &str| {
         ran(&[&["health", "-e", endpoints][..], flags].concat(), b"")
     };
-    let (code, out, err) = ask(&["-o", "plain"], &doors.endpoints);
-    let two = doors.endpoints.replace(',', "\tyes\t\n") + "\tyes\t\n";
+    let (code, out, err) = health(&["-o", "plain"], &servers.endpoints);
+    let two = servers.endpoints.replace(',', "\tyes\t\n") + "\tyes\t\n";
     assert_eq!((code, &*out, &*err), (0, &*two, ""));
-    assert_eq!(ask(&["-q"], &doors.endpoints), (0, String::new(), String::new()));
+    assert_eq!(health(&["-q"], &servers.endpoints), (0, String::new(), String::new()));
 
-    *doors.fake.unready.lock() = Some("disk is full".to_owned());
-    let (code, out, err) = ask(&[], &doors.endpoints);
+    *servers.fake.unready.lock() = Some("disk is full".to_owned());
+    let (code, out, err) = health(&[], &servers.endpoints);
     assert!(code == 10 && err.starts_with("hint: "), "{out}{err}");
-    let (code, out, _) = ask(&["-q"], &doors.endpoints);
+    let (code, out, _) = health(&["-q"], &servers.endpoints);
     assert!(code == 10 && out.contains("no     storage: disk is full\n"), "{out}");
-    assert_eq!(ask(&["--live"], &doors.endpoints).0, 0);
+    assert_eq!(health(&["--live"], &servers.endpoints).0, 0);
 
-    let one_is_gone = format!("{},{}", doors.endpoints, nobody());
-    let (code, out, _) = ask(&["--live", "-o", "plain"], &one_is_gone);
+    let one_is_gone = format!("{},{}", servers.endpoints, unused_address());
+    let (code, out, _) = health(&["--live", "-o", "plain"], &one_is_gone);
     assert!(code == 10 && out.contains("\tno\tno response: "), "{out}");
-    let (code, out, err) = ask(&["-q"], &nobody());
+    let (code, out, err) = health(&["-q"], &unused_address());
     assert!(code == 4 && out.is_empty(), "{out}");
     assert!(
         err.starts_with("error: no endpoint responded to the health check:\n  http://"),
@@ -93,15 +94,15 @@ fn health_is_a_code_and_a_reason() {
 
 #[test]
 fn a_wait_ends_when_the_cluster_is_whole() {
-    let doors = Doors::open(1);
-    let mut founding = whole();
-    founding.groups.truncate(1);
-    doors.knows(founding);
-    let mut waits = started(&["wait", "-o", "json", "-e", &doors.endpoints]);
+    let servers = Servers::open(1);
+    let mut bootstrapping = whole();
+    bootstrapping.groups.truncate(1);
+    servers.knows(bootstrapping);
+    let mut waits = started(&["wait", "-o", "json", "-e", &servers.endpoints]);
     // The command reports what it waits for before the cluster is complete.
     let mut reasons = BufReader::new(waits.stderr.take().unwrap()).lines();
     assert_eq!(reasons.next().unwrap().unwrap(), "only 0 of 1024 shards are assigned");
-    doors.knows(whole());
+    servers.knows(whole());
     let output = waits.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
     let json: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -111,28 +112,28 @@ fn a_wait_ends_when_the_cluster_is_whole() {
 
 #[test]
 fn a_wait_that_is_over_says_what_is_missing() {
-    let doors = Doors::open(1);
+    let servers = Servers::open(1);
     let mut halved = whole();
     halved.nodes[2].reachable = false;
-    doors.knows(halved);
+    servers.knows(halved);
     let wait = |flags: &[&str]| {
-        ran(&[&["wait", "-q", "--for", "300ms", "-e", &*doors.endpoints], flags].concat(), b"")
+        ran(&[&["wait", "-q", "--for", "300ms", "-e", &*servers.endpoints], flags].concat(), b"")
     };
     let (code, out, err) = wait(&[]);
     assert_eq!((code, &*out), (5, ""));
     let expected = "error: after 300ms: 2 of 3 nodes are ready; n2 is not reachable\nhint: ";
     assert!(err.starts_with(expected), "{err}");
     assert_eq!(wait(&["--nodes", "2"]).0, 0);
-    let (code, _, err) = ran(&["wait", "-q", "--for", "200ms", "-e", &nobody()], b"");
+    let (code, _, err) = ran(&["wait", "-q", "--for", "200ms", "-e", &unused_address()], b"");
     assert!(code == 5 && err.contains("no endpoint responds"), "{err}");
 }
 
 #[test]
 fn a_row_has_a_place_and_replicas() {
-    let doors = Doors::open(2);
-    doors.knows(whole());
-    doors.fake.plant("c", b"k", b"value");
-    let args = ["inspect-key", "c", "k", "--replicas", "-o", "json", "-e", &doors.endpoints];
+    let servers = Servers::open(2);
+    servers.knows(whole());
+    servers.fake.plant("c", b"k", b"value");
+    let args = ["inspect-key", "c", "k", "--replicas", "-o", "json", "-e", &servers.endpoints];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*err), (0, ""));
     let place: Value = serde_json::from_str(&out).unwrap();
@@ -142,25 +143,26 @@ fn a_row_has_a_place_and_replicas() {
         assert_eq!(replica["state"], "same", "{out}");
         assert_eq!(replica["node"], format!("n{n}"), "{out}");
     }
-    let (code, out, _) = ran(&["inspect-key", "c", "other", "-e", &doors.endpoints], b"");
+    let (code, out, _) = ran(&["inspect-key", "c", "other", "-e", &servers.endpoints], b"");
     assert!(code == 3 && out.contains("version      -\n"), "{out}");
-    let args = ["inspect-key", "c", "k", "--timeout", "300ms", "-e", &nobody()];
+    let args = ["inspect-key", "c", "k", "--timeout", "300ms", "-e", &unused_address()];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
 }
 
 #[test]
-fn who_watches_sees_changes_until_an_interrupt() {
-    let doors = Doors::open(1);
-    let args = ["status", "--watch", "--interval", "10ms", "-o", "ndjson", "-e", &doors.endpoints];
-    doors.knows(whole());
+fn a_watch_shows_changes_until_an_interrupt() {
+    let servers = Servers::open(1);
+    let args =
+        ["status", "--watch", "--interval", "10ms", "-o", "ndjson", "-e", &servers.endpoints];
+    servers.knows(whole());
     let mut watch = started(&args);
     let mut screens = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
     let sees = |line: &str, id: &str| line.contains(&format!("\"cluster_id\":\"{id}\""));
     assert!(sees(&screens.next().unwrap(), "c1"));
     let mut other = whole();
     other.cluster_id = "c2".to_owned();
-    doors.knows(other);
+    servers.knows(other);
     assert!(screens.any(|line| sees(&line, "c2")));
     interrupt(watch.id());
     assert!(screens.all(|line| line.is_empty() || sees(&line, "c2")));
@@ -170,9 +172,9 @@ fn who_watches_sees_changes_until_an_interrupt() {
 }
 
 #[test]
-fn a_watch_ends_when_nobody_reads_it() {
-    let doors = Doors::open(1);
-    let args = ["status", "--watch", "--interval", "10ms", "-e", &doors.endpoints];
+fn a_watch_ends_when_stdout_is_closed() {
+    let servers = Servers::open(1);
+    let args = ["status", "--watch", "--interval", "10ms", "-e", &servers.endpoints];
     let mut watch = started(&args);
     drop(watch.stdout.take());
     assert_eq!(watch.wait().unwrap().code(), Some(0));

@@ -32,7 +32,7 @@ fn config(dir: &TempDir, args: &[&str], environment: &[(&str, &str)]) -> String 
 }
 
 #[test]
-fn nodes_and_authority_of_a_dev_cluster_are_found() {
+fn the_nodes_and_ca_of_a_dev_cluster_are_discovered() {
     let shown = config(&beside(&NODES), &[], &[]);
     let expected = format!("endpoints\t{}\trdb-dev/dev.json\n{DEV_CA}", NODES.join(","));
     assert!(shown.starts_with(&expected) && shown.contains("note: using the nodes"), "{shown}");
@@ -41,7 +41,7 @@ fn nodes_and_authority_of_a_dev_cluster_are_found() {
 }
 
 #[test]
-fn the_dev_authority_is_trusted_for_dev_nodes_only() {
+fn the_dev_ca_is_trusted_for_dev_nodes_only() {
     let dir = beside(&NODES);
     for (given, ca) in [
         ("https://localhost:9444", DEV_CA),

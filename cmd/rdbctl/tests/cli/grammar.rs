@@ -9,7 +9,7 @@ use rdbctl::flags::OutputFormat;
 use crate::process::ran;
 
 /// The top-level commands, in the order of `--help`.
-const VERBS: [&str; 32] = [
+const COMMANDS: [&str; 32] = [
     "put",
     "get",
     "del",
@@ -49,10 +49,10 @@ fn parsed(args: &[&str]) -> Option<Cli> {
 }
 
 #[test]
-fn the_verbs_are_those_that_are_promised() {
+fn the_list_of_commands_is_stable() {
     let command = Cli::command();
-    let verbs: Vec<_> = command.get_subcommands().map(clap::Command::get_name).collect();
-    assert_eq!(verbs, VERBS);
+    let names: Vec<_> = command.get_subcommands().map(clap::Command::get_name).collect();
+    assert_eq!(names, COMMANDS);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn the_command_line_is_well_formed() {
 }
 
 #[test]
-fn global_flags_stand_before_and_after_the_verb() {
+fn global_flags_work_before_and_after_the_command() {
     let before = ["-e", "a:1,http://b:2", "--timeout", "250ms", "-o", "json", "get", "c", "k"];
     let after = ["get", "c", "k", "--endpoints", "a:1,http://b:2", "--timeout=250ms", "-ojson"];
     for args in [&before[..], &after] {
@@ -73,7 +73,7 @@ fn global_flags_stand_before_and_after_the_verb() {
 }
 
 #[test]
-fn every_verb_takes_what_it_needs() {
+fn every_command_accepts_its_arguments() {
     for args in [
         &["put", "c", "k", "v"][..],
         &["put", "c", "k", "-"],
@@ -124,7 +124,7 @@ fn every_verb_takes_what_it_needs() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
+fn invalid_arguments_are_rejected_before_any_request() {
     for args in [
         &[][..],
         &["put", "c"],
@@ -167,12 +167,12 @@ fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
 }
 
 #[test]
-fn every_verb_has_help_with_an_example() {
+fn every_command_has_help_with_an_example() {
     let (code, help, _) = ran(&["--help"], b"");
     assert_eq!(code, 0);
-    for verb in VERBS {
-        assert!(help.contains(&format!("\n  {verb} ")), "{verb} in {help}");
-        let (code, help, _) = ran(&[verb, "--help"], b"");
+    for name in COMMANDS {
+        assert!(help.contains(&format!("\n  {name} ")), "{name} in {help}");
+        let (code, help, _) = ran(&[name, "--help"], b"");
         assert!(code == 0 && help.contains("Example"), "{help}");
     }
     assert!(help.contains("RDBCTL_ENDPOINTS") && help.contains("RDBCTL_CACERT"), "{help}");

@@ -10,12 +10,12 @@ use api::limits::VALUE_BYTES_DEFAULT;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::process::{command, nobody, ran};
-use crate::servers::Doors;
+use crate::process::{command, ran, unused_address};
+use crate::servers::Servers;
 
 /// A node, and a folder for the command's files and temporary files.
 struct Setup {
-    doors: Doors,
+    servers: Servers,
     folder: TempDir,
 }
 
@@ -28,7 +28,7 @@ enum Via {
 
 impl Setup {
     fn new() -> Self {
-        Self { doors: Doors::open(1), folder: tempfile::tempdir().unwrap() }
+        Self { servers: Servers::open(1), folder: tempfile::tempdir().unwrap() }
     }
 
     /// Enables auth, and gives the command's token this role.
@@ -45,14 +45,14 @@ impl Setup {
                 ttl_ms: None,
             },
         ] {
-            setup.doors.fake.grant(&change).unwrap();
+            setup.servers.fake.grant(&change).unwrap();
         }
         setup
     }
 
     fn start(&self, line: &str) -> Child {
         let mut command = command(&Vec::from_iter(line.split_whitespace()));
-        command.env("RDBCTL_ENDPOINTS", &self.doors.endpoints).env("RDBCTL_TIMEOUT", "60s");
+        command.env("RDBCTL_ENDPOINTS", &self.servers.endpoints).env("RDBCTL_TIMEOUT", "60s");
         command.env("RDBCTL_TOKEN", "app").env("TMPDIR", self.folder.path());
         command.current_dir(self.folder.path()).spawn().unwrap()
     }
@@ -80,7 +80,7 @@ impl Setup {
     }
 
     fn value(&self, collection: &str, key: &str) -> Option<String> {
-        let value = self.doors.fake.value(collection, key.as_bytes())?;
+        let value = self.servers.fake.value(collection, key.as_bytes())?;
         Some(String::from_utf8(value.into()).unwrap())
     }
 }
@@ -99,7 +99,7 @@ fn collection_fails_before_any_write_if_it_applies_to_no_row_and_into_copies() {
         assert!(err.contains("applies to no row") && err.contains("--into"), "{err}");
         setup.import(via, &export, "--into copy", 0);
         assert_eq!(setup.value("copy", "alice").as_deref(), Some("old"));
-        assert!(!setup.doors.fake.has_collection("users"));
+        assert!(!setup.servers.fake.has_collection("users"));
 
         let mixed = format!("{export}{{\"key\":\"bob\",\"value\":\"1\"}}");
         assert_eq!(setup.import(via, &mixed, "--collection rest", 0).0, "imported 3001 rows\n");
@@ -120,7 +120,7 @@ fn a_file_fails_before_the_first_write_and_a_pipe_at_the_invalid_line() {
         for (via, flags) in [(Via::File, "-c c"), (Via::Pipe, "-c c --dry-run")] {
             let (_, err) = setup.import(via, &input, flags, code);
             assert!(err.contains(cause) && !err.contains("--skip"), "{err}");
-            assert!(!setup.doors.fake.has_collection("c"));
+            assert!(!setup.servers.fake.has_collection("c"));
         }
         let (_, err) = setup.import(Via::Pipe, &input, "-c c", code);
         assert!(err.contains(cause) && err.contains("2 rows are stored;"), "{err}");
@@ -139,7 +139,7 @@ fn a_rejected_write_names_its_line_and_where_to_continue() {
 
 #[test]
 fn a_dry_run_needs_no_cluster_and_says_what_it_read() {
-    let args = ["import", "-c", "c", "--dry-run", "-o", "json", "-e", &nobody()];
+    let args = ["import", "-c", "c", "--dry-run", "-o", "json", "-e", &unused_address()];
     let (code, out, err) = ran(&args, br#"{"a":"1","b":2}"#);
     assert_eq!(code, 0, "{err}");
     let report: Value = serde_json::from_str(&out).unwrap();
@@ -170,7 +170,7 @@ fn a_full_export_goes_on_past_collections_that_it_cannot_read() {
     let rules = [&readable[..], &[rule("inbox", &["write"])]].concat();
     let setup = Setup::with_role(json!({"rules": rules}));
     for name in [".", "..", "a\tb", "ab", "inbox", "z"] {
-        setup.doors.fake.plant(name, b"k", name.as_bytes());
+        setup.servers.fake.plant(name, b"k", name.as_bytes());
     }
     let exported = |out: &str| {
         let rows = out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -182,7 +182,7 @@ fn a_full_export_goes_on_past_collections_that_it_cannot_read() {
     assert!(err.contains("left out collection \"inbox\""), "{err}");
     setup.run("export inbox", "", 7);
 
-    setup.doors.fake.plant(".", b"binary", b"\xff");
+    setup.servers.fake.plant(".", b"binary", b"\xff");
     let (out, err) = setup.run("export", "", 1);
     assert_eq!(exported(&out), ["..", "a\tb", "ab", "z"]);
     assert!(err.contains("not all of [\".\"]"), "{err}");
@@ -221,7 +221,7 @@ fn a_signal_stops_an_import_whose_input_stalls() {
 #[test]
 fn a_signal_stops_an_export_whose_output_stalls() {
     let setup = Setup::new();
-    setup.doors.fake.plant("c", b"k", &vec![b'v'; 500_000]);
+    setup.servers.fake.plant("c", b"k", &vec![b'v'; 500_000]);
     for signal in ["INT", "TERM"] {
         let mut child = setup.start("export");
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 
 /// Returns an address without a listener.
-pub fn nobody() -> String {
+pub fn unused_address() -> String {
     format!("http://{}", TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap())
 }
 
@@ -45,11 +45,11 @@ pub fn ran(args: &[&str], stdin: &[u8]) -> (i32, String, String) {
 /// Starts a stub node that sends this response to every request. Returns its address.
 pub fn node(status: &str, headers: &str, body: &str) -> String {
     let body = body.to_owned();
-    answering(status, headers, move |_| body.clone())
+    responding(status, headers, move |_| body.clone())
 }
 
 /// Starts a stub node that computes the response body from each request. Returns its address.
-pub fn answering(
+pub fn responding(
     status: &str,
     headers: &str,
     body: impl Fn(&str) -> String + Send + 'static,
@@ -60,8 +60,8 @@ pub fn answering(
     thread::spawn(move || {
         for mut socket in listener.incoming().map_while(Result::ok) {
             let body = body(&read_request(&mut socket));
-            let answer = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
-            let _answered = socket.write_all(answer.as_bytes());
+            let response = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
+            let _closed = socket.write_all(response.as_bytes());
         }
     });
     format!("http://{address}")

@@ -1,6 +1,6 @@
 //! Tests that data goes to stdout and errors to stderr, and that each result has its exit code.
 
-use crate::process::{nobody, node, problem, ran, row};
+use crate::process::{node, problem, ran, row, unused_address};
 
 #[test]
 fn rows_come_as_values_and_as_json() {
@@ -16,8 +16,8 @@ fn rows_come_as_values_and_as_json() {
 #[test]
 fn a_row_that_is_not_there_is_3() {
     let node = row("200 OK", "", "");
-    for verb in ["get", "del"] {
-        let (code, out, err) = ran(&[verb, "c", "k", "-e", &node], b"");
+    for command in ["get", "del"] {
+        let (code, out, err) = ran(&[command, "c", "k", "-e", &node], b"");
         assert_eq!((code, &*out), (3, ""));
         assert!(err.contains("error: ") && err.contains("\nhint: "), "{err}");
     }
@@ -27,10 +27,10 @@ fn a_row_that_is_not_there_is_3() {
 // which would correctly be reported as an unknown outcome.
 #[test]
 fn failures_have_their_codes_and_hints() {
-    let nobody = nobody();
+    let unused_address = unused_address();
     for (expected, node) in [
         (2, problem("400 Bad Request", "no", "bad_request", false)),
-        (4, nobody),
+        (4, unused_address),
         (6, row("409 Conflict", "k", "other")),
         (8, problem("504 Gateway Timeout", "unknown", "outcome_unknown", false)),
         (9, problem("507 Insufficient Storage", "no", "disk_full", false)),
@@ -62,7 +62,7 @@ fn an_unknown_outcome_names_the_key_to_repeat_it_with() {
 }
 
 #[test]
-fn nothing_is_dropped_unasked() {
+fn nothing_is_dropped_without_confirmation() {
     let node = row("200 OK", "", "dropped");
     let (code, out, err) = ran(&["collections", "drop", "c", "-e", &node], b"c\n");
     assert_eq!((code, &*out), (2, ""));
@@ -72,7 +72,7 @@ fn nothing_is_dropped_unasked() {
 }
 
 #[test]
-fn a_status_tells_what_is_wrong_and_check_makes_it_a_code() {
+fn status_reports_problems_and_check_sets_the_exit_code() {
     let body = r#"{"cluster_id":"c1","node":"a","node_id":1,"ready":false,"reason":"alone",
         "nodes":[{"name":"a","node_id":1,"reachable":true}],"groups":[]}"#;
     let node = node("200 OK", "content-type: application/json\r\n", body);
@@ -80,10 +80,10 @@ fn a_status_tells_what_is_wrong_and_check_makes_it_a_code() {
     assert_eq!((code, &*err), (0, ""));
     assert!(out.contains("problem: a is not ready: alone\n"), "{out}");
     assert_eq!(ran(&["status", "--check", "-e", &node], b"").0, 10);
-    let nobody = nobody();
-    let (code, out, err) = ran(&["status", "-e", &nobody], b"");
+    let unused_address = unused_address();
+    let (code, out, err) = ran(&["status", "-e", &unused_address], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
-    assert!(err.contains(&nobody) && err.contains("\nhint: "), "{err}");
+    assert!(err.contains(&unused_address) && err.contains("\nhint: "), "{err}");
 }
 
 #[test]

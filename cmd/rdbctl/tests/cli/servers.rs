@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 /// Servers that share one fake node, and therefore the same rows.
-pub struct Doors {
+pub struct Servers {
     pub fake: Arc<Fake>,
     /// The addresses, as `--endpoints` takes them.
     pub endpoints: String,
@@ -23,18 +23,18 @@ pub struct Doors {
     _runtime: Runtime,
 }
 
-impl Doors {
-    pub fn open(doors: usize) -> Self {
-        Self::open_with(doors, None)
+impl Servers {
+    pub fn open(count: usize) -> Self {
+        Self::open_with(count, None)
     }
 
     /// Starts servers that keep the operator's one-time code in the file `code`.
-    pub fn open_with(doors: usize, code: Option<&Path>) -> Self {
+    pub fn open_with(count: usize, code: Option<&Path>) -> Self {
         let runtime = Runtime::new().unwrap();
         let fake = Arc::new(Fake::default());
         let endpoints = runtime.block_on(async {
             let mut endpoints = Vec::new();
-            for n in 0..doors {
+            for n in 0..count {
                 let admin_code_file = code.map(Path::to_owned);
                 let options = Options { admin_code_file, ..Options::new(format!("n{n}")) };
                 let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 
 use crate::change::Waiting;
 use crate::cluster::interrupt;
-use crate::process::{answering, node, problem, ran, started};
+use crate::process::{node, problem, ran, responding, started};
 
 /// A cluster on one machine, in which every admin operation concerns group 3.
 struct Stub {
     endpoint: String,
     overview: Arc<Mutex<Overview>>,
-    last_order: Arc<Mutex<String>>,
+    last_request: Arc<Mutex<String>>,
 }
 
 fn transfer() -> Transfer {
@@ -32,9 +32,9 @@ impl Stub {
         let groups = Vec::from_iter(state.map(|state| Group { gid: 3, state, ..<_>::default() }));
         let nodes = vec![Node { machine: Some("m".into()), ..Node::default() }];
         let overview = Arc::new(Mutex::new(Overview { level: 2, groups, nodes, ..<_>::default() }));
-        let last_order = Arc::<Mutex<String>>::default();
-        let (known, noted) = (Arc::clone(&overview), Arc::clone(&last_order));
-        let answer = move |request: &str| {
+        let last_request = Arc::<Mutex<String>>::default();
+        let (known, recorded) = (Arc::clone(&overview), Arc::clone(&last_request));
+        let respond = move |request: &str| {
             if request.starts_with("GET /v1/cluster") {
                 return json!(*known.lock());
             }
@@ -44,16 +44,16 @@ impl Stub {
                 let number = if request.contains("?number=4 ") { 4 } else { 9 };
                 return json!(Map { number, groups, shards: vec![] });
             }
-            request.clone_into(&mut noted.lock());
+            request.clone_into(&mut recorded.lock());
             let (dry_run, transfers) = (request.contains("dry_run=true"), vec![transfer()]);
             json!(Plan { dry_run, group: Some(3), transfers, ..Plan::default() })
         };
-        let endpoint = answering("200 OK", "", move |request| answer(request).to_string());
-        Self { endpoint, overview, last_order }
+        let endpoint = responding("200 OK", "", move |request| respond(request).to_string());
+        Self { endpoint, overview, last_request }
     }
 
     fn add(&self) -> Waiting {
-        Waiting::saying(&["group", "add", "-e", &self.endpoint], "created group 3")
+        Waiting::printing(&["group", "add", "-e", &self.endpoint], "created group 3")
     }
 }
 
@@ -62,7 +62,7 @@ fn run(endpoint: &str, line: &str) -> (i32, String, String) {
 }
 
 #[test]
-fn each_verb_gives_its_order_and_shows_the_plan() {
+fn each_command_submits_its_operation_and_shows_the_plan() {
     let stub = Stub::new(Some(Active));
     for (line, sent, would) in [
         ("group add --replicas 3", r#"{"replicas":3}"#, "add group 3"),
@@ -76,7 +76,7 @@ fn each_verb_gives_its_order_and_shows_the_plan() {
         assert_eq!((code, &*err), (0, ""));
         assert!(out.starts_with(&format!("dry run: would {would}")), "{out}");
         assert!(out.ends_with("FROM  TO  COUNT  SHARDS\n1     3   24     40-63\n"), "{out}");
-        assert!(stub.last_order.lock().contains(sent), "{line}");
+        assert!(stub.last_request.lock().contains(sent), "{line}");
     }
 }
 
@@ -93,7 +93,7 @@ fn a_new_group_is_followed_until_its_shards_are_there() {
 }
 
 #[test]
-fn an_addition_that_is_broken_off_names_its_group() {
+fn an_interrupted_addition_names_its_group() {
     let stub = Stub::new(Some(Forming));
     for signal in ["INT", "TERM"] {
         let waiting = stub.add();
@@ -103,8 +103,8 @@ fn an_addition_that_is_broken_off_names_its_group() {
     }
     for (flag, expected) in [("--for 50ms", 8), ("--no-wait", 0)] {
         let (code, out, err) = run(&stub.endpoint, &format!("group add -q -o json {flag}"));
-        let told: Value = serde_json::from_str(&out).unwrap();
-        assert_eq!((code, &told["group"], &told["done"]), (expected, &json!(3), &json!(false)));
+        let report: Value = serde_json::from_str(&out).unwrap();
+        assert_eq!((code, &report["group"], &report["done"]), (expected, &json!(3), &json!(false)));
         assert_eq!(err.contains("adds another"), code == 8, "{err}");
     }
     let (code, _, err) = run(&node("200 OK", "", "?"), "group add");
@@ -112,8 +112,8 @@ fn an_addition_that_is_broken_off_names_its_group() {
 }
 
 #[test]
-fn a_wait_ends_with_what_came_of_the_order() {
-    for (state, line, expected, saying) in [
+fn a_wait_ends_with_the_result_of_the_operation() {
+    for (state, line, expected, message) in [
         (None, "group add", 6, "group 3 is gone"),
         (None, "group remove 3", 0, "removed group 3"),
         (None, "group remove 3 --no-wait", 0, "removed group 3"),
@@ -128,12 +128,12 @@ fn a_wait_ends_with_what_came_of_the_order() {
         (Some(Active), "leaders balance", 0, "no leader moves\nnote: all nodes run on one machine"),
     ] {
         let (code, out, err) = run(&Stub::new(state).endpoint, line);
-        assert!(code == expected && format!("{out}{err}").contains(saying), "{line}: {out}{err}");
+        assert!(code == expected && format!("{out}{err}").contains(message), "{line}: {out}{err}");
     }
 }
 
 #[test]
-fn refusals_have_their_exit_codes_and_hints() {
+fn rejections_have_their_exit_codes_and_hints() {
     for (status, code, line, expected, hint) in [
         ("404 Not Found", "no_such_group", "group keep 9", 3, "`rdbctl group list`"),
         ("404 Not Found", "no_such_map", "map --number 9", 3, "`rdbctl map`"),

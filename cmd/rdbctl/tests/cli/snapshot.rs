@@ -7,8 +7,8 @@ use api::Unavailable;
 use api::status::{SnapshotStatus, Status};
 use serde_json::Value;
 
-use crate::process::{nobody, ran, started};
-use crate::servers::{Doors, whole};
+use crate::process::{ran, started, unused_address};
+use crate::servers::{Servers, whole};
 
 /// A cluster whose first node has a snapshot of each group up to `index`.
 fn saved(index: u64) -> Status {
@@ -22,13 +22,13 @@ fn saved(index: u64) -> Status {
 
 #[test]
 fn it_ends_when_the_snapshots_are_there() {
-    let doors = Doors::open(1);
-    doors.knows(saved(8));
-    let mut snapshot = started(&["snapshot", "-e", &doors.endpoints]);
+    let servers = Servers::open(1);
+    servers.knows(saved(8));
+    let mut snapshot = started(&["snapshot", "-e", &servers.endpoints]);
     let mut steps = BufReader::new(snapshot.stderr.take().unwrap()).lines().map(Result::unwrap);
     let expected = "0 of 2 snapshots are complete; missing: group 0, 1 of n0";
     assert_eq!(steps.next().unwrap(), expected);
-    doors.knows(saved(9));
+    servers.knows(saved(9));
     let output = snapshot.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
     let expected = "\
@@ -39,14 +39,14 @@ n0    1      9      4.0 KiB  state_1_9.gz
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     let note = "not requested from n1, n2; add each node to --endpoints";
     assert_eq!(steps.collect::<Vec<_>>(), [note]);
-    assert_eq!(doors.fake.snapshots_asked.load(Ordering::SeqCst), 1, "requested once");
+    assert_eq!(servers.fake.snapshots_asked.load(Ordering::SeqCst), 1, "requested once");
 }
 
 #[test]
 fn what_is_there_already_is_not_waited_for() {
-    let doors = Doors::open(2);
-    doors.knows(saved(9));
-    let args = ["snapshot", "-q", "-o", "ndjson", "-e", &doors.endpoints];
+    let servers = Servers::open(2);
+    servers.knows(saved(9));
+    let args = ["snapshot", "-q", "-o", "ndjson", "-e", &servers.endpoints];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*err), (0, ""));
     let objects: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -58,11 +58,11 @@ fn what_is_there_already_is_not_waited_for() {
 
 #[test]
 fn out_of_time_it_says_what_is_missing() {
-    let doors = Doors::open(1);
+    let servers = Servers::open(1);
     let mut status = saved(9);
     status.groups[1].snapshot = None;
-    doors.knows(status);
-    let args = ["snapshot", "-q", "--for", "300ms", "-o", "plain", "-e", &doors.endpoints];
+    servers.knows(status);
+    let args = ["snapshot", "-q", "--for", "300ms", "-o", "plain", "-e", &servers.endpoints];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, &*out), (5, "n0\t0\t9\t4096\tstate_0_9.gz\nn0\t1\t-\t-\t-\n"));
     let expected = "error: 1 of 2 snapshots are complete; missing: group 1 of n0\n\
@@ -71,14 +71,14 @@ fn out_of_time_it_says_what_is_missing() {
 }
 
 #[test]
-fn behind_a_proxy_another_nodes_snapshots_are_not_taken_for_the_asked_ones() {
-    let doors = Doors::open(1);
-    doors.knows(saved(8));
-    let mut snapshot = started(&["snapshot", "--for", "2s", "-e", &doors.endpoints]);
+fn behind_a_proxy_the_snapshots_of_another_node_do_not_count() {
+    let servers = Servers::open(1);
+    servers.knows(saved(8));
+    let mut snapshot = started(&["snapshot", "--for", "2s", "-e", &servers.endpoints]);
     let mut steps = BufReader::new(snapshot.stderr.take().unwrap()).lines().map(Result::unwrap);
     // n0 accepted the request and was polled. From now on n1 responds, which has what n0 lacks.
     assert!(steps.next().unwrap().ends_with("missing: group 0, 1 of n0"));
-    doors.knows(Status { node: "n1".to_owned(), ..saved(9) });
+    servers.knows(Status { node: "n1".to_owned(), ..saved(9) });
     let output = snapshot.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(5));
     let steps: Vec<_> = steps.collect();
@@ -90,17 +90,17 @@ fn behind_a_proxy_another_nodes_snapshots_are_not_taken_for_the_asked_ones() {
 }
 
 #[test]
-fn who_takes_no_note_is_a_failure_with_a_code() {
-    let doors = Doors::open(1);
-    doors.knows(saved(9));
-    let one_is_gone = format!("{},{}", doors.endpoints, nobody());
+fn a_failed_request_is_an_error_with_an_exit_code() {
+    let servers = Servers::open(1);
+    servers.knows(saved(9));
+    let one_is_gone = format!("{},{}", servers.endpoints, unused_address());
     let (code, out, err) = ran(&["snapshot", "-q", "-e", &one_is_gone], b"");
     assert!(code == 5 && out.contains("state_1_9.gz"), "{out}{err}");
     assert!(err.contains("; request failed at http://") && err.contains("\nhint: retry"), "{err}");
 
     let reason = "waiting for n2".to_owned();
-    *doors.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
-    let (code, out, err) = ran(&["snapshot", "-e", &doors.endpoints], b"");
+    *servers.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
+    let (code, out, err) = ran(&["snapshot", "-e", &servers.endpoints], b"");
     assert_eq!((code, &*out), (5, ""));
     assert!(
         err.starts_with("error: no endpoint accepted the snapshot request:\n  http://"),
@@ -108,6 +108,6 @@ fn who_takes_no_note_is_a_failure_with_a_code() {
     );
     assert!(err.contains("waiting for n2"), "{err}");
 
-    let (code, out, err) = ran(&["snapshot", "-e", &nobody()], b"");
+    let (code, out, err) = ran(&["snapshot", "-e", &unused_address()], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
 }

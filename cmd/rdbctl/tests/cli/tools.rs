@@ -1,12 +1,12 @@
 //! Tests the global flags, and the commands that need no cluster.
 
-use crate::process::{command, nobody, problem, ran};
-use crate::servers::Doors;
+use crate::process::{command, problem, ran, unused_address};
+use crate::servers::Servers;
 
 #[test]
 fn a_version_needs_no_cluster() {
     let version = env!("CARGO_PKG_VERSION");
-    let (code, out, err) = ran(&["version", "-e", &nobody()], b"");
+    let (code, out, err) = ran(&["version", "-e", &unused_address()], b"");
     assert_eq!((code, &*out, &*err), (0, &*format!("rdbctl {version}\n"), ""));
     let json = format!("{{\"rdbctl\":\"{version}\"}}\n");
     assert_eq!(ran(&["version", "-o", "json"], b"").1, json);
@@ -49,11 +49,11 @@ fn shells_and_readers_get_their_texts() {
 }
 
 #[test]
-fn who_wants_to_know_hears_of_every_attempt() {
-    let doors = Doors::open(1);
-    let (code, out, err) = ran(&["put", "c", "k", "v", "-v", "-e", &doors.endpoints], b"");
+fn verbose_logs_every_attempt() {
+    let servers = Servers::open(1);
+    let (code, out, err) = ran(&["put", "c", "k", "v", "-v", "-e", &servers.endpoints], b"");
     assert_eq!((code, &*out), (0, "KEY  VERSION\nk    1\n"));
-    assert_eq!(err, format!("request {}: put\n", doors.endpoints));
+    assert_eq!(err, format!("request {}: put\n", servers.endpoints));
     let node = problem("503 Service Unavailable", "no", "no_leader", true);
     let (_, _, err) = ran(&["get", "c", "k", "-v", "--timeout", "300ms", "-e", &node], b"");
     let failed = format!("failed {node}: no_leader: no no_leader; retrying in ");
@@ -61,9 +61,9 @@ fn who_wants_to_know_hears_of_every_attempt() {
 }
 
 #[test]
-fn who_trusts_anybody_is_warned_even_when_quiet() {
-    let doors = Doors::open(1);
-    let args = ["put", "c", "k", "v", "-q", "--insecure-skip-verify", "-e", &doors.endpoints];
+fn skipping_verification_warns_even_when_quiet() {
+    let servers = Servers::open(1);
+    let args = ["put", "c", "k", "v", "-q", "--insecure-skip-verify", "-e", &servers.endpoints];
     let (code, _, err) = ran(&args, b"");
     assert_eq!((code, err.lines().count()), (0, 1), "{err}");
     assert!(err.starts_with("warning: server certificates are not verified"), "{err}");
@@ -83,16 +83,16 @@ fn a_certificate_that_is_none_is_said() {
 
 #[test]
 fn long_lists_come_line_by_line() {
-    let doors = Doors::open(1);
-    let put = |n: u32| doors.fake.plant("c", format!("{n:05}").as_bytes(), b"v");
+    let servers = Servers::open(1);
+    let put = |n: u32| servers.fake.plant("c", format!("{n:05}").as_bytes(), b"v");
     (0..12_000).for_each(put);
-    let args = ["scan", "c", "--limit", "11000", "-o", "ndjson", "-e", &doors.endpoints];
+    let args = ["scan", "c", "--limit", "11000", "-o", "ndjson", "-e", &servers.endpoints];
     let (code, out, err) = ran(&args, b"");
     assert_eq!((code, out.lines().count()), (0, 11_000));
     assert!(out.starts_with("{\"key\":\"00000\",\"value\":\"v\"}\n"));
     assert!(err.starts_with("note: there may be more"), "{err}");
     let quiet = ran(&[&args[..], &["-q"]].concat(), b"");
     assert_eq!((quiet.1 == out, &*quiet.2), (true, ""));
-    let (_, out, _) = ran(&["range", "c", "-o", "plain", "-e", &doors.endpoints], b"");
+    let (_, out, _) = ran(&["range", "c", "-o", "plain", "-e", &servers.endpoints], b"");
     assert_eq!(out.lines().count(), 1_000);
 }

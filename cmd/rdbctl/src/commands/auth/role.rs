@@ -127,7 +127,7 @@ pub(super) async fn run(
 
 /// Returns the change that the flags describe, and whether it replaces the whole role.
 fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
-    let right = |word: &Allow| match word {
+    let permission = |word: &Allow| match word {
         Allow::Read => Some(Permission::Read),
         Allow::Write => Some(Permission::Write),
         Allow::Admin => Some(Permission::Admin),
@@ -145,7 +145,7 @@ fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
         (None, _) => return wrong("choose a collection with --on, or all of them with --on '*'"),
     };
     let replace = collection.is_none() && !args.allow.is_empty();
-    let allow = args.allow.iter().filter_map(right).collect();
+    let allow = args.allow.iter().filter_map(permission).collect();
     let rule = collection.map(|collection| Rule { collection, prefix: args.prefix.clone(), allow });
     let limits = [
         (Limit::RequestsPerSecond, args.requests_per_second),
@@ -176,7 +176,8 @@ fn roles(roles: &[Named<Role>], format: OutputFormat) -> String {
     for Named { name, it: Role { rules, limits } } in roles {
         let limits = Vec::from_iter(limits.iter().map(|(limit, most)| format!("{limit}={most}")));
         let lines = rules.iter().map(|rule| {
-            let allow = Vec::from_iter(rule.allow.iter().map(|right| right.name())).join(",");
+            let allow =
+                Vec::from_iter(rule.allow.iter().map(|permission| permission.name())).join(",");
             [rule.collection.clone(), rule.prefix.clone(), allow]
         });
         let nothing = rules.is_empty().then(|| ["", "", "none"].map(str::to_owned));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::auth::audit::time_text;
 
-use super::written;
+use super::write_error;
 use crate::error::{CommandError, usage};
 use crate::input::STDIN;
 use crate::runtime::blocking;
@@ -33,17 +33,17 @@ pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandErro
             return Err(usage("stdout is a terminal".to_owned(), "write to a file or a pipe"));
         }
         // Bypass `Stdout`: its buffer is flushed at exit, which would block on a stalled pipe.
-        let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(unwritten(to))?;
+        let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(io_error(to))?;
         return Ok((stdout.into(), None));
     }
     if !is_folder(to) && to.exists() && !to.is_file() {
         let path = to.to_owned();
         // Opening a named pipe waits for its reader.
         let stream = blocking(move || File::options().write(true).open(path)).await;
-        return Ok((stream.map_err(unwritten(to))?, None));
+        return Ok((stream.map_err(io_error(to))?, None));
     }
-    let draft = Draft::create(to).map_err(unwritten(to))?;
-    Ok((draft.file.try_clone().map_err(unwritten(to))?, Some(draft)))
+    let draft = Draft::create(to).map_err(io_error(to))?;
+    Ok((draft.file.try_clone().map_err(io_error(to))?, Some(draft)))
 }
 
 impl Draft {
@@ -69,7 +69,7 @@ impl Draft {
             .await
             .and_then(|()| fs::rename(&self.path, &name))
             .and_then(|()| File::open(&self.folder)?.sync_all())
-            .map_err(unwritten(to))?;
+            .map_err(io_error(to))?;
         Ok(name)
     }
 }
@@ -95,6 +95,6 @@ fn is_folder(to: &Path) -> bool {
     to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
-fn unwritten(to: &Path) -> impl FnOnce(io::Error) -> CommandError {
-    move |error| written(backup::Error::Io(error), to)
+fn io_error(to: &Path) -> impl FnOnce(io::Error) -> CommandError {
+    move |error| write_error(backup::Error::Io(error), to)
 }

@@ -163,7 +163,7 @@ busy (not applied)  1
     }
 
     #[test]
-    fn what_was_due_and_not_done_is_told() {
+    fn missed_calls_are_reported() {
         let mut ran = ran();
         ran.tally.missed = 3;
         let bench = BenchArgs { rate: Some(100), ..bench() };
@@ -176,7 +176,7 @@ busy (not applied)  1
     }
 
     #[test]
-    fn clients_that_think_are_told_of() {
+    fn think_time_is_reported() {
         let think = Some(Duration::from_millis(100)..Duration::from_millis(500));
         let bench = BenchArgs { think, ..bench() };
         let table = render(&bench, &ran(), OutputFormat::Table);

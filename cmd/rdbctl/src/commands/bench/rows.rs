@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_told_apart_by_what_is_known_of_the_outcome() {
+    fn failures_are_classified_by_what_is_known_of_the_outcome() {
         let (code, message) = ("busy".to_owned(), String::new());
         let busy = Failed(Error::NotApplied { code: code.clone(), message: message.clone() });
         assert_eq!(busy.kind(), "busy (not applied)");

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_in_every_form() {
+    fn a_row_in_every_format() {
         let row = row("alice", "a\nb", Some(7));
         assert_eq!(one(&row, OutputFormat::Plain), "a\nb\n");
         assert_eq!(
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_in_every_form() {
+    fn a_write_in_every_format() {
         let done = Written { key: "k".to_owned(), value: None, version: 12, replay: true };
         assert_eq!(written(&done, OutputFormat::Table), "KEY  VERSION\nk    12\n");
         assert_eq!(written(&done, OutputFormat::Plain), "k\t12\n");
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_in_every_form() {
+    fn lists_in_every_format() {
         let rows = [row("a", "1", None), row("bob", "x\ty", None)];
         assert_eq!(
             many(&rows, Some("c1"), OutputFormat::Table),

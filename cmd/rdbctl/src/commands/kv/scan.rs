@@ -174,7 +174,7 @@ mod tests {
     use crate::commands::{Cli, Command};
 
     #[test]
-    fn scans_are_by_key_unless_asked_otherwise() {
+    fn scans_are_by_key_by_default() {
         for name in ["scan", "range"] {
             let command = Cli::try_parse_from(["rdbctl", name, "c"]).unwrap().command;
             let Command::Kv(KvCommand::Scan(scan)) = command else { panic!("{command:?}") };

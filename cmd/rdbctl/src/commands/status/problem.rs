@@ -46,20 +46,20 @@ impl Problem {
 /// Returns all problems, the most severe first.
 #[must_use]
 pub(super) fn problems(report: &Report) -> Vec<Problem> {
-    let mut found = Vec::new();
-    cluster(report, &mut found);
+    let mut problems = Vec::new();
+    cluster(report, &mut problems);
     for group in &report.groups {
-        leadership(group, report, &mut found);
+        leadership(group, report, &mut problems);
     }
-    found.extend(report.warnings.iter().filter_map(of_warning));
-    nodes(report, &mut found);
+    problems.extend(report.warnings.iter().filter_map(of_warning));
+    nodes(report, &mut problems);
     for group in &report.groups {
-        found.extend(frequent_elections(group));
-        lag(group, &mut found);
+        problems.extend(frequent_elections(group));
+        lag(group, &mut problems);
     }
-    clocks(report, &mut found);
-    endpoints(report, &mut found);
-    found
+    clocks(report, &mut problems);
+    endpoints(report, &mut problems);
+    problems
 }
 
 /// Converts a node's warning into a problem, if it is one. A rolling upgrade is not a problem, and
@@ -74,16 +74,16 @@ pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
     Some(Problem::new(&warning.message, hint))
 }
 
-fn cluster(report: &Report, found: &mut Vec<Problem>) {
-    if report.has_answers() && report.cluster_id.is_empty() {
-        found.push(Problem::new(
+fn cluster(report: &Report, problems: &mut Vec<Problem>) {
+    if report.has_responses() && report.cluster_id.is_empty() {
+        problems.push(Problem::new(
             "none of the responding nodes is part of a cluster yet",
             "the cluster bootstraps once all initial members are running and can reach each other",
         ));
     }
     for endpoint in &report.endpoints {
         if !endpoint.cluster_id.is_empty() && endpoint.cluster_id != report.cluster_id {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{} belongs to another cluster: {}", endpoint.address, endpoint.cluster_id),
                 "fix --endpoints: all endpoints must belong to the same cluster",
             ));
@@ -91,20 +91,20 @@ fn cluster(report: &Report, found: &mut Vec<Problem>) {
     }
 }
 
-fn leadership(group: &Group, report: &Report, found: &mut Vec<Problem>) {
+fn leadership(group: &Group, report: &Report, problems: &mut Vec<Problem>) {
     let gid = group.gid;
     let (up, of) = group.voters_up();
     match (&group.leader, group.spare) {
-        (_, None) => found.push(Problem::new(
+        (_, None) => problems.push(Problem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up"),
             bring_back(group, report),
         )),
         (None, Some(_)) if group.state == GroupState::Forming => {}
-        (None, Some(_)) => found.push(Problem::new(
+        (None, Some(_)) => problems.push(Problem::new(
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
             "an election takes about a second; if this persists, check the nodes' logs",
         )),
-        (Some(_), Some(0)) if of > 1 => found.push(Problem::new(
+        (Some(_), Some(0)) if of > 1 => problems.push(Problem::new(
             format!("group {gid} loses its majority if one of its {up} live replicas fails"),
             if up == of { ADD_A_NODE.to_owned() } else { bring_back(group, report) },
         )),
@@ -138,13 +138,13 @@ fn bring_back(group: &Group, report: &Report) -> String {
     hints.collect::<Vec<_>>().join("; ")
 }
 
-fn nodes(report: &Report, found: &mut Vec<Problem>) {
+fn nodes(report: &Report, problems: &mut Vec<Problem>) {
     for node in &report.nodes {
         let name = &node.name;
         let votes = |group: &&Group| group.voters().any(|voter| voter.node == *name);
         let needed_by = report.without_majority().find(votes);
         if let Some(Group { gid, .. }) = needed_by.filter(|_| !node.reachable) {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{name} is not reachable"),
                 format!("keep its disk and start it again: group {gid} needs its data"),
             ));
@@ -158,22 +158,22 @@ fn nodes(report: &Report, found: &mut Vec<Problem>) {
                 Some(NodeState::Drained) => ("not reachable", &*remove),
                 _ => ("not reachable", "check that its process is running, and read its log"),
             };
-            found.push(Problem::new(format!("{name} is {what}"), hint));
+            problems.push(Problem::new(format!("{name} is {what}"), hint));
         } else if !node.unreachable_from.is_empty() && !is_idle(node, report) {
             let from = node.unreachable_from.join(", ");
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{name} is up, but not reachable from {from}"),
                 "check the network between these nodes, and their certificates",
             ));
         }
         if node.ready == Some(false) {
             let reason = node.reason.as_deref().unwrap_or("no reason given");
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{name} is not ready: {reason}"),
                 "GET /readyz?verbose on that node lists its checks",
             ));
         }
-        found.extend(no_room(node));
+        problems.extend(low_disk_space(node));
     }
 }
 
@@ -185,7 +185,7 @@ fn is_idle(node: &Node, report: &Report) -> bool {
     own.peek().is_some() && own.all(|replica| !replica.up)
 }
 
-fn no_room(node: &Node) -> Option<Problem> {
+fn low_disk_space(node: &Node) -> Option<Problem> {
     let storage = node.storage.filter(|storage| storage.free_bytes < storage.reserve_bytes)?;
     let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
     Some(Problem::new(
@@ -207,7 +207,7 @@ fn frequent_elections(group: &Group) -> Option<Problem> {
 }
 
 /// Compares each clock with the median, as seen by the node that has measured the most peers.
-fn clocks(report: &Report, found: &mut Vec<Problem>) {
+fn clocks(report: &Report, problems: &mut Vec<Problem>) {
     let Some(observer) = report.nodes.iter().max_by_key(|node| node.peers.len()) else { return };
     let peers = observer.peers.iter().map(|(name, it)| (it.clock_offset_ms, name));
     let mut offsets: Vec<_> = peers.chain([(0, &observer.name)]).collect();
@@ -218,7 +218,7 @@ fn clocks(report: &Report, found: &mut Vec<Problem>) {
         if distance > CLOCK_OFFSET_MAX_MS {
             let seconds = Duration::from_millis(distance).as_secs_f64();
             let side = if offset > median { "ahead of" } else { "behind" };
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("the clock of {name} is {seconds:.1} s {side} the cluster's"),
                 "synchronize the machines' clocks, for example with NTP",
             ));
@@ -226,7 +226,7 @@ fn clocks(report: &Report, found: &mut Vec<Problem>) {
     }
 }
 
-fn lag(group: &Group, found: &mut Vec<Problem>) {
+fn lag(group: &Group, problems: &mut Vec<Problem>) {
     let gid = group.gid;
     let committed = group.committed.unwrap_or(0);
     // A new replica is behind until it has copied the group.
@@ -235,12 +235,12 @@ fn lag(group: &Group, found: &mut Vec<Problem>) {
         let lag = lag.unwrap_or(0);
         let unapplied = applied.map_or(0, |applied| committed.saturating_sub(applied));
         if lag > LAG_ENTRIES_MAX {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{node} is {lag} entries behind in group {gid}"),
                 "it catches up automatically; if the lag keeps growing, check its disk",
             ));
         } else if unapplied > UNAPPLIED_ENTRIES_MAX {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{node} has {unapplied} entries of group {gid} to apply"),
                 "reads on that node wait for them; if the backlog keeps growing, check its disk",
             ));
@@ -248,16 +248,16 @@ fn lag(group: &Group, found: &mut Vec<Problem>) {
     }
 }
 
-fn endpoints(report: &Report, found: &mut Vec<Problem>) {
+fn endpoints(report: &Report, problems: &mut Vec<Problem>) {
     for endpoint in &report.endpoints {
         if let Some(node) = endpoint.node.as_ref().filter(|_| endpoint.removed) {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{} is {node}, which was removed from the cluster", endpoint.address),
                 "stop that node, and remove it from --endpoints",
             ));
         }
         if let Some(silence) = &endpoint.silence {
-            found.push(Problem::new(
+            problems.push(Problem::new(
                 format!("{} returned no status: {silence}", endpoint.address),
                 "check that a node is running there, and that --cacert has its certificate's CA",
             ));

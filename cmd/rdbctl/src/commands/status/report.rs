@@ -144,24 +144,24 @@ impl Report {
         let overview = newest.unwrap_or(&unknown);
         let is_gone = |status: &Status| ours(&status) && has_ended(overview, status.node_id);
         // Deduplicate by name: several endpoints, such as a proxy, may lead to one node.
-        let answers: BTreeMap<&str, &Status> =
+        let statuses: BTreeMap<&str, &Status> =
             all().filter(|status| !is_gone(status)).map(|status| (&*status.node, status)).collect();
-        let answers: Vec<_> = answers.into_values().collect();
+        let statuses: Vec<_> = statuses.into_values().collect();
         let endpoints = seen.iter().map(|seen| endpoint(seen, is_gone)).collect();
-        if answers.is_empty() {
+        if statuses.is_empty() {
             return Self { cluster_id, endpoints, ..Self::default() };
         }
-        let nodes = nodes(&answers, overview);
+        let nodes = nodes(&statuses, overview);
         Self {
             cluster_id,
             endpoints,
-            groups: groups(&answers, &nodes, overview),
+            groups: groups(&statuses, &nodes, overview),
             nodes,
             settings: newest.map(|overview| overview.settings),
             steps: overview.steps.clone(),
             transfers: overview.transfers.clone(),
             warnings: overview.warnings.clone(),
-            auth_warnings: auth_warnings(&answers),
+            auth_warnings: auth_warnings(&statuses),
         }
     }
 
@@ -191,7 +191,7 @@ impl Report {
     /// Whether an endpoint that did not respond could be a node that counts as up only because
     /// other nodes have not detected its failure yet.
     #[must_use]
-    pub(crate) fn may_miss_a_death(&self) -> bool {
+    pub(crate) fn may_miss_a_failure(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
             && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
     }
@@ -209,7 +209,7 @@ impl Report {
 
     /// Whether any endpoint responded.
     #[must_use]
-    pub(crate) fn has_answers(&self) -> bool {
+    pub(crate) fn has_responses(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.node.is_some())
     }
 
@@ -233,9 +233,9 @@ impl Group {
     }
 }
 
-fn auth_warnings(answers: &[&Status]) -> Vec<String> {
+fn auth_warnings(statuses: &[&Status]) -> Vec<String> {
     let mut nodes = BTreeMap::<_, Vec<&str>>::new();
-    for status in answers {
+    for status in statuses {
         for warning in status.auth.unwrap_or_default().warnings() {
             nodes.entry(warning).or_default().push(&status.node);
         }
@@ -277,10 +277,10 @@ fn cluster_of_most(seen: &[Seen]) -> String {
     most.map_or_else(String::new, |(id, _)| id.to_owned())
 }
 
-fn nodes(answers: &[&Status], overview: &Overview) -> Vec<Node> {
-    let have_groups = answers.iter().any(|status| !status.groups.is_empty());
+fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<Node> {
+    let have_groups = statuses.iter().any(|status| !status.groups.is_empty());
     let mut nodes: BTreeMap<&str, Node> = BTreeMap::new();
-    for status in answers {
+    for status in statuses {
         let own = nodes.entry(&status.node).or_default();
         own.node_id = own.node_id.max(status.node_id);
         own.ready = Some(status.ready);
@@ -306,10 +306,10 @@ fn nodes(answers: &[&Status], overview: &Overview) -> Vec<Node> {
     named.collect()
 }
 
-fn groups(answers: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group> {
+fn groups(statuses: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group> {
     let mut views: BTreeMap<u32, Vec<View<'_>>> =
         overview.groups.iter().map(|group| (group.gid, Vec::new())).collect();
-    for status in answers {
+    for status in statuses {
         for group in &status.groups {
             // A node that lags may still run a group that has ended.
             if overview.groups.is_empty() || views.contains_key(&group.gid) {
@@ -328,7 +328,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn authority(&self) -> (u64, bool, bool, u64) {
+    fn precedence(&self) -> (u64, bool, bool, u64) {
         let leader = self.group.leader.as_deref();
         let leads = leader == Some(self.from);
         (self.group.term, leader.is_some(), leads, self.group.committed)
@@ -336,7 +336,7 @@ impl View<'_> {
 }
 
 fn best<'a>(views: &[View<'a>]) -> Option<&'a GroupStatus> {
-    views.iter().max_by_key(|view| view.authority()).map(|view| view.group)
+    views.iter().max_by_key(|view| view.precedence()).map(|view| view.group)
 }
 
 fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> Group {
@@ -345,7 +345,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
     // Each replica reports its own sizes. Prefer the leader's.
     let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
-    let heard = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
+    let preferred = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
     // While shards move, the counts add up only if they all come from the same map.
     let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
     let mut group = Group {
@@ -356,8 +356,11 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
         committed: views.iter().map(|view| view.group.committed).max(),
         applied: best.map(|it| it.applied),
         shards: mapped.map(|it| it.shards).or(best.map(|it| it.shards)).unwrap_or(0),
-        state_bytes: heard().filter_map(|group| group.state_bytes).max(),
-        snapshot: heard().filter_map(|it| it.snapshot.as_ref()).max_by_key(|it| it.index).cloned(),
+        state_bytes: preferred().filter_map(|group| group.state_bytes).max(),
+        snapshot: preferred()
+            .filter_map(|it| it.snapshot.as_ref())
+            .max_by_key(|it| it.index)
+            .cloned(),
         ..Group::default()
     };
     for node in &overview.nodes {
@@ -384,10 +387,10 @@ fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[N
     let known: Option<&ReplicaStatus> = (own.into_iter().chain(best(views)))
         .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
     let node = nodes.iter().find(|node| node.name == name);
-    let was_asked = node.is_some_and(|node| node.ready.is_some());
+    let was_queried = node.is_some_and(|node| node.ready.is_some());
     // A queried node that does not report the group has no replica, as after a wipe. The exception
     // is a forming group, which the node may not know about yet.
-    let is_there = own.is_some() || !was_asked || group.state == GroupState::Forming;
+    let is_there = own.is_some() || !was_queried || group.state == GroupState::Forming;
     let applied = known.and_then(|known| known.applied).filter(|_| is_there);
     // Entries that a node knows to be committed are in its log, even if they are not applied yet.
     let has = own.map(|view| view.committed).or(applied);

@@ -87,7 +87,7 @@ fn shown(seen: &[Seen], format: OutputFormat) -> String {
     render(&report, &problems(&report), format)
 }
 
-fn wrongs(seen: &[Seen]) -> Vec<String> {
+fn problem_texts(seen: &[Seen]) -> Vec<String> {
     problems(&Report::of(seen)).into_iter().map(|problem| problem.what).collect()
 }
 
@@ -185,12 +185,12 @@ fn json_has_everything_and_what_is_wrong_with_it() {
 fn a_lost_majority_is_said_before_all_else() {
     let text = shown(&[seen(status("b", &[], 99))], OutputFormat::Table);
     assert!(text.contains("problems; a group has no majority\n"), "{text}");
-    let wrongs = wrongs(&[seen(status("b", &[], 99))]);
-    assert_eq!(wrongs[0], "group 0 has no majority: 1 of 3 replicas are up");
+    let problem_texts = problem_texts(&[seen(status("b", &[], 99))]);
+    assert_eq!(problem_texts[0], "group 0 has no majority: 1 of 3 replicas are up");
 }
 
 #[test]
-fn of_two_views_the_higher_term_is_right() {
+fn of_two_views_the_higher_term_wins() {
     let mut new = status("b", &NAMES, 50);
     new.groups[1].term = 3;
     new.groups[1].leader = Some("b".to_owned());
@@ -203,11 +203,11 @@ fn of_two_views_the_higher_term_is_right() {
 }
 
 #[test]
-fn a_group_that_elects_is_told_from_one_that_cannot() {
+fn a_missing_leader_is_not_reported_as_a_lost_majority() {
     let mut leaderless = status("b", &NAMES, 50);
     leaderless.groups[1].leader = None;
-    let wrongs = wrongs(&[seen(leaderless)]);
-    assert_eq!(wrongs, ["group 1 has no leader, though 3 of 3 replicas are up"]);
+    let problem_texts = problem_texts(&[seen(leaderless)]);
+    assert_eq!(problem_texts, ["group 1 has no leader, though 3 of 3 replicas are up"]);
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn a_node_below_its_reserve_is_a_problem() {
     let with_free = |free_bytes| {
         let mut status = status("b", &NAMES, 9);
         status.storage = status.storage.map(|storage| StorageStatus { free_bytes, ..storage });
-        wrongs(&[seen(status)])
+        problem_texts(&[seen(status)])
     };
     assert_eq!(with_free(512 << 20), [""; 0]);
     let expected = "b has 511.9 MiB of free disk space, less than its reserve of 512.0 MiB";
@@ -270,7 +270,7 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
             "group 1 loses its majority if one of its 2 live replicas fails",
             "c is not ready: this node's data was wiped",
         ];
-        assert_eq!(wrongs(&all), expected);
+        assert_eq!(problem_texts(&all), expected);
         let text = shown(&all, OutputFormat::Table);
         assert!(text.contains("problems; tolerates no further loss\n"), "{text}");
         assert!(text.contains("  2 of 3  "), "{text}");
@@ -285,13 +285,14 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
 #[test]
 fn a_cut_between_two_nodes_is_seen_from_a_third() {
     let all = [seen(status("a", &["b"], 9)), seen(status("b", &NAMES, 9))];
-    assert_eq!(wrongs(&all), ["c is up, but not reachable from a"]);
+    assert_eq!(problem_texts(&all), ["c is up, but not reachable from a"]);
 }
 
 #[test]
-fn little_lag_is_no_news() {
-    let behind =
-        |lag| wrongs(&[seen(status("a", &NAMES, 10_000)), seen(status("b", &NAMES, 10_000 - lag))]);
+fn a_small_lag_is_not_a_problem() {
+    let behind = |lag| {
+        problem_texts(&[seen(status("a", &NAMES, 10_000)), seen(status("b", &NAMES, 10_000 - lag))])
+    };
     assert_eq!(behind(LAG_ENTRIES_MAX), [""; 0]);
     assert_eq!(behind(LAG_ENTRIES_MAX + 1), ["b is 1001 entries behind in group 1"]);
 }
@@ -304,7 +305,7 @@ fn a_replica_may_put_off_what_it_has_and_not_too_much_of_it() {
         let group = &mut late.groups[1];
         group.applied = COMMITTED - entries;
         group.replicas[1].applied = Some(group.applied);
-        wrongs(&[seen(status("a", &NAMES, COMMITTED)), seen(late)])
+        problem_texts(&[seen(status("a", &NAMES, COMMITTED)), seen(late)])
     };
     assert_eq!(unapplied(UNAPPLIED_ENTRIES_MAX), [""; 0]);
     let expected = "b has 10001 entries of group 1 to apply";
@@ -325,12 +326,12 @@ fn two_clusters_are_not_mixed() {
     let mut foreign = status("c", &[], 5_000_000);
     foreign.cluster_id = "c2".to_owned();
     let all = [seen(status("a", &NAMES, 9)), seen(foreign), seen(status("b", &NAMES, 9))];
-    assert_eq!(wrongs(&all), ["https://c:1 belongs to another cluster: c2"]);
+    assert_eq!(problem_texts(&all), ["https://c:1 belongs to another cluster: c2"]);
     assert_eq!(Report::of(&all).groups[1].committed, Some(9));
 }
 
 #[test]
-fn before_there_is_a_cluster_that_is_the_news() {
+fn a_cluster_that_is_not_bootstrapped_is_a_problem() {
     let empty = Status { node: "a".to_owned(), ..Status::default() };
     let text = shown(&[seen(empty)], OutputFormat::Table);
     let start = "cluster (none): 1 nodes, 0 groups, 0 shards\n2 problems\n";
@@ -408,7 +409,7 @@ fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
     seen[1].status.as_mut().unwrap().groups[1].committed = 1;
     let at_risk =
         |gid| format!("group {gid} loses its majority if one of its 2 live replicas fails");
-    assert_eq!(wrongs(&seen), [0, 1].map(at_risk));
+    assert_eq!(problem_texts(&seen), [0, 1].map(at_risk));
     let report = Report::of(&seen);
     assert_eq!(problems(&report)[0].hint, "replicas being replaced: c");
     assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
@@ -421,7 +422,7 @@ fn a_removed_node_is_no_member_whatever_it_believes() {
     let mut newer = Overview { version: 1, removed, ..overview() };
     newer.nodes.pop();
     let seen = [knowing("a", &newer), knowing("b", &overview()), knowing("d", &overview())];
-    assert_eq!(wrongs(&seen), ["https://d:1 is d, which was removed from the cluster"]);
+    assert_eq!(problem_texts(&seen), ["https://d:1 is d, which was removed from the cluster"]);
     assert_eq!(Report::of(&seen).nodes.len(), 3);
 }
 
@@ -430,7 +431,7 @@ fn a_missing_spare_is_a_problem_and_an_upgrade_only_a_warning() {
     let warning = |code: WarningCode| Warning { code, message: code.to_string() };
     let warnings = [WarningCode::NoSpare, WarningCode::UpgradePending].map(warning).into();
     let seen = [knowing("a", &Overview { warnings, ..overview() })];
-    assert_eq!(wrongs(&seen), ["no_spare"]);
+    assert_eq!(problem_texts(&seen), ["no_spare"]);
     assert!(shown(&seen, OutputFormat::Table).ends_with("\nwarning: upgrade_pending\n"));
 }
 
@@ -460,7 +461,7 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     newer.groups.pop();
     newer.nodes.iter_mut().for_each(|node| node.replicas.truncate(1));
     let seen = [knowing("a", &newer), knowing("b", &overview())];
-    assert_eq!(wrongs(&seen), ["none"]);
+    assert_eq!(problem_texts(&seen), ["none"]);
     assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
 }
 
