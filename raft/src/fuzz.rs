@@ -32,7 +32,7 @@ use crate::consensus::codec::Codec;
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
 use crate::identity::{Adopted, Founder, Identity};
-use crate::membership::founding;
+use crate::membership::bootstrap;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{self, Query};
 
@@ -358,7 +358,7 @@ fn fuzz_invitations() {
     Target::new("invitations", seeds).memory(MESSAGE_MEMORY).run(|input| {
         converted(
             input,
-            |request| founding::read_adopt(request).map_err(|why| why.message().to_owned()),
+            |request| bootstrap::read_adopt(request).map_err(|why| why.message().to_owned()),
             write,
         )
     });

@@ -15,8 +15,8 @@
 //! * C2: a member that cannot be reached grants no pre-vote.
 
 pub(crate) mod failover;
-pub mod handover;
 pub(crate) mod idle;
+pub mod transfer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +110,7 @@ impl Campaign for CampaignService {
     ) -> Result<Response<peer::Blank>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
         if let Some(cluster) = self.0.cluster() {
-            handover::to_voter(&group, &cluster, request.get_ref().to.into()).await;
+            transfer::to_voter(&group, &cluster, request.get_ref().to.into()).await;
         }
         Ok(Response::new(peer::Blank {}))
     }

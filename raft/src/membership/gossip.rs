@@ -21,7 +21,7 @@ use crate::group::view::Cluster;
 use crate::identity::Adopted;
 use crate::identity::generations::RAISE_EVERY;
 use crate::identity::registry::Registry;
-use crate::membership::founding::{self, SEARCH_EVERY};
+use crate::membership::bootstrap::{self, SEARCH_EVERY};
 use crate::membership::hello::Answers;
 use crate::node::Node;
 
@@ -115,7 +115,7 @@ async fn meet(
         node.peers.upgrade.heard();
     }
     if hello.state() == hello_response::State::Empty && adopted.founders().contains_key(&id) {
-        founding::invite(adopted, id, &peer).await;
+        bootstrap::invite(adopted, id, &peer).await;
     }
 }
 

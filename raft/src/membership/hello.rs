@@ -27,7 +27,7 @@ use crate::group::view::Cluster;
 use crate::identity::Identity;
 use crate::identity::generations::{Generation, Judgement};
 use crate::identity::registry::is_same_life;
-use crate::membership::{founding, joining};
+use crate::membership::{bootstrap, joining};
 use crate::node::Node;
 use crate::request::router::Router;
 use crate::transport::latency::Latency;
@@ -71,7 +71,7 @@ impl Founding for MembershipService {
         (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
         let restoring =
             node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
-        hello.restoring = founding::named(restoring);
+        hello.restoring = bootstrap::named(restoring);
         hello.slow_disk = node.has_slow_disk();
         let round_trip = node.peers.round_trips().own;
         hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
@@ -106,7 +106,7 @@ impl Founding for MembershipService {
         if !node.peers.seeds().contains_key(&shown) {
             return Err(Status::permission_denied(format!("{shown} is not in peer.seeds")));
         }
-        let adopted = founding::read_adopt(request.into_inner())?;
+        let adopted = bootstrap::read_adopt(request.into_inner())?;
         let done = node.registry.write(move |registry| registry.adopt(adopted)).await;
         let why_not = done.err().unwrap_or_default();
         Ok(Response::new(peer::AdoptResponse { adopted: why_not.is_empty(), why_not }))

@@ -3,7 +3,7 @@
 //! Empty nodes create a cluster by [`bootstrap`], or enter a running one by `joining`. They find
 //! each other with [`hello`] messages, which members keep exchanging as `gossip`.
 
-pub mod founding;
+pub mod bootstrap;
 pub(crate) mod gossip;
 pub mod hello;
 mod joining;

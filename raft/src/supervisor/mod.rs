@@ -20,10 +20,10 @@ use tonic::service::Routes;
 use api::GroupId;
 use state::MetaView;
 
-use crate::campaign::{failover, handover, idle};
+use crate::campaign::{failover, idle, transfer};
 use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
-use crate::membership::{founding, gossip};
+use crate::membership::{bootstrap, gossip};
 use crate::node::{Fatal, Node, scrubber, sizes};
 use crate::request::remote;
 use crate::request::router::Router;
@@ -56,7 +56,7 @@ impl Node {
     pub async fn retire(&self) {
         self.draining.store(true, Ordering::Relaxed);
         if let Some(cluster) = self.groups.cluster() {
-            handover::hand_over(&cluster, &self.space).await;
+            transfer::hand_over(&cluster, &self.space).await;
         }
     }
 
@@ -109,7 +109,7 @@ impl Node {
     /// Bootstraps or joins a cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
     async fn run(self: Arc<Self>, on_open: impl FnOnce(&Arc<Cluster>, Adopted)) {
-        founding::search(&self).await;
+        bootstrap::search(&self).await;
         let adopted = self.registry.adopted().await;
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
         let _once = self.member.set(Arc::clone(&cluster));
@@ -149,7 +149,7 @@ impl Node {
         let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
         self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().note_founded(meta));
-        self.spawn(handover::make_way(node(), cluster()));
+        self.spawn(transfer::make_way(node(), cluster()));
         self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
