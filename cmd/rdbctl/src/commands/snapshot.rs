@@ -29,7 +29,7 @@ use crate::value::duration;
   rdbctl snapshot --for 10m -o ndjson
 
 A group is skipped if its latest snapshot already covers all applied entries. The files are in
-the node's data directory under state/<GROUP>, and can be copied while the node runs. On timeout
+the node's data directory under state/GROUP, and can be copied while the node runs. On timeout
 the exit code is 5, but the nodes keep working on the snapshots. A proxy forwards the request to
 only one node, so list each node in --endpoints.")]
 pub(super) struct SnapshotArgs {

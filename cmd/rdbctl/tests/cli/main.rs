@@ -15,6 +15,7 @@ mod dev;
 mod grammar;
 mod import;
 mod process;
+mod reference;
 mod results;
 mod servers;
 mod sharding;
