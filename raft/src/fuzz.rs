@@ -31,7 +31,7 @@ use wal::Codec as _;
 use crate::consensus::codec::Codec;
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
-use crate::identity::{Adopted, Founder, Identity};
+use crate::identity::{Adopted, Identity, InitialMember};
 use crate::membership::bootstrap;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{self, Query};
@@ -134,11 +134,11 @@ fn fuzz_votes_and_log_ids_of_the_log() {
         let log_id = input.decode(|_| Codec.decode_log_id(body.clone()));
         match (vote, log_id) {
             (Ok(vote), Ok(log_id)) => {
-                let (mut form, mut id_form) = (BytesMut::new(), BytesMut::new());
-                Codec.encode_vote(&vote, &mut form);
-                Codec.encode_log_id(&log_id, &mut id_form);
-                assert_eq!(Codec.decode_vote(form.freeze()), Ok(vote));
-                assert_eq!(Codec.decode_log_id(id_form.freeze()), Ok(log_id));
+                let (mut encoded, mut encoded_id) = (BytesMut::new(), BytesMut::new());
+                Codec.encode_vote(&vote, &mut encoded);
+                Codec.encode_log_id(&log_id, &mut encoded_id);
+                assert_eq!(Codec.decode_vote(encoded.freeze()), Ok(vote));
+                assert_eq!(Codec.decode_log_id(encoded_id.freeze()), Ok(log_id));
                 Taken::Read
             }
             (Err(why), _) | (_, Err(why)) => Taken::refused(why),
@@ -197,22 +197,22 @@ fn fuzz_vote_messages() {
 fn fuzz_transfer_messages() {
     let vote = || Vote::new_committed(9, NodeId(1));
     let request = TransferLeaderRequest::<Types>::new(vote(), NodeId(2), Some(id(4)));
-    let refusals: [TransferLeaderError<Types>; 2] = [
+    let errors: [TransferLeaderError<Types>; 2] = [
         TransferLeaderError::VoteChanged { expected: vote(), actual: Vote::new(8, NodeId(2)) },
         TransferLeaderError::LogNotFlushed { expected: Some(id(4)), actual: None },
     ];
-    let refusals = refusals.map(|refusal| message::transfer_refusal(Some(&refusal)));
+    let errors = errors.map(|error| message::transfer_response(Some(&error)));
     let seeds = [
         vec![message::transfer(route(), &request).encode_to_vec()],
-        refusals.iter().map(Message::encode_to_vec).collect(),
+        errors.iter().map(Message::encode_to_vec).collect(),
     ];
     Target::new("transfer messages", seeds.concat()).memory(MESSAGE_MEMORY).run(|input| {
         let request =
             converted(input, message::read_transfer, |request| message::transfer(route(), request));
-        let refusal = converted(input, message::read_transfer_refusal, |refusal| {
-            message::transfer_refusal(refusal.as_ref())
+        let error = converted(input, message::read_transfer_response, |error| {
+            message::transfer_response(error.as_ref())
         });
-        if request == Taken::Read { request } else { refusal }
+        if request == Taken::Read { request } else { error }
     });
 }
 
@@ -270,8 +270,8 @@ fn fuzz_other_messages() {
                     }
                     _ => Err("not an error response"),
                 },
-                |refusal| {
-                    let refused = peer::propose_response::Result::Refused(refusal.into());
+                |error| {
+                    let refused = peer::propose_response::Result::Refused(error.into());
                     peer::ProposeResponse { result: Some(refused) }
                 },
             ),
@@ -310,9 +310,9 @@ fn fuzz_reads_of_other_nodes() {
 fn fuzz_pulls_and_parts_of_moves() {
     let next = Cursor { parts: 2, row: "shard and key".into(), ..Cursor::default() };
     let write = |cursor: &Cursor| {
-        let mut form = BytesMut::new();
-        cursor.encode(&mut form);
-        peer::PullRequest { route: Some(route()), id: 9, cursor: form.freeze(), mode: 2 }
+        let mut encoded = BytesMut::new();
+        cursor.encode(&mut encoded);
+        peer::PullRequest { route: Some(route()), id: 9, cursor: encoded.freeze(), mode: 2 }
     };
     let read = |pull: peer::PullRequest| Cursor::decode(&mut Reader::new(pull.cursor));
     let pulls = Target::new("pulls", [write(&next).encode_to_vec()]);
@@ -321,11 +321,11 @@ fn fuzz_pulls_and_parts_of_moves() {
     let rows = vec![moves::Row { key: next.row.clone(), version: 3, value: "v".into() }];
     let end = Some(End { sequences: vec![(7.into(), 3)], ..End::default() });
     let write = |part: &Part| {
-        let mut form = BytesMut::new();
-        part.encode(&mut form);
-        peer::PullResponse { part: form.freeze(), behind: Some(4) }
+        let mut encoded = BytesMut::new();
+        part.encode(&mut encoded);
+        peer::PullResponse { part: encoded.freeze(), behind: Some(4) }
     };
-    let read = |answer: peer::PullResponse| Part::decode(&mut Reader::new(answer.part));
+    let read = |response: peer::PullResponse| Part::decode(&mut Reader::new(response.part));
     let seeds = [Part::default(), Part { next, rows, end, ..Part::default() }];
     let parts = Target::new("parts", seeds.map(|part| write(&part).encode_to_vec()));
     parts.memory(MESSAGE_MEMORY).run(|input| converted(input, read, write));
@@ -338,7 +338,7 @@ fn adopted() -> Adopted {
         cluster_id: ClusterId([1; 16]),
         node_id: NodeId(1),
         groups: 2,
-        members: vec![Founder { node_id: NodeId(1), member }],
+        members: vec![InitialMember { node_id: NodeId(1), member }],
         started: false,
         founded: false,
         topology: None,

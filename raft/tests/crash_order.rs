@@ -38,8 +38,8 @@ const EFFECTS: usize = 40;
 struct Watermark(Flushed);
 
 impl LogWatermark for Watermark {
-    fn wait_until(&self, index: u64, patience: Duration) -> bool {
-        self.0.wait_until(index, patience.min(Duration::from_millis(20))) == Waited::Flushed
+    fn wait_until(&self, index: u64, timeout: Duration) -> bool {
+        self.0.wait_until(index, timeout.min(Duration::from_millis(20))) == Waited::Flushed
     }
 }
 
@@ -123,7 +123,7 @@ async fn check(from: &Path, boot: &str, context: &str) {
 type Applying = JoinHandle<Result<(), disk::Fault>>;
 
 /// A simulated follower under changing leaders.
-struct Life {
+struct Follower {
     random: StdRng,
     term: u64,
     /// The log as the follower sees it, synced or not.
@@ -133,7 +133,7 @@ struct Life {
     applying: Option<Applying>,
 }
 
-impl Life {
+impl Follower {
     async fn step(&mut self, node: &mut Node) -> &'static str {
         match self.random.random_range(0..5) {
             0 | 1 => {
@@ -205,10 +205,11 @@ async fn a_crash_after_any_effect_leaves_a_state_that_its_log_accounts_for() {
         let directory = tempfile::tempdir().unwrap();
         let mut node = Node::open(directory.path(), "boot");
         let random = StdRng::seed_from_u64(seed);
-        let mut life = Life { random, term: 1, entries: vec![], committed: 0, applying: None };
+        let mut follower =
+            Follower { random, term: 1, entries: vec![], committed: 0, applying: None };
         for effect in 0..EFFECTS {
-            let what = life.step(&mut node).await;
-            life.settle(&node).await;
+            let what = follower.step(&mut node).await;
+            follower.settle(&node).await;
             let context = format!("seed {seed}, effect {effect}: {what}");
             check(directory.path(), "boot", &context).await;
             if effect % 8 == 0 {
@@ -216,10 +217,10 @@ async fn a_crash_after_any_effect_leaves_a_state_that_its_log_accounts_for() {
             }
         }
         node.flush();
-        life.settle(&node).await;
+        follower.settle(&node).await;
         assert_eq!(
             node.store.position().0,
-            life.entries.get(life.committed.wrapping_sub(1)).map(RaftEntry::log_id)
+            follower.entries.get(follower.committed.wrapping_sub(1)).map(RaftEntry::log_id)
         );
     }
 }

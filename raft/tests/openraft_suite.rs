@@ -30,10 +30,10 @@ struct Guard {
 struct Watermark(Flushed);
 
 impl LogWatermark for Watermark {
-    fn wait_until(&self, index: u64, patience: Duration) -> bool {
+    fn wait_until(&self, index: u64, timeout: Duration) -> bool {
         // The suite applies entries that it never put into the log; in a node
         // that cannot happen, so here an absent entry counts as durable.
-        let _waited: Waited = self.0.wait_until(index, patience.min(Duration::from_millis(1)));
+        let _waited: Waited = self.0.wait_until(index, timeout.min(Duration::from_millis(1)));
         true
     }
 }

@@ -30,7 +30,7 @@ use crate::transport::peers::Peer;
 
 /// How long a peer that closed a connection may take to accept a new one, plus the round trips of
 /// TCP and TLS. A leader that is slower than this, and disconnects from a majority, is deposed.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+const RECONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How many times a member campaigns in its turn. Voters reject it until they too have noticed that
 /// the leader is gone.
@@ -46,7 +46,7 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
             continue;
         };
         let led = view.led_by(*id);
-        if !led.is_empty() && peer.is_gone(ANSWERS_WITHIN + 2 * peer.round_trip()).await {
+        if !led.is_empty() && peer.is_gone(RECONNECT_TIMEOUT + 2 * peer.round_trip()).await {
             tracing::info!(leader = peer.name, groups = led.len(), "the leader's process ended");
             // A distant member notices later, and then needs a pre-vote and a vote.
             let turn = turn + 3 * cluster.round_trip();
@@ -59,7 +59,7 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
 async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, turn: Duration) {
     let mut leadership = group.leadership.clone();
     let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
-    let mut outdone = group.outdone.subscribe();
+    let mut stale_candidate = group.stale_candidate.subscribe();
     if leader != gone || group.handle.release(term, gone).await.is_err() {
         return;
     }
@@ -73,22 +73,22 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
         false => space.disks.is_short(id),
     });
     let moment = turn / CHANCES;
-    let mut stands_at = Instant::now() + turn * before(&candidates, cluster.me, None);
+    let mut campaign_at = Instant::now() + turn * before(&candidates, cluster.me, None);
     let mut chances = CHANCES;
     while chances > 0 {
         tokio::select! {
             biased;
-            _somebody_stands = leadership.changed() => return,
+            _election_started = leadership.changed() => return,
             // A follower with a longer log than the candidate campaigns without waiting for it.
-            Ok(()) = outdone.changed() => {
-                let candidate = *outdone.borrow_and_update();
+            Ok(()) = stale_candidate.changed() => {
+                let candidate = *stale_candidate.borrow_and_update();
                 let wait = moment * before(&candidates, cluster.me, candidate);
-                stands_at = stands_at.min(Instant::now() + wait);
+                campaign_at = campaign_at.min(Instant::now() + wait);
             }
-            () = tokio::time::sleep_until(stands_at) => {
+            () = tokio::time::sleep_until(campaign_at) => {
                 let _stopped = group.handle.stand().await;
                 chances -= 1;
-                stands_at = Instant::now() + moment;
+                campaign_at = Instant::now() + moment;
             }
         }
     }
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_a_full_disk_stands_last_and_stands() {
+    fn a_voter_with_a_full_disk_still_campaigns_but_last() {
         let candidates = |group, short: &[u64]| {
             let candidates =
                 candidates(GroupId(group), (1..5).map(NodeId), |id| short.contains(&id.0));

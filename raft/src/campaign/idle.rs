@@ -30,7 +30,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
             let has_grown = std::mem::replace(bytes, group.appended_bytes()) != *bytes;
             *turns = if has_grown { 0 } else { IDLE_TURNS.min(*turns + 1) };
             let leads = group.leader() == Some(cluster.me);
-            let follows = group.heard.lock().is_some_and(|at| at.elapsed() < timers.election_min);
+            let follows =
+                group.last_contact.lock().is_some_and(|at| at.elapsed() < timers.election_min);
             let is_idle = *turns == IDLE_TURNS && (leads || follows);
             if std::mem::replace(was_idle, is_idle) != is_idle {
                 group.handle.0.runtime_config().tick(!is_idle);

@@ -36,10 +36,10 @@ use crate::consensus::Types;
 use crate::consensus::message;
 use crate::group::Group;
 use crate::group::link::{Link, unreachable};
-use crate::group::registry::{GroupRegistry, peer_name, refuse};
+use crate::group::registry::{GroupRegistry, peer_name, reject};
 
 /// Requests a member's vote or pre-vote.
-pub async fn ask_vote(
+pub async fn request_vote(
     link: &Link,
     request: &VoteRequest<Types>,
     pre_vote: bool,
@@ -53,7 +53,7 @@ pub async fn ask_vote(
 }
 
 /// Notifies a member that the leader is transferring leadership.
-pub async fn tell_transfer(
+pub async fn send_transfer(
     link: &Link,
     request: &TransferLeaderRequest<Types>,
     ttl: Duration,
@@ -61,8 +61,8 @@ pub async fn tell_transfer(
     let mut client = CampaignClient::new(link.peer()?.control.clone());
     let call = client.transfer(message::transfer(link.route(), request));
     let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
-    let refused = message::read_transfer_refusal(response.map_err(unreachable)?.into_inner());
-    Ok(refused.map_err(unreachable)?.map_or(Ok(()), Err))
+    let rejection = message::read_transfer_response(response.map_err(unreachable)?.into_inner());
+    Ok(rejection.map_err(unreachable)?.map_or(Ok(()), Err))
 }
 
 /// Handles votes, leadership transfers and leadership checks.
@@ -79,12 +79,12 @@ impl Campaign for CampaignService {
         let group = caught_up(self.0.group(&request, |message| message.route.as_ref())?)?;
         let message = request.into_inner();
         let pre_vote = message.pre_vote;
-        let request = message::read_vote_request(message).map_err(|bad| refuse(&bad))?;
+        let request = message::read_vote_request(message).map_err(|bad| reject(&bad))?;
         let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
         let response = group.handle.vote(request, pre_vote).await;
         let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
         if response.last_log_id > last {
-            group.outdone.send_replace(Some(candidate));
+            group.stale_candidate.send_replace(Some(candidate));
         }
         CrashPoint::VoteAnswering.reached();
         Ok(Response::new(message::vote_response(&response)))
@@ -95,13 +95,13 @@ impl Campaign for CampaignService {
         request: Request<Streaming<peer::ConfirmRequest>>,
     ) -> Result<Response<Self::ConfirmStream>, Status> {
         let (name, groups) = (peer_name(&request)?, Arc::clone(&self.0));
-        let answers = request.into_inner().map(move |question| {
-            let question = question?;
-            let group = groups.group_of(question.route.as_ref(), &name)?;
-            let vote = message::read_vote(question.vote).map_err(|bad| refuse(&bad))?;
+        let responses = request.into_inner().map(move |check| {
+            let check = check?;
+            let group = groups.group_of(check.route.as_ref(), &name)?;
+            let vote = message::read_vote(check.vote).map_err(|bad| reject(&bad))?;
             Ok(peer::ConfirmResponse { follows: group.follows(&vote) })
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn hand_over(
@@ -120,10 +120,10 @@ impl Campaign for CampaignService {
         request: Request<peer::TransferRequest>,
     ) -> Result<Response<peer::TransferResponse>, Status> {
         let group = caught_up(self.0.group(&request, |message| message.route.as_ref())?)?;
-        let request = message::read_transfer(request.into_inner()).map_err(|bad| refuse(&bad))?;
-        let response = group.handle.hear_transfer(request).await;
+        let request = message::read_transfer(request.into_inner()).map_err(|bad| reject(&bad))?;
+        let response = group.handle.handle_transfer(request).await;
         let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        Ok(Response::new(message::transfer_refusal(response.as_ref().err())))
+        Ok(Response::new(message::transfer_response(response.as_ref().err())))
     }
 }
 

@@ -21,10 +21,10 @@ use crate::host::space::Space;
 use crate::node::Node;
 
 /// How long a node waits for a leadership transfer to complete, on a local network.
-const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a node checks whether its disk is nearly full or slow.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after such a transfer, during which the node keeps any leadership that returns to it.
 /// This stops groups from bouncing between nodes whose disks are all nearly full.
@@ -32,38 +32,37 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The most entries that a follower may lag by and still take over promptly. It must receive them
 /// first, and the group has no leader meanwhile.
-const LACKS_MAX: u64 = 16;
+const LAG_MAX: u64 = 16;
 
 /// A member is up to date if it replicates the leader's current log within this time plus two round
 /// trips.
-const NEAR: Duration = Duration::from_secs(1);
+const UP_TO_DATE_WITHIN: Duration = Duration::from_secs(1);
 
 /// A disk is slow if it has still not flushed an entry this long after the entry was committed.
 const SLOW: Duration = Duration::from_millis(200);
 
 /// How many of the last eight checks must find the disk slow before leadership is transferred.
-const SLOW_LOOKS: u32 = 3;
+const SLOW_CHECKS: u32 = 3;
 
 /// Returns the timeout of a transfer. The transfer, the vote and the first heartbeat take two round
 /// trips, and requesting the transfer may take two more.
-fn handover_timeout(cluster: &Cluster) -> Duration {
-    HANDOVER_PATIENCE + 4 * cluster.round_trip()
+fn transfer_timeout(cluster: &Cluster) -> Duration {
+    TRANSFER_TIMEOUT + 4 * cluster.round_trip()
 }
 
 /// Requests that a group's `leader` transfer leadership to `to`, and waits for a limited time.
 /// Failures are ignored.
 pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
-    let asked = async {
+    let call = async {
         if let Some(peer) = cluster.peer(leader) {
             let request =
                 peer::HandOverRequest { route: Some(cluster.route(gid, leader)), to: to.0 };
-            let _asked_again_later =
-                CampaignClient::new(peer.control.clone()).hand_over(request).await;
+            let _retried_later = CampaignClient::new(peer.control.clone()).hand_over(request).await;
         } else if let Ok(group) = cluster.group(gid) {
             to_voter(&group, cluster, to).await;
         }
     };
-    let _late = tokio::time::timeout(handover_timeout(cluster), asked).await;
+    let _late = tokio::time::timeout(transfer_timeout(cluster), call).await;
 }
 
 /// Transfers leadership to `node`, if it is a voter and up to date.
@@ -86,7 +85,7 @@ pub async fn near(
         matched.map(|at| at.index) >= last
     };
     let all_have_it = |metrics: &_| members.iter().all(|id| has_it(metrics, id));
-    let within = NEAR + 2 * cluster.round_trip();
+    let within = UP_TO_DATE_WITHIN + 2 * cluster.round_trip();
     let _late = group.handle.0.wait(Some(within)).metrics(all_have_it, "members keep up").await;
     let metrics = group.handle.metrics();
     members.retain(|id| has_it(&metrics, id));
@@ -99,9 +98,9 @@ pub async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<N
     // Choose by group id, so that the groups spread over the candidates.
     let turn = group.gid.0 as usize % candidates.len().max(1);
     if let Some(candidate) = candidates.iter().nth(turn) {
-        tell(group, cluster, *candidate).await;
+        start_transfer(group, cluster, *candidate).await;
         let _late =
-            tokio::time::timeout(handover_timeout(cluster), taken_over(group, cluster.me)).await;
+            tokio::time::timeout(transfer_timeout(cluster), taken_over(group, cluster.me)).await;
     }
 }
 
@@ -111,7 +110,7 @@ async fn taken_over(group: &Group, me: NodeId) {
 }
 
 /// Tries to transfer the leadership of every group that this node leads.
-pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
+pub(crate) async fn transfer_all(cluster: &Cluster, space: &Space) {
     let me = cluster.me;
     let mut led = cluster.view().led_by(me);
     led.retain(|group| !followers(group, cluster).is_empty());
@@ -119,16 +118,16 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
         let followers = followers(group, cluster);
         // The follower with the longest log takes over fastest, but avoid one that is low on disk
         // space, because it would not lead for long.
-        let candidate = followers.iter().min_by_key(|(id, lacks)| {
-            let unfit = *lacks > LACKS_MAX || space.disks.is_short(*id);
-            (unfit, *lacks)
+        let candidate = followers.iter().min_by_key(|(id, lag)| {
+            let unfit = *lag > LAG_MAX || space.disks.is_short(*id);
+            (unfit, *lag)
         });
         if let Some((candidate, _)) = candidate {
-            tell(group, cluster, *candidate).await;
+            start_transfer(group, cluster, *candidate).await;
         }
     }
-    let handed_over = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
-    if tokio::time::timeout(handover_timeout(cluster), handed_over).await.is_err() {
+    let transferred = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
+    if tokio::time::timeout(transfer_timeout(cluster), transferred).await.is_err() {
         // This is expected when all nodes are stopped together.
         tracing::info!("some leadership transfers timed out; those groups will elect a leader");
     }
@@ -136,12 +135,12 @@ pub(crate) async fn hand_over(cluster: &Cluster, space: &Space) {
 
 /// Transfers leaderships to nodes with disk headroom whenever this node's disk is nearly full or
 /// slow. This node keeps leading until one of them takes over.
-pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
-    let mut slow_looks = 0_u8;
+pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
+    let mut slow_checks = 0_u8;
     loop {
         let lags = lags(&cluster).await;
-        slow_looks = slow_looks << 1 | u8::from(lags);
-        let is_slow = lags && slow_looks.count_ones() >= SLOW_LOOKS;
+        slow_checks = slow_checks << 1 | u8::from(lags);
+        let is_slow = lags && slow_checks.count_ones() >= SLOW_CHECKS;
         if is_slow {
             if !node.has_slow_disk() {
                 tracing::warn!(
@@ -151,8 +150,8 @@ pub(crate) async fn make_way(node: Arc<Node>, cluster: Arc<Cluster>) {
             *node.slow_at.lock() = Some(Instant::now());
         }
         let is_unfit = is_slow || node.space.metrics().is_short();
-        let made_way = is_unfit && pass_on(&cluster, &node.space).await;
-        tokio::time::sleep(if made_way { PAUSE } else { LOOK_EVERY }).await;
+        let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space).await;
+        tokio::time::sleep(if transferred { PAUSE } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -170,21 +169,21 @@ async fn lags(cluster: &Cluster) -> bool {
 
 /// Starts transferring each group that this node leads to a healthy follower. Returns whether any
 /// transfer was started.
-async fn pass_on(cluster: &Cluster, space: &Space) -> bool {
-    let mut told = false;
+async fn transfer_to_healthy(cluster: &Cluster, space: &Space) -> bool {
+    let mut started = false;
     let led = cluster.view().led_by(cluster.me);
     for group in &led {
         let mut candidates = followers(group, cluster);
-        candidates.retain(|(id, lacks)| *lacks <= LACKS_MAX && space.disks.has_plenty(*id));
+        candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_plenty(*id));
         candidates.retain(|(id, _)| cluster.view().answer(*id).is_some_and(|it| !it.slow_disk));
         // Choose by group id, so that the groups spread over the candidates.
         let turn = group.gid.0 as usize % candidates.len().max(1);
         if let Some((candidate, _)) = candidates.get(turn) {
-            tell(group, cluster, *candidate).await;
-            told = true;
+            start_transfer(group, cluster, *candidate).await;
+            started = true;
         }
     }
-    told
+    started
 }
 
 /// Returns the other reachable voters, each with the number of entries that it lags by.
@@ -201,7 +200,7 @@ fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
     followers.collect()
 }
 
-async fn tell(group: &Group, cluster: &Cluster, candidate: NodeId) {
+async fn start_transfer(group: &Group, cluster: &Cluster, candidate: NodeId) {
     tracing::info!(
         group = %group.gid,
         candidate = cluster.name(candidate),

@@ -72,9 +72,9 @@ impl Handle {
     pub async fn read_index(
         &self,
         group: GroupId,
-        tell_followers: bool,
+        notify_followers: bool,
     ) -> Result<LogId, Unavailable> {
-        let linearizer = if tell_followers {
+        let linearizer = if notify_followers {
             self.0.get_read_linearizer(ReadPolicy::ReadIndex).await
         } else {
             // Sends no heartbeat, unless the last acknowledged one is too old.
@@ -104,13 +104,13 @@ impl Handle {
         &self,
         me: NodeId,
     ) -> Option<(LeaderId, Arc<StoredMembership>)> {
-        let look = self.0.with_raft_state(move |state| {
+        let query = self.0.with_raft_state(move |state| {
             let (vote, memberships) = (state.vote_ref(), &state.membership_state);
             let leads = vote.committed && vote.leader_id.node_id == me;
             let is_committed = memberships.committed().log_id() == memberships.effective().log_id();
             (leads && is_committed).then(|| (vote.leader_id, Arc::clone(memberships.effective())))
         });
-        look.await.ok()?
+        query.await.ok()?
     }
 
     /// Appends the `next` membership and waits until it is applied. Fails unless `leader` still
@@ -143,7 +143,7 @@ impl Handle {
     }
 
     /// Handles the leader's request to transfer leadership.
-    pub async fn hear_transfer(
+    pub async fn handle_transfer(
         &self,
         request: TransferLeaderRequest<Types>,
     ) -> Result<TransferLeaderResponse<Types>, Fatal<Types>> {
@@ -155,8 +155,8 @@ impl Handle {
     pub async fn release(&self, term: u64, gone: NodeId) -> Result<(), Fatal<Types>> {
         // Imitates a transfer from the leader to itself, which makes no other node campaign.
         let from = Vote::new_committed(term, gone);
-        let told = self.0.handle_transfer_leader(TransferLeaderRequest::new(from, gone, None));
-        told.await.map(drop)
+        let handled = self.0.handle_transfer_leader(TransferLeaderRequest::new(from, gone, None));
+        handled.await.map(drop)
     }
 
     /// Campaigns for leadership, starting with a pre-vote.

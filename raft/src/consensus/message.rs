@@ -178,7 +178,7 @@ pub fn read_transfer(
 
 /// Encodes the response to a leadership transfer. It is empty if the member accepted.
 #[must_use]
-pub fn transfer_refusal(refusal: Option<&TransferLeaderError<Types>>) -> peer::TransferResponse {
+pub fn transfer_response(refusal: Option<&TransferLeaderError<Types>>) -> peer::TransferResponse {
     use peer::transfer_response::{LogNotFlushed, Refusal, VoteChanged};
     let refusal = refusal.map(|refusal| match refusal {
         TransferLeaderError::VoteChanged { expected, actual } => {
@@ -198,7 +198,7 @@ pub fn transfer_refusal(refusal: Option<&TransferLeaderError<Types>>) -> peer::T
 }
 
 /// Decodes the response to a leadership transfer. Returns `None` if the member accepted.
-pub fn read_transfer_refusal(
+pub fn read_transfer_response(
     message: peer::TransferResponse,
 ) -> Result<Option<TransferLeaderError<Types>>, BadMessage> {
     use peer::transfer_response::Refusal;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_without_a_vote_are_refused() {
+    fn messages_without_a_vote_are_rejected() {
         assert!(read_append(peer::AppendRequest::default()).is_err());
         assert!(read_vote_request(peer::VoteRequest::default()).is_err());
         assert!(read_append_result(peer::AppendResponse::default()).is_err());

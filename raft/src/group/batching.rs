@@ -47,18 +47,18 @@ impl GroupCommit {
 
     /// Waits before the next round, given how many requests the last one completed and how long it
     /// took.
-    pub(super) async fn linger(&self, answered: usize, took: Duration) {
-        if answered < self.requests_min {
+    pub(super) async fn linger(&self, completed: usize, took: Duration) {
+        if completed < self.requests_min {
             // Let the completed callers run, or every second round would hold a single request.
             return tokio::task::yield_now().await;
         }
         let filled = self.filled.notified();
         {
             let mut counts = self.counts.lock();
-            if counts.queued >= answered {
+            if counts.queued >= completed {
                 return;
             }
-            counts.wanted = Some(answered);
+            counts.wanted = Some(completed);
         }
         let _late = tokio::time::timeout((took / 2).clamp(LINGER_MIN, LINGER_MAX), filled).await;
     }

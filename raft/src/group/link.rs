@@ -42,7 +42,7 @@ impl Link {
         let peer = cluster.peer(self.to).ok_or_else(unknown)?;
         if peer
             .contact
-            .answer()
+            .response()
             .is_some_and(|hello| hello.level < cluster.topology().cluster_version)
         {
             let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);

@@ -74,7 +74,7 @@ pub struct Group {
     /// Held while a snapshot from a peer is received and installed.
     pub arrival: Arc<Semaphore>,
     /// The last candidate whose log was shorter than this member's.
-    pub(crate) outdone: watch::Sender<Option<NodeId>>,
+    pub(crate) stale_candidate: watch::Sender<Option<NodeId>>,
     /// The leader changes that this replica has observed.
     pub(crate) leader_changes: Arc<LeaderChanges>,
     /// The number of incoming snapshots that were interrupted or rejected.
@@ -82,7 +82,7 @@ pub struct Group {
     /// The commit latency of the entries that this node proposed.
     pub(crate) commits: Arc<DurationHistogram>,
     /// When the replica last accepted entries or a heartbeat from a leader.
-    pub(crate) heard: Arc<Mutex<Option<Instant>>>,
+    pub(crate) last_contact: Arc<Mutex<Option<Instant>>>,
     /// The leader's in-memory state for shards that are moving out of the group.
     pub outbound: Arc<Outbound>,
     /// Each proposal holds this for reading until it is applied. A backup's cut holds it for
@@ -146,11 +146,11 @@ impl Group {
             reader,
             time,
             arrival: Arc::new(Semaphore::new(1)),
-            outdone: watch::Sender::default(),
+            stale_candidate: watch::Sender::default(),
             leader_changes,
             arrivals_failed: Counter::default(),
             commits,
-            heard: Arc::default(),
+            last_contact: Arc::default(),
             outbound: Arc::clone(&shared.outbound),
             proposals: Arc::clone(&shared.proposals),
             shared,

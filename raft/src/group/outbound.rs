@@ -25,7 +25,7 @@ pub const FROZEN_FOR: Duration = Duration::from_secs(1);
 const SERVED_FOR: Duration = Duration::from_millis(10);
 
 /// Each throttle cycle then rejects writers for this multiple of the time that it served them.
-const REFUSED_TIMES: u32 = 4;
+const REJECTED_TIMES: u32 = 4;
 
 /// How long the throttle lasts after each pull that requests it. This is longer than a slow target
 /// takes between pulls.
@@ -34,7 +34,7 @@ const THROTTLED_FOR: Duration = Duration::from_secs(2);
 /// The state of a group's outgoing move. The sharding policy gives a group one at a time.
 #[derive(Default)]
 pub struct Outbound {
-    refused: Mutex<Option<(ShardSet, Instant)>>,
+    rejected: Mutex<Option<(ShardSet, Instant)>>,
     /// When the throttle ends, and for how long each of its cycles serves writers.
     throttled: Mutex<Option<(Instant, Duration)>>,
     /// The move, the number of parts that its target has, and when that number last grew.
@@ -42,17 +42,17 @@ pub struct Outbound {
 }
 
 /// The positions of the commands that were removed from a batch.
-pub(crate) struct Refused(Vec<usize>);
+pub(crate) struct Rejected(Vec<usize>);
 
 impl Outbound {
     /// Rejects commands for exactly these shards, for the next [`FROZEN_FOR`].
     pub fn set_frozen(&self, shards: ShardSet) {
-        *self.refused.lock() = Some((shards, Instant::now() + FROZEN_FOR));
+        *self.rejected.lock() = Some((shards, Instant::now() + FROZEN_FOR));
     }
 
     /// Throttles writes to these shards. The throttle expires unless the call is repeated.
     pub fn throttle(&self, shards: ShardSet, round_trip: Duration) {
-        self.refused.lock().get_or_insert((shards, Instant::now())).0 = shards;
+        self.rejected.lock().get_or_insert((shards, Instant::now())).0 = shards;
         let end = Instant::now() + THROTTLED_FOR + PART_TRIPS * round_trip;
         *self.throttled.lock() = Some((end, SERVED_FOR + round_trip));
     }
@@ -74,55 +74,55 @@ impl Outbound {
 
     /// Clears the frozen shards, the throttle and the progress.
     pub fn reset(&self) {
-        self.refused.lock().take();
+        self.rejected.lock().take();
         self.throttled.lock().take();
         self.progress.lock().take();
     }
 
     /// Returns the shards whose commands are rejected now. The batch that starts a throttle's next
     /// rejection period is let through, so that a lone writer makes progress.
-    fn refused_now(&self) -> Option<ShardSet> {
-        let mut refused = self.refused.lock();
-        let ((shards, until), now) = (refused.as_mut()?, Instant::now());
+    fn rejected_now(&self) -> Option<ShardSet> {
+        let mut rejected = self.rejected.lock();
+        let ((shards, until), now) = (rejected.as_mut()?, Instant::now());
         if now < *until {
             return Some(*shards);
         }
         let (end, served) = (*self.throttled.lock())?;
         if now >= *until + served && now < end {
-            *until = now + REFUSED_TIMES * served;
+            *until = now + REJECTED_TIMES * served;
         }
         None
     }
 
     /// Removes the rejected commands from a batch, and returns their positions.
-    pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Refused {
+    pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Rejected {
         let mut places = Vec::new();
-        if let Some(shards) = self.refused_now() {
-            for (place, form) in std::mem::take(commands).into_iter().enumerate() {
-                match Header::decode(&mut Reader::new(form.clone())) {
+        if let Some(shards) = self.rejected_now() {
+            for (place, encoded) in std::mem::take(commands).into_iter().enumerate() {
+                match Header::decode(&mut Reader::new(encoded.clone())) {
                     Ok(header) if shards.contains(header.shard) => places.push(place),
-                    _ => commands.push(form),
+                    _ => commands.push(encoded),
                 }
             }
         }
-        Refused(places)
+        Rejected(places)
     }
 }
 
-impl Refused {
+impl Rejected {
     /// Returns the results of the whole batch, by inserting the rejections among the results of the
     /// proposed commands.
-    pub(crate) fn among(self, mut answers: Vec<CommandResult>) -> Vec<CommandResult> {
+    pub(crate) fn merge(self, mut results: Vec<CommandResult>) -> Vec<CommandResult> {
         for place in self.0 {
             // If results are missing, the writer reports the remaining commands as unknown.
-            if place <= answers.len() {
-                answers.insert(
+            if place <= results.len() {
+                results.insert(
                     place,
                     CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(0) }),
                 );
             }
         }
-        answers
+        results
     }
 }
 

@@ -34,7 +34,7 @@ impl From<LogId> for ReadIndex {
 impl ReadIndex {
     /// Returns the entry that a leader `named`, if a majority `confirmed` that same leader (R5).
     #[must_use]
-    pub fn vouched(named: LogId, confirmed: LeaderId) -> Option<Self> {
+    pub fn if_confirmed(named: LogId, confirmed: LeaderId) -> Option<Self> {
         (named.leader_id == confirmed).then(|| named.into())
     }
 
@@ -70,8 +70,8 @@ mod tests {
     #[test]
     fn r5_an_entry_named_in_an_earlier_term_is_not_vouched_for() {
         let named = log_id(3, LEADER, 7);
-        assert_eq!(ReadIndex::vouched(named, log_id(5, LEADER, 0).leader_id), None);
-        assert_eq!(ReadIndex::vouched(named, named.leader_id), Some(named.into()));
+        assert_eq!(ReadIndex::if_confirmed(named, log_id(5, LEADER, 0).leader_id), None);
+        assert_eq!(ReadIndex::if_confirmed(named, named.leader_id), Some(named.into()));
     }
 
     #[test]

@@ -90,7 +90,7 @@ impl Reader {
         for_peer: bool,
         timeout: Duration,
     ) -> Result<ReadIndex, Unavailable> {
-        let (since, (done, answer)) = (Instant::now(), oneshot::channel());
+        let (since, (done, response)) = (Instant::now(), oneshot::channel());
         let start = {
             let mut queue = self.queue.lock();
             if queue.waiting.len() >= READERS_MAX {
@@ -105,9 +105,9 @@ impl Reader {
             tokio::spawn(Arc::clone(self).run());
         }
         let expired = Unavailable::Expired { group: self.group, waited: timeout };
-        let answer = tokio::time::timeout(timeout, answer).await;
+        let response = tokio::time::timeout(timeout, response).await;
         self.waits.record(since.elapsed());
-        match answer {
+        match response {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(expired),
         }
@@ -135,11 +135,11 @@ impl Reader {
             if InjectedBug::JoinRoundInFlight.is_active() {
                 readers.append(&mut self.queue.lock().waiting);
             }
-            let answered = readers.len();
+            let served = readers.len();
             for reader in readers {
                 let _gone = reader.send(result.clone());
             }
-            self.group_commit.linger(answered, started.elapsed()).await;
+            self.group_commit.linger(served, started.elapsed()).await;
         }
     }
 }

@@ -54,7 +54,11 @@ impl GroupRegistry {
 
 /// Checks that a message is for this node and from the member that the certificate names. Returns
 /// the message's group.
-fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<GroupId, String> {
+fn check(
+    cluster: &Cluster,
+    route: Option<&peer::Route>,
+    certified: &str,
+) -> Result<GroupId, String> {
     let route = route.ok_or("message has no route")?;
     if route.cluster != cluster.id.0.as_slice() {
         return Err(format!("message is for cluster {}", hex::encode(&route.cluster)));
@@ -66,8 +70,8 @@ fn check(cluster: &Cluster, route: Option<&peer::Route>, shown: &str) -> Result<
     // openraft would grant its vote to a node that was removed.
     match view.nodes.get(&from) {
         None => Err(format!("message is from node {from}, which is not a member")),
-        Some(Member { name, .. }) if name != shown => {
-            Err(format!("message says it is from {name}, but the certificate says {shown}"))
+        Some(Member { name, .. }) if name != certified => {
+            Err(format!("message says it is from {name}, but the certificate says {certified}"))
         }
         Some(_) => Ok(gid),
     }
@@ -81,6 +85,6 @@ pub fn peer_name<T>(request: &Request<T>) -> Result<PeerName, Status> {
 
 /// Builds the status that rejects a malformed message before it reaches Raft.
 #[must_use]
-pub fn refuse(bad: &BadMessage) -> Status {
+pub fn reject(bad: &BadMessage) -> Status {
     Status::invalid_argument(bad.to_string())
 }

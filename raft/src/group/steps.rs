@@ -30,16 +30,16 @@ impl Group {
 
     /// Proposes an entry and waits until its effect is visible to [`read`](Self::read).
     pub async fn take_step(&self, content: Content) -> Result<CommandResults, Unavailable> {
-        let answers = self.propose(content).await?;
+        let results = self.propose(content).await?;
         self.store.settle().await.map_err(|fault| self.broken(&fault))?;
-        Ok(answers)
+        Ok(results)
     }
 
     /// Waits until everything that the group committed before the call is visible to
     /// [`read`](Self::read).
-    pub async fn catch_up(&self, patience: Duration) -> Result<(), Unavailable> {
-        let read = self.reader.read_index(false, patience).await?;
-        self.wait_applied(read, Instant::now() + patience).await
+    pub async fn catch_up(&self, timeout: Duration) -> Result<(), Unavailable> {
+        let read = self.reader.read_index(false, timeout).await?;
+        self.wait_applied(read, Instant::now() + timeout).await
     }
 
     fn broken(&self, fault: &Fault) -> Unavailable {

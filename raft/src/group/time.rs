@@ -33,7 +33,7 @@ pub const UNKNOWN_MS: u64 = 0;
 #[derive(Debug, Default)]
 pub struct GroupTime {
     /// The highest estimate. The lock is held only for a comparison.
-    heard: Mutex<Option<Mark>>,
+    estimate: Mutex<Option<Mark>>,
     /// The lock is held only to read or replace a mark.
     last: Mutex<Last>,
 }
@@ -55,14 +55,14 @@ impl GroupTime {
     /// (X3).
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        (*self.heard.lock()).map_or(UNKNOWN_MS, since)
+        (*self.estimate.lock()).map_or(UNKNOWN_MS, since)
     }
 
     /// Records that the group has just reported its time as `stamp_ms`.
-    pub fn told(&self, stamp_ms: u64) {
-        let mut heard = self.heard.lock();
-        if heard.is_none_or(|heard| stamp_ms > since(heard)) {
-            *heard = Some((stamp_ms, Instant::now()));
+    pub fn observe(&self, stamp_ms: u64) {
+        let mut estimate = self.estimate.lock();
+        if estimate.is_none_or(|estimate| stamp_ms > since(estimate)) {
+            *estimate = Some((stamp_ms, Instant::now()));
         }
     }
 
@@ -82,9 +82,9 @@ impl GroupTime {
     /// Records that an entry was applied. Its timestamp `stamp_ms` may be old.
     pub(crate) fn applied(&self, stamp_ms: u64) {
         self.last.lock().applied = Some((stamp_ms, Instant::now()));
-        let mut heard = self.heard.lock();
-        if heard.is_some_and(|heard| stamp_ms > since(heard)) {
-            *heard = Some((stamp_ms, Instant::now()));
+        let mut estimate = self.estimate.lock();
+        if estimate.is_some_and(|estimate| stamp_ms > since(estimate)) {
+            *estimate = Some((stamp_ms, Instant::now()));
         }
     }
 
@@ -122,11 +122,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn x3_what_lay_in_the_log_tells_no_time() {
+    async fn x3_entries_from_before_the_start_give_no_estimate() {
         let time = GroupTime::default();
         time.applied(5_000);
         assert_eq!(time.now_ms(), UNKNOWN_MS);
-        time.told(90_000);
+        time.observe(90_000);
         advance(MINUTE).await;
         assert_eq!(time.now_ms(), 150_000);
     }
@@ -134,11 +134,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn x2_what_is_applied_late_does_not_set_it_back() {
         let time = GroupTime::default();
-        time.told(1_000);
+        time.observe(1_000);
         advance(MINUTE).await;
         time.applied(2_000);
         assert_eq!(time.now_ms(), 61_000);
-        time.told(50_000);
+        time.observe(50_000);
         assert_eq!(time.now_ms(), 61_000);
         time.applied(70_000);
         advance(MINUTE).await;
@@ -178,10 +178,10 @@ mod tests {
 
     /// This matters for a group that is rarely written to, such as the meta group.
     #[tokio::test(start_paused = true)]
-    async fn an_entry_counts_from_when_it_was_applied_not_from_when_somebody_asks() {
+    async fn an_entry_counts_from_when_it_was_applied_not_from_when_the_time_is_read() {
         let (sender, receiver) = watch::channel(entry(0));
         let time = Arc::new(GroupTime::default());
-        time.told(1_000);
+        time.observe(1_000);
         tokio::spawn(Arc::clone(&time).follow(receiver));
         sender.send_replace(entry(100_000));
         tokio::time::sleep(MINUTE).await;

@@ -25,7 +25,7 @@ use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::access::Remote;
 use crate::identity::Adopted;
-use crate::identity::registry::is_same_life;
+use crate::identity::registry::is_same_incarnation;
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
 
@@ -144,11 +144,11 @@ impl Cluster {
 
     /// Returns the names of the nodes that keep the cluster below this cluster version, because
     /// they are unreachable or do not report support for it.
-    pub fn outdated(&self, level: u32) -> Vec<String> {
+    pub fn outdated(&self, version: u32) -> Vec<String> {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
-            view.topology.cluster_version < level
-                && peer.contact.answer().is_none_or(|it| it.level < level)
+            view.topology.cluster_version < version
+                && peer.contact.response().is_none_or(|it| it.level < version)
         };
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
@@ -257,9 +257,9 @@ impl View {
     /// Returns a node's response to the most recent hello, if it came from the incarnation that has
     /// this id.
     pub fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
-        let hello = self.peers.get(&id)?.contact.answer()?;
-        let life = Incarnation::try_from(&*hello.incarnation).ok()?;
-        is_same_life(life, self.nodes.get(&id)?.incarnation).then_some(hello)
+        let hello = self.peers.get(&id)?.contact.response()?;
+        let incarnation = Incarnation::try_from(&*hello.incarnation).ok()?;
+        is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation).then_some(hello)
     }
 
     /// Returns the group's local replica, if it is ready to serve requests.

@@ -132,7 +132,7 @@ impl Writer {
         origin: Origin,
         timeout: Duration,
     ) -> Result<Vec<CommandResult>, Unavailable> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let stage = Arc::new(AtomicU8::new(WAITING));
         let bytes = commands.iter().map(Bytes::len).sum();
         let since = Instant::now();
@@ -144,7 +144,7 @@ impl Writer {
             tokio::spawn(Arc::clone(self).run(batch));
         }
         let group = self.group;
-        match tokio::time::timeout_at(deadline, answer).await {
+        match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(result)) => result,
             // The task that held the unit is gone, so the process is stopping.
             Ok(Err(_)) => Err(Unavailable::Unknown { group, waited: timeout }),
@@ -198,33 +198,33 @@ impl Writer {
 
     async fn submit(self: Arc<Self>, mut units: Vec<Unit>) {
         if !self.proposer.leads() {
-            units = self.refuse_forwarded(units);
+            units = self.reject_forwarded(units);
             if units.is_empty() {
                 return;
             }
         }
         let started = Instant::now();
-        let answers = self.propose(&units).await;
+        let results = self.propose(&units).await;
         self.batches.record(started.elapsed());
-        match answers {
-            Ok(answers) => self.hand_out(units, answers),
-            Err(refusal) if refusal.is_out_of_space() => self.submit_frugal(units, &refusal).await,
-            Err(refusal) => self.refuse(units, &refusal),
+        match results {
+            Ok(results) => self.send_results(units, results),
+            Err(error) if error.is_out_of_space() => self.submit_deletes(units, &error).await,
+            Err(error) => self.reject(units, &error),
         }
     }
 
     /// Resubmits only the deletes of a batch that was rejected for lack of space, because they free
     /// space.
-    async fn submit_frugal(&self, units: Vec<Unit>, refusal: &Unavailable) {
-        let (greedy, frugal): (_, Vec<_>) =
+    async fn submit_deletes(&self, units: Vec<Unit>, error: &Unavailable) {
+        let (growing, deletes): (_, Vec<_>) =
             units.into_iter().partition(|unit| self.proposer.grows_state(&unit.commands));
-        self.refuse(greedy, refusal);
-        if frugal.is_empty() {
+        self.reject(growing, error);
+        if deletes.is_empty() {
             return;
         }
-        match self.propose(&frugal).await {
-            Ok(answers) => self.hand_out(frugal, answers),
-            Err(refusal) => self.refuse(frugal, &refusal),
+        match self.propose(&deletes).await {
+            Ok(results) => self.send_results(deletes, results),
+            Err(error) => self.reject(deletes, &error),
         }
     }
 
@@ -235,18 +235,18 @@ impl Writer {
         self.proposer.propose(commands, may_forward, deadline).await
     }
 
-    fn refuse(&self, units: Vec<Unit>, refusal: &Unavailable) {
+    fn reject(&self, units: Vec<Unit>, error: &Unavailable) {
         for unit in units {
             self.failed.add_many(unit.commands.len() as u64);
-            let _gone = unit.done.send(Err(refusal.clone()));
+            let _gone = unit.done.send(Err(error.clone()));
         }
     }
 
     /// Sends each unit its share of the results.
-    fn hand_out(&self, units: Vec<Unit>, answers: Vec<CommandResult>) {
-        let mut answers = answers.into_iter();
+    fn send_results(&self, units: Vec<Unit>, results: Vec<CommandResult>) {
+        let mut results = results.into_iter();
         for unit in units {
-            let share: Vec<CommandResult> = answers.by_ref().take(unit.commands.len()).collect();
+            let share: Vec<CommandResult> = results.by_ref().take(unit.commands.len()).collect();
             let whole = share.len() == unit.commands.len();
             // Too few results would mean that the state machine is of another release. The commands
             // may have run.
@@ -257,12 +257,12 @@ impl Writer {
         }
     }
 
-    fn refuse_forwarded(&self, units: Vec<Unit>) -> Vec<Unit> {
+    fn reject_forwarded(&self, units: Vec<Unit>) -> Vec<Unit> {
         let (here, forwarded): (_, Vec<_>) =
             units.into_iter().partition(|unit| unit.origin == Origin::Here);
         for unit in forwarded {
-            let refusal = Unavailable::NotLeader { group: self.group, leader: None };
-            let _gone = unit.done.send(Err(refusal));
+            let error = Unavailable::NotLeader { group: self.group, leader: None };
+            let _gone = unit.done.send(Err(error));
         }
         here
     }

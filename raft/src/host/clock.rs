@@ -68,19 +68,19 @@ pub struct ClusterClock {
     /// Each peer's last reported wall time, with the monotonic instant of the report. This node's
     /// wall clock may jump just before a timestamp is made, and must still be checked against the
     /// others.
-    heard: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
+    reports: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
 }
 
 impl ClusterClock {
     /// Creates a cluster clock that knows no peer's time yet.
     #[must_use]
     pub fn new(own: Arc<dyn Clock>) -> Self {
-        Self { own, heard: Mutex::default() }
+        Self { own, reports: Mutex::default() }
     }
 
     /// Records the wall time that a peer has just reported.
-    pub fn heard(&self, peer: NodeId, wall_ms: u64) {
-        self.heard.lock().insert(peer, (Instant::now(), wall_ms));
+    pub fn record(&self, peer: NodeId, wall_ms: u64) {
+        self.reports.lock().insert(peer, (Instant::now(), wall_ms));
     }
 
     /// Returns this node's own wall time, to send to peers.
@@ -94,12 +94,12 @@ impl ClusterClock {
     #[must_use]
     pub fn stamp_ms(&self, me: NodeId, voters: &Voters) -> u64 {
         let own = self.own.wall_ms();
-        let heard = self.heard.lock();
+        let reports = self.reports.lock();
         let now_ms = |(at, wall_ms): &(Instant, u64)| {
             let since = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             wall_ms.saturating_add(since).cast_signed().wrapping_sub(own.cast_signed())
         };
-        let offsets = heard.iter().map(|(id, said)| (*id, now_ms(said))).chain([(me, 0)]);
+        let offsets = reports.iter().map(|(id, report)| (*id, now_ms(report))).chain([(me, 0)]);
         bounded(own, &offsets.collect(), voters)
     }
 }
@@ -137,13 +137,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_jumps_is_held_back_before_anybody_is_heard_again() {
+    async fn a_clock_that_jumps_is_held_back_before_any_peer_reports_again() {
         let own = Arc::new(Set::default());
         let clock = ClusterClock::new(Arc::clone(&own) as Arc<dyn Clock>);
         let day = DAY_MS.unsigned_abs();
         own.0.store(day, Ordering::Relaxed);
         for peer in 1..=2 {
-            clock.heard(NodeId(peer), day);
+            clock.record(NodeId(peer), day);
         }
         assert_eq!(clock.stamp_ms(NodeId(0), &[(0..3).map(NodeId).collect()]), day);
         tokio::time::advance(Duration::from_millis(700)).await;

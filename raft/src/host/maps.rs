@@ -71,7 +71,7 @@ impl Maps {
     }
 
     /// Records the current sizes of the log and of the fullest state.
-    pub fn note_used(&self, log_bytes: u64, state_bytes: u64) {
+    pub fn record_used(&self, log_bytes: u64, state_bytes: u64) {
         self.log_bytes.store(log_bytes, Ordering::Relaxed);
         let used_bytes = log_bytes.max(state_bytes);
         let [now, earlier] = &self.admitted_bytes;
@@ -134,38 +134,38 @@ mod tests {
     const MAP_BYTES: u64 = 8000;
 
     #[test]
-    fn a_map_that_is_nearly_full_takes_no_writes_until_it_has_room_again() {
+    fn a_nearly_full_map_rejects_writes_until_it_has_capacity_again() {
         let maps = Maps::of(MAP_BYTES);
-        maps.note_used(0, 7000);
+        maps.record_used(0, 7000);
         assert_eq!(maps.admit(), Ok(()));
-        maps.note_used(0, 7001);
+        maps.record_used(0, 7001);
         let full = Unavailable::MapFull { used_bytes: 7001, map_bytes: MAP_BYTES };
         assert_eq!(maps.admit(), Err(full));
-        maps.note_used(0, 9000);
+        maps.record_used(0, 9000);
         assert!(maps.admit().is_err());
-        maps.note_used(0, 0);
+        maps.record_used(0, 0);
         assert_eq!(maps.admit(), Ok(()));
     }
 
     #[test]
-    fn a_move_needs_twice_the_room_in_its_target_and_the_log_but_none_in_other_states() {
+    fn a_move_needs_twice_the_margin_in_its_target_and_the_log_but_none_in_other_states() {
         let maps = Maps::of(MAP_BYTES);
-        maps.note_used(6000, MAP_BYTES);
+        maps.record_used(6000, MAP_BYTES);
         assert_eq!(maps.admit_move(6000), Ok(()));
         let full = Err(Unavailable::MapFull { used_bytes: 6001, map_bytes: MAP_BYTES });
         assert_eq!(maps.admit_move(6001), full);
-        maps.note_used(6001, 0);
+        maps.record_used(6001, 0);
         assert_eq!((maps.admit_move(0), maps.admit()), (full, Ok(())));
     }
 
     #[test]
     fn a_log_that_is_half_full_is_long_however_full_the_states_are() {
         let maps = Maps::of(MAP_BYTES);
-        maps.note_used(3999, 7999);
+        maps.record_used(3999, 7999);
         assert!(!maps.log_is_long());
-        maps.note_used(4000, 0);
+        maps.record_used(4000, 0);
         assert!(maps.log_is_long());
-        maps.note_used(7001, 0);
+        maps.record_used(7001, 0);
         assert!(maps.admit().is_err());
     }
 
@@ -183,12 +183,12 @@ mod tests {
     #[test]
     fn what_is_admitted_counts_until_a_measurement_must_have_seen_it() {
         let maps = Maps::of(MAP_BYTES);
-        maps.note_used(0, 6000);
+        maps.record_used(0, 6000);
         maps.count(501);
         assert!(maps.admit().is_err());
-        maps.note_used(0, 6000);
+        maps.record_used(0, 6000);
         assert!(maps.admit().is_err());
-        maps.note_used(0, 6501);
+        maps.record_used(0, 6501);
         assert_eq!(maps.admit(), Ok(()));
     }
 }

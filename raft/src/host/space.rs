@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn below_the_reserve_there_is_no_room_and_the_process_goes_on() {
+    fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
         let data = tempfile::tempdir().unwrap();
         let space = measure(data.path(), (u64::MAX, 0));
         assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));

@@ -32,7 +32,7 @@ use disk::{Fault, sealed};
 
 /// How often a running node raises its generation. An image of a running machine is detected as an
 /// old copy if it is older than this.
-pub const RAISE_EVERY: Duration = Duration::from_secs(600);
+pub const RAISE_INTERVAL: Duration = Duration::from_secs(600);
 
 const FORMAT: u32 = 1;
 const FILE: &str = "editions";
@@ -54,7 +54,7 @@ pub struct Generation {
 
 /// The result of comparing a peer's generation with those seen before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Judgement {
+pub enum GenerationCheck {
     /// No newer copy is known, and the generation has been persisted.
     Newest,
     /// Another process has reported the same or a higher generation.
@@ -126,22 +126,22 @@ impl Generations {
     }
 
     /// Checks another member's generation, and persists it if it is the newest so far.
-    pub fn meet(&mut self, shown: Generation) -> Result<Judgement, Fault> {
-        let is_it = |met: &&Generation| met.incarnation == shown.incarnation;
+    pub fn observe(&mut self, reported: Generation) -> Result<GenerationCheck, Fault> {
+        let is_it = |met: &&Generation| met.incarnation == reported.incarnation;
         match self.stored.met.iter().find(is_it) {
-            Some(met) if met.number >= shown.number && met.process == shown.process => {
-                return Ok(Judgement::Newest);
+            Some(met) if met.number >= reported.number && met.process == reported.process => {
+                return Ok(GenerationCheck::Newest);
             }
-            Some(met) if met.number >= shown.number => {
-                return Ok(Judgement::Old { newest: met.number });
+            Some(met) if met.number >= reported.number => {
+                return Ok(GenerationCheck::Old { newest: met.number });
             }
             Some(_) | None => {}
         }
         let mut next = self.stored.clone();
-        next.met.retain(|met| met.incarnation != shown.incarnation);
-        next.met.push(shown);
+        next.met.retain(|met| met.incarnation != reported.incarnation);
+        next.met.push(reported);
         self.replace(next)?;
-        Ok(Judgement::Newest)
+        Ok(GenerationCheck::Newest)
     }
 
     fn replace(&mut self, next: Stored) -> Result<(), Fault> {
@@ -158,7 +158,7 @@ mod tests {
 
     const N1: Incarnation = Incarnation([1; 16]);
 
-    fn shown(number: u64, process: u64) -> Generation {
+    fn reported(number: u64, process: u64) -> Generation {
         Generation { incarnation: N1, number, process }
     }
 
@@ -176,12 +176,18 @@ mod tests {
     fn a_copy_that_is_not_newer_than_what_was_met_is_old() {
         let data = tempfile::tempdir().unwrap();
         let mut generations = Generations::load(data.path(), 1).unwrap();
-        assert_eq!(generations.meet(shown(5, 70)).unwrap(), Judgement::Newest);
-        assert_eq!(generations.meet(shown(5, 71)).unwrap(), Judgement::Old { newest: 5 });
-        assert_eq!(generations.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
-        assert_eq!(generations.meet(shown(6, 71)).unwrap(), Judgement::Newest);
-        let old = generations.meet(shown(5, 70)).unwrap();
-        assert_eq!(old, Judgement::Old { newest: 6 }, "the older of two running copies");
+        assert_eq!(generations.observe(reported(5, 70)).unwrap(), GenerationCheck::Newest);
+        assert_eq!(
+            generations.observe(reported(5, 71)).unwrap(),
+            GenerationCheck::Old { newest: 5 }
+        );
+        assert_eq!(
+            generations.observe(reported(4, 71)).unwrap(),
+            GenerationCheck::Old { newest: 5 }
+        );
+        assert_eq!(generations.observe(reported(6, 71)).unwrap(), GenerationCheck::Newest);
+        let old = generations.observe(reported(5, 70)).unwrap();
+        assert_eq!(old, GenerationCheck::Old { newest: 6 }, "the older of two running copies");
     }
 
     #[test]
@@ -189,24 +195,24 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mut generations = Generations::load(data.path(), 1).unwrap();
         for number in [1, 1, 2, 1, 2] {
-            assert_eq!(generations.meet(shown(number, 70)).unwrap(), Judgement::Newest);
+            assert_eq!(generations.observe(reported(number, 70)).unwrap(), GenerationCheck::Newest);
         }
     }
 
     #[test]
     fn what_was_met_is_remembered_by_the_next_process() {
         let data = tempfile::tempdir().unwrap();
-        Generations::load(data.path(), 1).unwrap().meet(shown(5, 70)).unwrap();
+        Generations::load(data.path(), 1).unwrap().observe(reported(5, 70)).unwrap();
         let mut next = Generations::load(data.path(), 2).unwrap();
-        assert_eq!(next.meet(shown(4, 71)).unwrap(), Judgement::Old { newest: 5 });
+        assert_eq!(next.observe(reported(4, 71)).unwrap(), GenerationCheck::Old { newest: 5 });
     }
 
     #[test]
     fn every_member_has_generations_of_its_own() {
         let data = tempfile::tempdir().unwrap();
         let mut generations = Generations::load(data.path(), 1).unwrap();
-        generations.meet(shown(5, 70)).unwrap();
+        generations.observe(reported(5, 70)).unwrap();
         let other = Generation { incarnation: Incarnation([2; 16]), number: 1, process: 80 };
-        assert_eq!(generations.meet(other).unwrap(), Judgement::Newest);
+        assert_eq!(generations.observe(other).unwrap(), GenerationCheck::Newest);
     }
 }

@@ -67,7 +67,7 @@ pub struct Adopted {
     /// The number of data groups that the cluster was bootstrapped with.
     pub groups: u32,
     /// The cluster's initial members. Empty if this node joined later.
-    pub members: Vec<Founder>,
+    pub members: Vec<InitialMember>,
     /// Whether Raft has run on this directory. If so, the log must exist.
     pub started: bool,
     /// Whether the bootstrap is known to be complete. If so, it must not be repeated.
@@ -79,7 +79,7 @@ pub struct Adopted {
 
 /// One of the members that a cluster was bootstrapped with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founder {
+pub struct InitialMember {
     /// The member's node id.
     pub node_id: NodeId,
     /// The member's name, address and incarnation.
@@ -145,8 +145,8 @@ impl Identity {
         let identity: Self = serde_json::from_slice(&text).map_err(|error| {
             Fault::corrupt("read identity", &path, error.to_string()).advise(ADVICE)
         })?;
-        if identity.format != identity.form() {
-            let what = format!("format {} is not {}", identity.format, identity.form());
+        if identity.format != identity.min_format() {
+            let what = format!("format {} is not {}", identity.format, identity.min_format());
             return Err(Fault::corrupt("read identity", &path, what).into());
         }
         if identity.name != name {
@@ -185,7 +185,7 @@ impl Identity {
     }
 
     /// Returns the lowest file format that can represent this identity.
-    pub(super) fn form(&self) -> u32 {
+    pub(super) fn min_format(&self) -> u32 {
         let has_topology = self.adopted.as_ref().is_some_and(|adopted| adopted.topology.is_some());
         if has_topology { FORMAT_WITH_TOPOLOGY } else { FORMAT }
     }
@@ -218,18 +218,18 @@ impl Adopted {
     /// Returns the newest topology that this node has received, or else the initial one.
     #[must_use]
     pub fn topology(&self) -> Topology {
-        let founded = || Topology::default().founded(self.founders(), self.groups);
-        self.topology.clone().unwrap_or_else(founded)
+        let initial = || Topology::default().founded(self.initial_members(), self.groups);
+        self.topology.clone().unwrap_or_else(initial)
     }
 
     /// Iterates over the initial members and their ids.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
-        self.members.iter().map(|founder| (founder.node_id, &founder.member))
+        self.members.iter().map(|initial| (initial.node_id, &initial.member))
     }
 
     /// Returns the initial members by id.
     #[must_use]
-    pub fn founders(&self) -> std::collections::BTreeMap<NodeId, Member> {
+    pub fn initial_members(&self) -> std::collections::BTreeMap<NodeId, Member> {
         self.members().map(|(id, member)| (id, member.clone())).collect()
     }
 }
@@ -248,7 +248,7 @@ mod tests {
             cluster_id: ClusterId([1; 16]),
             node_id: NodeId(1),
             groups: 2,
-            members: vec![Founder { node_id: NodeId(1), member }],
+            members: vec![InitialMember { node_id: NodeId(1), member }],
             started,
             founded: false,
             topology: None,
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_files_and_no_identity_is_refused() {
+    fn a_directory_with_files_and_no_identity_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         fs::write(data.path().join("photos.zip"), b"x").unwrap();
         assert!(matches!(load(data.path(), "n0"), Err(IdentityError::Foreign { .. })));
@@ -295,14 +295,14 @@ mod tests {
     }
 
     #[test]
-    fn another_nodes_directory_is_refused() {
+    fn another_nodes_directory_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         load(data.path(), "n0").unwrap();
         assert!(matches!(load(data.path(), "n1"), Err(IdentityError::OtherNode { .. })));
     }
 
     #[test]
-    fn a_started_directory_without_its_log_is_refused() {
+    fn a_started_directory_without_its_log_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         let mut identity = load(data.path(), "n0").unwrap();
         identity.adopted = Some(adopted(true));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn i4_an_identity_with_any_bit_flipped_is_refused() {
+    fn i4_an_identity_with_any_bit_flipped_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         let mut identity = load(data.path(), "n0").unwrap();
         identity.adopted = Some(adopted(false));
@@ -337,9 +337,9 @@ mod tests {
             let mut flipped = written.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             fs::write(&path, flipped).unwrap();
-            let refused = load(data.path(), "n0").unwrap_err();
-            assert!(matches!(refused, IdentityError::Fault(_)), "bit {bit}: {refused}");
-            assert!(refused.to_string().contains("restore the file"), "{refused}");
+            let error = load(data.path(), "n0").unwrap_err();
+            assert!(matches!(error, IdentityError::Fault(_)), "bit {bit}: {error}");
+            assert!(error.to_string().contains("restore the file"), "{error}");
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use api::Incarnation;
 use disk::Fault;
 
-use crate::identity::generations::{Generation, Generations, Judgement};
+use crate::identity::generations::{Generation, GenerationCheck, Generations};
 use crate::identity::{Adopted, Identity};
 
 /// This node's identity and generations.
@@ -70,11 +70,11 @@ impl Registry {
     /// Joins a cluster, durably. Fails if this node belongs to another cluster, or if the
     /// invitation is for another incarnation (F3).
     pub(crate) fn adopt(&self, new: Adopted) -> Result<(), String> {
-        let _alone = self.writing.lock();
+        let _guard = self.writing.lock();
         let mut identity = self.identity();
         let me = new.topology().nodes.remove(&new.node_id).map(|node| node.member);
         let me = me.filter(|me| me.name == identity.name);
-        if !me.is_some_and(|me| is_same_life(me.incarnation, identity.incarnation)) {
+        if !me.is_some_and(|me| is_same_incarnation(me.incarnation, identity.incarnation)) {
             return Err("the invitation is for another incarnation of this node".to_owned());
         }
         match &identity.adopted {
@@ -95,8 +95,8 @@ impl Registry {
 
     /// Changes the membership record durably, to store that Raft has run here (I3), that the
     /// bootstrap is complete, or a new topology. Does nothing if the node has no cluster.
-    pub fn note(&self, change: impl FnOnce(&mut Adopted)) -> Result<(), String> {
-        let _alone = self.writing.lock();
+    pub fn update(&self, change: impl FnOnce(&mut Adopted)) -> Result<(), String> {
+        let _guard = self.writing.lock();
         let mut identity = self.identity();
         let Some(adopted) = &mut identity.adopted else { return Ok(()) };
         let before = adopted.clone();
@@ -128,8 +128,8 @@ impl Registry {
     }
 
     /// Checks another member's generation, and persists it if it is the newest so far.
-    pub(crate) fn judge(&self, shown: Generation) -> Result<Judgement, String> {
-        self.or_report(self.generations.lock().meet(shown))
+    pub(crate) fn check_generation(&self, reported: Generation) -> Result<GenerationCheck, String> {
+        self.or_report(self.generations.lock().observe(reported))
     }
 
     /// Returns the known generations of all members, including this node.
@@ -147,7 +147,7 @@ impl Registry {
     }
 
     fn replace(&self, mut identity: Identity) -> Result<(), String> {
-        identity.format = identity.form();
+        identity.format = identity.min_format();
         self.or_report(identity.store(&self.data))?;
         *self.identity.lock() = identity;
         Ok(())
@@ -162,6 +162,6 @@ impl Registry {
 }
 
 /// Returns false if the node's disk was wiped between the two observations (F4).
-pub(crate) fn is_same_life(one: Incarnation, other: Incarnation) -> bool {
+pub(crate) fn is_same_incarnation(one: Incarnation, other: Incarnation) -> bool {
     one == other || InjectedBug::WipedNodeRejoins.is_active()
 }

@@ -31,21 +31,21 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::hello_response::State;
 use api::{ClusterId, Incarnation, Member, NodeId, majority};
 
-use crate::identity::{Adopted, Founder, Identity};
-use crate::membership::hello::{Answers, hello_timeout};
+use crate::identity::{Adopted, Identity, InitialMember};
+use crate::membership::hello::{HelloResponses, hello_timeout};
 use crate::membership::joining;
 use crate::node::Node;
 use crate::transport::peers::Peer;
 
 /// How often a node without a cluster polls its seeds.
-pub(super) const SEARCH_EVERY: Duration = Duration::from_millis(200);
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn read_adopt(message: peer::AdoptRequest) -> Result<Adopted, Status> {
     let bad = |what: &str| Status::invalid_argument(format!("invitation has no valid {what}"));
     let cluster_id = ClusterId::try_from(&*message.cluster).map_err(|_| bad("cluster id"))?;
     let members = message.members.into_iter().map(|member| {
         let (node_id, member) = member.try_into().map_err(|_| bad("member"))?;
-        Ok(Founder { node_id, member })
+        Ok(InitialMember { node_id, member })
     });
     let adopted = Adopted {
         cluster_id,
@@ -75,7 +75,7 @@ fn restoring(adopted: Adopted, restoring: Option<BackupId>) -> Adopted {
 #[derive(Debug, PartialEq)]
 pub enum Next {
     /// Bootstrap a cluster with these members.
-    Found(Vec<(NodeId, Member)>),
+    Bootstrap(Vec<(NodeId, Member)>),
     /// Request a node id from one of these members.
     Join(Vec<peer::HelloResponse>),
     /// Wait, for this reason.
@@ -84,15 +84,19 @@ pub enum Next {
 
 /// Decides what an empty node does next, given the hello responses. Has no side effects.
 #[must_use]
-pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answers) -> Next {
+pub fn decide(
+    me: &Identity,
+    addresses: &BTreeMap<String, String>,
+    responses: &HelloResponses,
+) -> Next {
     let members: Vec<_> =
-        heard.values().flatten().filter(|it| it.state() != State::Empty).collect();
+        responses.values().flatten().filter(|it| it.state() != State::Empty).collect();
     if !members.is_empty() {
         return choose_cluster(me, &members);
     }
     let silent: Vec<&str> = addresses
         .keys()
-        .filter(|name| **name != me.name && !matches!(heard.get(*name), Some(Some(_))))
+        .filter(|name| **name != me.name && !matches!(responses.get(*name), Some(Some(_))))
         .map(String::as_str)
         .collect();
     if !silent.is_empty() {
@@ -103,7 +107,7 @@ pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answe
         ));
     }
     if let Some((name, _)) =
-        heard.iter().find(|(_, it)| it.as_ref().is_none_or(|it| it.knows_member))
+        responses.iter().find(|(_, it)| it.as_ref().is_none_or(|it| it.knows_member))
     {
         return Next::Wait(format!(
             "{name} belongs to a cluster or knows of one, so no second one is bootstrapped; \
@@ -112,7 +116,9 @@ pub fn decide(me: &Identity, addresses: &BTreeMap<String, String>, heard: &Answe
         ));
     }
     match addresses.keys().next() {
-        Some(first) if *first == me.name => Next::Found(founders(me, addresses, heard)),
+        Some(first) if *first == me.name => {
+            Next::Bootstrap(initial_members(me, addresses, responses))
+        }
         first => {
             let first = first.map_or("", String::as_str);
             Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster"))
@@ -135,8 +141,8 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
         let mut same: Vec<_> = same.copied().cloned().collect();
         if same.len() >= majority::of(members.len()) {
             // Prefer the newest release: 0.1.0 cannot admit nodes, or report which others run it.
-            let level = same.iter().map(|other| other.level).max();
-            same.retain(|other| Some(other.level) == level);
+            let newest = same.iter().map(|other| other.level).max();
+            same.retain(|other| Some(other.level) == newest);
             return Next::Join(same);
         }
     }
@@ -148,13 +154,13 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
     ))
 }
 
-fn founders(
+fn initial_members(
     me: &Identity,
     addresses: &BTreeMap<String, String>,
-    heard: &Answers,
+    responses: &HelloResponses,
 ) -> Vec<(NodeId, Member)> {
     let named = addresses.iter().filter_map(|(name, address)| {
-        let incarnation = match heard.get(name) {
+        let incarnation = match responses.get(name) {
             Some(Some(hello)) => Incarnation::try_from(&*hello.incarnation).ok()?,
             _ if *name == me.name => me.incarnation,
             _ => return None,
@@ -172,18 +178,21 @@ pub(crate) async fn search(node: &Node) {
         if adopted.borrow_and_update().is_some() {
             return;
         }
-        let heard = node.greet_all().await;
-        let next = decide(&node.registry.identity(), &node.peers.seeds(), &heard);
-        let all_empty = matches!(next, Next::Found(_)) && !node.peers.knows_member();
+        let responses = node.greet_all().await;
+        let next = decide(&node.registry.identity(), &node.peers.seeds(), &responses);
+        let all_empty = matches!(next, Next::Bootstrap(_)) && !node.peers.knows_member();
         empty_since = empty_since.or(Some(Instant::now())).filter(|_| all_empty);
         let delay = node.options.founding_delay;
         let done = match next {
-            Next::Found(members) if empty_since.is_some_and(|since| since.elapsed() >= delay) => {
-                let mut asked =
-                    heard.values().flatten().map(|it| BackupId::try_from(&*it.restoring));
-                found(node, members, node.options.restoring.or(asked.find_map(Result::ok))).await
+            Next::Bootstrap(members)
+                if empty_since.is_some_and(|since| since.elapsed() >= delay) =>
+            {
+                let mut ids =
+                    responses.values().flatten().map(|it| BackupId::try_from(&*it.restoring));
+                create_cluster(node, members, node.options.restoring.or(ids.find_map(Result::ok)))
+                    .await
             }
-            Next::Found(_) => Err(format!(
+            Next::Bootstrap(_) => Err(format!(
                 "all nodes are empty; this node bootstraps a cluster unless a member of an \
                  existing one contacts them within {delay:?}"
             )),
@@ -203,12 +212,12 @@ pub(crate) async fn search(node: &Node) {
         };
         if let Err(why) = done {
             node.waits_for(why);
-            let _invited = tokio::time::timeout(SEARCH_EVERY, adopted.changed()).await;
+            let _invited = tokio::time::timeout(SEARCH_INTERVAL, adopted.changed()).await;
         }
     }
 }
 
-async fn found(
+async fn create_cluster(
     node: &Node,
     members: Vec<(NodeId, Member)>,
     backup: Option<BackupId>,
@@ -220,7 +229,10 @@ async fn found(
         cluster_id,
         node_id: me.map(|(id, _)| *id).unwrap_or_default(),
         groups,
-        members: members.into_iter().map(|(node_id, member)| Founder { node_id, member }).collect(),
+        members: members
+            .into_iter()
+            .map(|(node_id, member)| InitialMember { node_id, member })
+            .collect(),
         started: false,
         founded: false,
         topology: None,
@@ -238,11 +250,15 @@ pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
         restoring: named(adopted.topology().restoring),
     };
     let mut client = FoundingClient::new(peer.control.clone());
-    let answer = tokio::time::timeout(hello_timeout(peer), client.adopt(request)).await;
-    match answer {
-        Ok(Ok(answer)) if answer.get_ref().adopted => {}
-        Ok(Ok(answer)) => {
-            tracing::warn!(peer = peer.name, why = answer.get_ref().why_not, "invitation rejected");
+    let response = tokio::time::timeout(hello_timeout(peer), client.adopt(request)).await;
+    match response {
+        Ok(Ok(response)) if response.get_ref().adopted => {}
+        Ok(Ok(response)) => {
+            tracing::warn!(
+                peer = peer.name,
+                why = response.get_ref().why_not,
+                "invitation rejected"
+            );
         }
         Ok(Err(_)) | Err(_) => {}
     }

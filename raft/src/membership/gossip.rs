@@ -19,14 +19,14 @@ use api::{ClusterId, NodeId, majority};
 
 use crate::group::view::Cluster;
 use crate::identity::Adopted;
-use crate::identity::generations::RAISE_EVERY;
+use crate::identity::generations::RAISE_INTERVAL;
 use crate::identity::registry::Registry;
-use crate::membership::bootstrap::{self, SEARCH_EVERY};
-use crate::membership::hello::Answers;
+use crate::membership::bootstrap::{self, SEARCH_INTERVAL};
+use crate::membership::hello::HelloResponses;
 use crate::node::Node;
 
 /// How often members send hellos to each other.
-const HELLO_EVERY: Duration = Duration::from_secs(1);
+const HELLO_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Exchanges hellos with the members, and sets `may_start` once Raft may start (I6).
 ///
@@ -44,51 +44,51 @@ pub(crate) async fn run(
     loop {
         let (begun, nodes) = (Instant::now(), cluster.view().nodes.clone());
         if begun >= raise_at {
-            raise_at = begun + RAISE_EVERY;
+            raise_at = begun + RAISE_INTERVAL;
             if let Err(why) = node.registry.write(Registry::raise_generation).await {
                 tracing::error!(why, "cannot raise the generation of the data directory");
             }
         }
-        let heard = node.greet_all().await;
-        let ours = heard.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
-        let told = ours.filter_map(|hello| topology::decode::<Topology>(&hello.topology).ok());
-        if let Some(newest) = told.max_by_key(|topology| topology.version) {
+        let responses = node.greet_all().await;
+        let ours = responses.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
+        let received = ours.filter_map(|hello| topology::decode::<Topology>(&hello.topology).ok());
+        if let Some(newest) = received.max_by_key(|topology| topology.version) {
             let _fault_is_reported = node.learn(cluster, Arc::new(newest)).await;
         }
         if cluster.topology().state(cluster.me) == Some(State::Removed) {
             return std::future::pending().await;
         }
-        if let Some(why) = outvoted(cluster.id, heard.len() + 1, &heard) {
+        if let Some(why) = wrong_cluster_error(cluster.id, responses.len() + 1, &responses) {
             return why;
         }
         let lost_entries = cluster.lost_entries.borrow().clone();
         if let Some(why) =
-            lost_entries.or_else(|| outlived(node.registry.generation().number, &heard))
+            lost_entries.or_else(|| old_copy_error(node.registry.generation().number, &responses))
         {
             let _fault_is_reported = node.registry.write(Registry::mark_as_old).await;
             return why;
         }
         for id in nodes.keys() {
-            meet(node, cluster, adopted, *id, &mut reachable).await;
+            handle_response(node, cluster, adopted, *id, &mut reachable).await;
         }
         if !std::mem::replace(&mut had_lone_seeds, cluster.has_lone_seeds()) && had_lone_seeds {
             tracing::warn!("peer.seeds names no other node of the cluster; add some");
         }
         // This comes last, so that the groups start with the clocks of a majority known.
         if !*may_start.borrow() {
-            match doubt(&cluster.topology(), cluster.me, &heard, begun >= alone_from) {
+            match reason_to_wait(&cluster.topology(), cluster.me, &responses, begun >= alone_from) {
                 Some(why) => node.waits_for(why),
                 None => drop(may_start.send_replace(true)),
             }
         }
-        let pause = if *may_start.borrow() { HELLO_EVERY } else { SEARCH_EVERY };
+        let pause = if *may_start.borrow() { HELLO_INTERVAL } else { SEARCH_INTERVAL };
         let others = views.wait_for(|view| view.nodes != nodes);
         drop(tokio::time::timeout_at(begun + pause, others).await);
     }
 }
 
 /// Processes one member's hello response, or the lack of one.
-async fn meet(
+async fn handle_response(
     node: &Node,
     cluster: &Cluster,
     adopted: &Adopted,
@@ -109,12 +109,13 @@ async fn meet(
     let HelloResponse { free_bytes, reserve_bytes, wall_ms, .. } = *hello;
     // Release 0.1.0 does not report its free space.
     let disk = (reserve_bytes > 0).then_some(DiskSpace { free_bytes, reserve_bytes });
-    node.clock.heard(id, wall_ms);
-    node.space.disks.heard(id, disk);
+    node.clock.record(id, wall_ms);
+    node.space.disks.record(id, disk);
     if disk.is_none() {
-        node.peers.upgrade.heard();
+        node.peers.upgrade.record();
     }
-    if hello.state() == hello_response::State::Empty && adopted.founders().contains_key(&id) {
+    if hello.state() == hello_response::State::Empty && adopted.initial_members().contains_key(&id)
+    {
         bootstrap::invite(adopted, id, &peer).await;
     }
 }
@@ -124,24 +125,24 @@ async fn meet(
 /// A directory that is a majority by itself may date from before the cluster grew. Unless a member
 /// has confirmed its generation, the node must have `listened` for members, and must have a
 /// response from every peer that its topology lacks.
-pub(super) fn doubt(
+pub(super) fn reason_to_wait(
     topology: &Topology,
     me: NodeId,
-    heard: &Answers,
+    responses: &HelloResponses,
     listened: bool,
 ) -> Option<String> {
-    let vouched = || heard.values().flatten().filter(|hello| hello.remembered);
-    let knows = |id: NodeId| id == me || vouched().any(|hello| hello.node == id.0);
+    let confirmers = || responses.values().flatten().filter(|hello| hello.remembered);
+    let knows = |id: NodeId| id == me || confirmers().any(|hello| hello.node == id.0);
     // A group that was given a smaller size must not count as a majority for the others.
     let groups = topology.groups.values().filter(|it| it.size.is_none());
     let mut voters = groups.flat_map(|it| [&it.voters, &it.settled_voters]);
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
         return Some("waiting for a majority of the voters to record this start".to_owned());
     }
-    if vouched().next().is_some() {
+    if confirmers().next().is_some() {
         return None;
     }
-    match heard.iter().find(|(name, hello)| hello.is_none() && topology.named(name).is_none()) {
+    match responses.iter().find(|(name, hello)| hello.is_none() && topology.named(name).is_none()) {
         Some((name, _)) => Some(format!(
             "waiting for {name}, which this directory does not know: it may be a copy from before \
              the cluster grew. Start {name}, or remove it from peer.seeds"
@@ -151,8 +152,8 @@ pub(super) fn doubt(
 }
 
 /// Returns an error message if a peer has seen a newer copy of this directory.
-fn outlived(own: u64, heard: &Answers) -> Option<String> {
-    let newer = heard.values().flatten().max_by_key(|hello| hello.newest);
+fn old_copy_error(own: u64, responses: &HelloResponses) -> Option<String> {
+    let newer = responses.values().flatten().max_by_key(|hello| hello.newest);
     let newer = newer.filter(|hello| hello.newest > 0)?;
     Some(format!(
         "this data directory is an old copy: it is generation {own}, and {} has seen another copy \
@@ -165,9 +166,13 @@ fn outlived(own: u64, heard: &Answers) -> Option<String> {
 
 /// Returns an error message if a majority of the expected nodes belongs to one other cluster, which
 /// makes this node's directory the stray one.
-pub(super) fn outvoted(own: ClusterId, expected: usize, heard: &Answers) -> Option<String> {
+pub(super) fn wrong_cluster_error(
+    own: ClusterId,
+    expected: usize,
+    responses: &HelloResponses,
+) -> Option<String> {
     let mut others = BTreeMap::<&[u8], Vec<&str>>::new();
-    for hello in heard.values().flatten() {
+    for hello in responses.values().flatten() {
         if !hello.cluster.is_empty() && hello.cluster != own.0.as_slice() {
             others.entry(&hello.cluster).or_default().push(&hello.name);
         }

@@ -25,8 +25,8 @@ use api::wire::peer::hello_response::State;
 use crate::group::registry::peer_name;
 use crate::group::view::Cluster;
 use crate::identity::Identity;
-use crate::identity::generations::{Generation, Judgement};
-use crate::identity::registry::is_same_life;
+use crate::identity::generations::{Generation, GenerationCheck};
+use crate::identity::registry::is_same_incarnation;
 use crate::membership::{bootstrap, joining};
 use crate::node::Node;
 use crate::request::router::Router;
@@ -42,7 +42,7 @@ pub(super) fn hello_timeout(peer: &Peer) -> Duration {
 }
 
 /// The hello responses by node name. A node that did not respond has `None`.
-pub type Answers = BTreeMap<String, Option<peer::HelloResponse>>;
+pub type HelloResponses = BTreeMap<String, Option<peer::HelloResponse>>;
 
 /// Handles hello, adopt and join requests.
 pub(crate) struct MembershipService {
@@ -83,7 +83,7 @@ impl Founding for MembershipService {
         let is_member = caller.generation > 0 && shown != hello.name;
         match node.member.get() {
             Some(cluster) if is_member && is_ours => {
-                self.meet(cluster, caller, incarnation, &mut hello).await?;
+                self.handle_member(cluster, caller, incarnation, &mut hello).await?;
             }
             Some(_) => {}
             None => {
@@ -128,7 +128,7 @@ impl Founding for MembershipService {
 impl MembershipService {
     /// Handles a hello from a member of this cluster: checks its generation, and adds the topology
     /// to the response if the caller's is older. Persisting the generation waits for the disk.
-    async fn meet(
+    async fn handle_member(
         &self,
         cluster: &Cluster,
         caller: &peer::HelloRequest,
@@ -148,13 +148,16 @@ impl MembershipService {
             hello.topology = topology::encode(&*view.topology);
         }
         let mut nodes = view.nodes.values();
-        if nodes.any(|it| it.name == caller.name && is_same_life(it.incarnation, incarnation)) {
+        if nodes
+            .any(|it| it.name == caller.name && is_same_incarnation(it.incarnation, incarnation))
+        {
             let shown =
                 Generation { incarnation, number: caller.generation, process: caller.process };
-            let judged = node.registry.write(move |registry| registry.judge(shown)).await;
-            match judged.map_err(Status::unavailable)? {
-                Judgement::Newest => hello.remembered = true,
-                Judgement::Old { newest } => hello.newest = newest,
+            let checked =
+                node.registry.write(move |registry| registry.check_generation(shown)).await;
+            match checked.map_err(Status::unavailable)? {
+                GenerationCheck::Newest => hello.remembered = true,
+                GenerationCheck::Old { newest } => hello.newest = newest,
             }
         }
         // A caller with a newer topology is greeted in return, even if this node does not know it.
@@ -192,7 +195,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
 
 impl Node {
     /// Sends a hello concurrently to the seeds, the members, and callers with a newer topology.
-    pub async fn greet_all(&self) -> Answers {
+    pub async fn greet_all(&self) -> HelloResponses {
         let (seeds, view) = (self.peers.seeds(), self.member.get().map(|it| it.view()));
         let version = view.as_ref().map(|view| view.topology.version);
         let mut peers = self.peers.all();
@@ -227,13 +230,13 @@ impl Node {
             level: version::LATEST,
         };
         let mut client = FoundingClient::new(peer.control.clone());
-        let answer = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
-        let hello = answer.ok().and_then(Result::ok).map(Response::into_inner);
+        let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
+        let hello = response.ok().and_then(Result::ok).map(Response::into_inner);
         let hello = hello.filter(|hello| hello.name == peer.name);
         if let Some(hello) = &hello {
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
         }
-        peer.contact.answered(hello.as_ref());
+        peer.contact.responded(hello.as_ref());
         hello
     }
 }

@@ -45,15 +45,15 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
         address: node.peers.own_address(),
     };
     let mut client = FoundingClient::new(node.peers.register(&hello.name).control.clone());
-    let answer = tokio::time::timeout(2 * INTERNAL_CALL.timeout, client.join(request)).await;
-    let answer = answer.map_err(|_| format!("{} does not respond", hello.name))?;
-    let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
+    let response = tokio::time::timeout(2 * INTERNAL_CALL.timeout, client.join(request)).await;
+    let response = response.map_err(|_| format!("{} does not respond", hello.name))?;
+    let response = response.map_err(|status| status.message().to_owned())?.into_inner();
     let unreadable = || format!("the response from {} is malformed", hello.name);
-    let (adopted, generations) = read(hello, &answer).ok_or_else(unreadable)?;
+    let (adopted, generations) = read(hello, &response).ok_or_else(unreadable)?;
     CrashPoint::NodeJoining.reached();
     let adopting = node.registry.write(move |registry| {
         // A new node has seen no generations yet, but must detect old copies of its peers (I6).
-        generations.into_iter().try_for_each(|met| registry.judge(met).map(drop))?;
+        generations.into_iter().try_for_each(|seen| registry.check_generation(seen).map(drop))?;
         registry.adopt(adopted)
     });
     adopting.await
@@ -61,20 +61,20 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
 
 fn read(
     hello: &peer::HelloResponse,
-    answer: &peer::JoinResponse,
+    response: &peer::JoinResponse,
 ) -> Option<(Adopted, Vec<Generation>)> {
     let adopted = Adopted {
         cluster_id: ClusterId::try_from(&*hello.cluster).ok()?,
-        node_id: NodeId(answer.node),
+        node_id: NodeId(response.node),
         groups: hello.groups,
         members: Vec::new(),
         started: false,
         founded: true,
-        topology: Some(topology::decode(&answer.topology).ok()?),
+        topology: Some(topology::decode(&response.topology).ok()?),
     };
-    let generations = answer.generations.iter().map(|met| {
-        let incarnation = read_incarnation(&met.incarnation).ok()?;
-        Some(Generation { incarnation, number: met.number, process: met.process })
+    let generations = response.generations.iter().map(|seen| {
+        let incarnation = read_incarnation(&seen.incarnation).ok()?;
+        Some(Generation { incarnation, number: seen.number, process: seen.process })
     });
     Some((adopted, generations.collect::<Option<_>>()?))
 }
@@ -83,11 +83,11 @@ fn read(
 /// why the node has to wait.
 pub(super) async fn admit(
     router: &Router,
-    asked: &[u8],
+    requested: &[u8],
     member: Member,
 ) -> Result<peer::JoinResponse, String> {
     let cluster = router.node.cluster().map_err(no_majority)?;
-    if asked != cluster.id.0 {
+    if requested != cluster.id.0 {
         return Err(format!("the request reached a node of cluster {}", cluster.id));
     }
     // Check for a quorum before proposing anything. Otherwise the entry could wait in the log, and
@@ -100,16 +100,14 @@ pub(super) async fn admit(
         register(router, &cluster, &member).await?;
     }
     let topology = cluster.topology();
-    let met = router.node.registry.write(|registry| Ok(registry.generations())).await?;
-    let met = met.into_iter().map(|Generation { incarnation, number, process }| peer::Generation {
-        incarnation: Bytes::copy_from_slice(&incarnation.0),
-        number,
-        process,
+    let seen = router.node.registry.write(|registry| Ok(registry.generations())).await?;
+    let seen = seen.into_iter().map(|Generation { incarnation, number, process }| {
+        peer::Generation { incarnation: Bytes::copy_from_slice(&incarnation.0), number, process }
     });
     Ok(peer::JoinResponse {
         node: id_in(&topology).ok_or("the topology changed during the request")?.0,
         topology: topology::encode(&*topology),
-        generations: met.collect(),
+        generations: seen.collect(),
     })
 }
 
@@ -137,7 +135,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
         return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }
-    let hello = node.greet(&node.peers.stranger(name, &member.peer)).await;
+    let hello = node.greet(&node.peers.unregistered(name, &member.peer)).await;
     if hello.as_ref().is_some_and(|hello| hello.level < topology.cluster_version) {
         return Err("this node runs an older release than the cluster; upgrade it".to_owned());
     }

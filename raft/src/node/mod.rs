@@ -67,7 +67,7 @@ pub struct Node {
     pub sizes: Mutex<sizes::Sizes>,
     /// When this node's disk was last found to be much slower than its peers' disks.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
-    pub(crate) asked: Arc<SnapshotRequests>,
+    pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
     /// Finds the group that a message is for.
     pub groups: Arc<GroupRegistry>,
@@ -107,7 +107,7 @@ impl Node {
             space: Arc::new(space),
             sizes: Mutex::default(),
             slow_at: Mutex::default(),
-            asked: Arc::default(),
+            snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
@@ -200,12 +200,12 @@ impl Node {
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())
             .then(|| format!("groups {} have not caught up since the start", groups()));
-        let no_room = self.space.own().err().map(|refusal| refusal.to_string());
+        let no_space = self.space.own().err().map(|error| error.to_string());
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
         vec![
             check("cluster", (!has_cluster).then_some(reason.clone())),
             check("caught-up", if has_cluster { lagging } else { Some(reason) }),
-            check("storage-writable", no_room),
+            check("storage-writable", no_space),
             check("not-draining", draining),
         ]
     }
@@ -223,7 +223,7 @@ impl Node {
             return Err(Unavailable::Stopping);
         }
         let node = self.options.name.clone();
-        Ok(SnapshotRequested { node, groups: self.asked.mark_all(&cluster.view()) })
+        Ok(SnapshotRequested { node, groups: self.snapshot_requests.mark_all(&cluster.view()) })
     }
 
     /// Whether this node's disk was recently much slower than its peers' disks.
@@ -256,7 +256,7 @@ impl Node {
             adopted.topology.get_or_insert(new);
         };
         self.registry
-            .write(|registry| registry.note(keep))
+            .write(|registry| registry.update(keep))
             .await
             .map_err(|_| Unavailable::Stopping)?;
         CrashPoint::TopologySaved.reached();

@@ -26,7 +26,7 @@ pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
         let (view, wal) = (cluster.view(), wal.clone());
         let Ok(sizes) = disk::blocking::run(move || measure(&view, &wal)).await else { return };
         if let (Some(log), Some(fullest)) = (sizes.log, sizes.states.values().max()) {
-            node.space.maps.note_used(log, *fullest);
+            node.space.maps.record_used(log, *fullest);
         }
         *node.sizes.lock() = sizes;
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -23,7 +23,7 @@ use crate::group::view::View;
 pub struct SnapshotRequests {
     /// The index that each marked group's snapshot must cover.
     goals: Mutex<BTreeMap<GroupId, u64>>,
-    news: Notify,
+    marked: Notify,
 }
 
 impl SnapshotRequests {
@@ -47,12 +47,12 @@ impl SnapshotRequests {
             let goal = goals.entry(group).or_insert(index);
             *goal = index.max(*goal);
         }
-        self.news.notify_one();
+        self.marked.notify_one();
     }
 
     /// Waits until a group has been marked since the last call.
-    pub async fn news(&self) {
-        self.news.notified().await;
+    pub async fn marked(&self) {
+        self.marked.notified().await;
     }
 
     /// Returns the index that the group's snapshot must cover, if the group is marked.
@@ -78,26 +78,26 @@ mod tests {
 
     #[test]
     fn a_mark_only_grows_and_goes_when_it_is_reached() {
-        let asked = SnapshotRequests::default();
-        assert_eq!(asked.goal(GROUP), None);
+        let requests = SnapshotRequests::default();
+        assert_eq!(requests.goal(GROUP), None);
         for index in [5, 9, 7] {
-            asked.mark(GROUP, index);
+            requests.mark(GROUP, index);
         }
-        asked.mark(GroupId(2), 3);
-        assert_eq!(asked.goal(GROUP), Some(9));
-        asked.reached(GROUP, 8);
-        assert_eq!(asked.goal(GROUP), Some(9));
-        asked.reached(GROUP, 9);
-        assert_eq!((asked.goal(GROUP), asked.goal(GroupId(2))), (None, Some(3)));
+        requests.mark(GroupId(2), 3);
+        assert_eq!(requests.goal(GROUP), Some(9));
+        requests.reached(GROUP, 8);
+        assert_eq!(requests.goal(GROUP), Some(9));
+        requests.reached(GROUP, 9);
+        assert_eq!((requests.goal(GROUP), requests.goal(GroupId(2))), (None, Some(3)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn many_marks_are_one_piece_of_news_that_nobody_misses() {
-        let asked = SnapshotRequests::default();
-        asked.mark(GROUP, 1);
-        asked.mark(GROUP, 2);
-        asked.news().await;
-        let again = tokio::time::timeout(Duration::from_secs(1), asked.news()).await;
+    async fn many_marks_give_one_notification_that_is_not_lost() {
+        let requests = SnapshotRequests::default();
+        requests.mark(GROUP, 1);
+        requests.mark(GROUP, 2);
+        requests.marked().await;
+        let again = tokio::time::timeout(Duration::from_secs(1), requests.marked()).await;
         assert!(again.is_err(), "the notification was already consumed");
     }
 }

@@ -66,7 +66,7 @@ impl Node {
         let Some(cluster) = self.member.get() else {
             let seed = |name: String| {
                 let reachable =
-                    self.peers.named(&name).is_none_or(|it| it.contact.answer().is_some());
+                    self.peers.named(&name).is_none_or(|it| it.contact.response().is_some());
                 NodeStatus { name, node_id: 0, reachable }
             };
             return self.peers.seeds().into_keys().map(seed).collect();

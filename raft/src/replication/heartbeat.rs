@@ -28,9 +28,10 @@ where
     let message = message::append(link.route(), &request);
     let peer = link.peer()?;
     let open = async |beats| ReplicationClient::new(peer.control.clone()).heartbeat(beats).await;
-    let answer = Exchange::ask(&mut link.heartbeats, message, open);
-    let answer = tokio::time::timeout(ttl, answer).await.map_err(unreachable)?;
-    let result = message::read_append_result(answer.map_err(unreachable)?).map_err(unreachable)?;
+    let response = Exchange::call(&mut link.heartbeats, message, open);
+    let response = tokio::time::timeout(ttl, response).await.map_err(unreachable)?;
+    let result =
+        message::read_append_result(response.map_err(unreachable)?).map_err(unreachable)?;
     if result.is_err() {
         // The follower's openraft closes the stream after an error response.
         link.heartbeats = None;

@@ -219,7 +219,7 @@ async fn open(
             Err(Status::data_loss("this node has lost entries that it had acknowledged"))
         }
         Ok(result) => {
-            *group.heard.lock() = result.is_ok().then(Instant::now);
+            *group.last_contact.lock() = result.is_ok().then(Instant::now);
             Ok(message::append_result(&result))
         }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
@@ -273,14 +273,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deposed_leader_is_asked_for_no_more_requests() {
+    async fn a_deposed_leader_is_polled_for_no_more_requests() {
         let leads = Cell::new(true);
-        let asked = Cell::new(0);
-        let endless = stream::repeat_with(|| asked.set(asked.get() + 1));
+        let polled = Cell::new(0);
+        let endless = stream::repeat_with(|| polled.set(polled.get() + 1));
         let mut requests = Box::pin(while_leading(endless, || leads.get()));
         assert!(requests.next().await.is_some());
         leads.set(false);
         assert!(requests.next().await.is_none());
-        assert_eq!(asked.get(), 1);
+        assert_eq!(polled.get(), 1);
     }
 }

@@ -184,13 +184,13 @@ impl Attempts {
 
     /// Handles an error from `group`. Returns `Ok` if the request should be retried after a pause,
     /// and otherwise its final error (U3).
-    pub(super) fn refused(
+    pub(super) fn handle_error(
         &mut self,
         group: GroupId,
-        refusal: Unavailable,
+        error: Unavailable,
     ) -> Result<(), RequestError> {
-        self.ambiguous |= refusal.applied() == Applied::Unknown;
-        let again = match &refusal {
+        self.ambiguous |= error.applied() == Applied::Unknown;
+        let again = match &error {
             Unavailable::NoLeader { .. }
             | Unavailable::NotLeader { .. }
             | Unavailable::Unknown { .. } => true,
@@ -207,10 +207,10 @@ impl Attempts {
             self.id = RequestId(self.id.0.map(|byte| byte.wrapping_add(1)));
         }
         if again {
-            self.last = Some(refusal);
+            self.last = Some(error);
             return Ok(());
         }
-        Err(self.give_up(group, refusal.into()))
+        Err(self.give_up(group, error.into()))
     }
 
     /// Returns the final error of a request: `failure`, or unknown if an attempt may have taken
@@ -237,12 +237,12 @@ impl Attempts {
             RETRY_PAUSE.min(self.started.elapsed() / 32)
         };
         let pause = pause.min(self.left() / 2);
-        let is_news = |map: &MetaView| {
+        let has_changed = |map: &MetaView| {
             map.owner(shard) != Some(group) || map.sharding.is_undecided(shard) != is_frozen
         };
         tokio::select! {
             biased;
-            Ok(_) = maps.wait_for(is_news) => {}
+            Ok(_) = maps.wait_for(has_changed) => {}
             () = tokio::time::sleep(pause.max(Duration::from_millis(1))) => {}
         }
         Ok(())
@@ -304,17 +304,17 @@ pub(super) async fn attempt(
     // time, and never runs.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
     let result = group.writer().write(vec![command], Origin::Here, attempts.left()).await;
-    let answer = match result {
-        Ok(answers) => answers.into_iter().next(),
+    let result = match result {
+        Ok(results) => results.into_iter().next(),
         Err(Unavailable::Stopping) if group.is_closed() => return Ok(AttemptResult::Again),
-        Err(refusal) => {
+        Err(error) => {
             let was_ambiguous = attempts.ambiguous;
-            attempts.refused(group.gid(), refusal)?;
+            attempts.handle_error(group.gid(), error)?;
             attempts.ambiguous &= may_run || was_ambiguous;
             return Ok(AttemptResult::Again);
         }
     };
-    match answer {
+    match result {
         Some(CommandResult::Executed { outcome, replay }) => {
             Ok(AttemptResult::Executed { outcome, replay })
         }
@@ -327,7 +327,7 @@ pub(super) async fn attempt(
             if let ApplyError::Stale { group_time_ms } | ApplyError::FromFuture { group_time_ms } =
                 rejection
             {
-                group.time().told(group_time_ms);
+                group.time().observe(group_time_ms);
                 if attempts.alias.take().is_some() {
                     return Ok(AttemptResult::New);
                 }
@@ -392,7 +392,7 @@ mod tests {
     fn open() -> Attempts {
         let mut attempts = begun();
         let waited = Duration::ZERO;
-        attempts.refused(GROUP, Unavailable::Unknown { group: GROUP, waited }).unwrap();
+        attempts.handle_error(GROUP, Unavailable::Unknown { group: GROUP, waited }).unwrap();
         attempts
     }
 
@@ -425,9 +425,9 @@ mod tests {
 
     #[test]
     fn u3_no_end_says_not_applied_once_an_attempt_may_have_run() {
-        for refusal in all() {
-            if let Err(end) = open().refused(GROUP, refusal.clone()) {
-                assert_eq!(end.applied(), Applied::Unknown, "after {refusal:?}: {end:?}");
+        for error in all() {
+            if let Err(end) = open().handle_error(GROUP, error.clone()) {
+                assert_eq!(end.applied(), Applied::Unknown, "after {error:?}: {end:?}");
             }
         }
     }
@@ -470,9 +470,9 @@ mod tests {
         for taken in [now_ms, now_ms - 30_000, now_ms + 5_000] {
             assert_eq!(sent(taken).in_time(GROUP, now_ms), Ok(()));
         }
-        for (refused, age_ms) in [(now_ms - 30_001, 30_001), (now_ms + 5_001, -5_001)] {
+        for (untimely, age_ms) in [(now_ms - 30_001, 30_001), (now_ms + 5_001, -5_001)] {
             let end = Err(RequestError::Untimely { age_ms });
-            assert_eq!(sent(refused).in_time(GROUP, now_ms), end);
+            assert_eq!(sent(untimely).in_time(GROUP, now_ms), end);
         }
         let mut later = sent(now_ms);
         later.ambiguous = true;
@@ -519,10 +519,10 @@ mod tests {
 
     #[test]
     fn u3_an_end_before_anything_ran_says_so() {
-        for refusal in all().into_iter().filter(|refusal| refusal.applied() == Applied::No) {
+        for error in all().into_iter().filter(|error| error.applied() == Applied::No) {
             let mut attempts = begun();
-            if let Err(end) = attempts.refused(GROUP, refusal.clone()) {
-                assert_eq!(end.applied(), Applied::No, "after {refusal:?}: {end:?}");
+            if let Err(end) = attempts.handle_error(GROUP, error.clone()) {
+                assert_eq!(end.applied(), Applied::No, "after {error:?}: {end:?}");
             }
             assert_eq!(attempts.out_of_time(GROUP).applied(), Applied::No);
         }

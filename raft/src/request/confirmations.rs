@@ -35,7 +35,7 @@ use crate::group::LogReader;
 use crate::group::view::Cluster;
 use crate::transport::exchange::Exchange;
 
-type Questions = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
+type ConfirmStream = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
 
 /// Runs the leadership checks of one group.
 pub struct Confirmations {
@@ -45,14 +45,14 @@ pub struct Confirmations {
     quorum: Quorum,
     /// The idle stream to each member. The lock is held to take one out or to put it back, never
     /// across an await.
-    questions: Mutex<BTreeMap<NodeId, Questions>>,
+    streams: Mutex<BTreeMap<NodeId, ConfirmStream>>,
 }
 
 impl Confirmations {
     /// Creates the checker, with no stream open. `log` is this node's log of the group.
     #[must_use]
     pub fn new(group: GroupId, cluster: Arc<Cluster>, log: LogReader) -> Self {
-        Self { group, cluster, log, quorum: Quorum::default(), questions: Mutex::default() }
+        Self { group, cluster, log, quorum: Quorum::default(), streams: Mutex::default() }
     }
 
     /// Returns this node's leader id, if a majority confirms that it led the group at some moment
@@ -60,32 +60,38 @@ impl Confirmations {
     pub async fn confirm(&self, handle: &Handle) -> Option<LeaderId> {
         let mine = self.log.vote().filter(|vote| vote.leader_id.node_id == self.cluster.me)?;
         let vote = message::vote(&mine);
-        let ask = async |member| self.ask(member, vote).await.is_ok_and(|answer| answer.follows);
+        let call =
+            async |member| self.call(member, vote).await.is_ok_and(|response| response.follows);
         let membership = handle.effective_membership().await?;
-        self.questions.lock().retain(|id, _| membership.get_node(id).is_some());
+        self.streams.lock().retain(|id, _| membership.get_node(id).is_some());
         if InjectedBug::LearnerCounted.is_active() {
             let others = membership.nodes().filter(|(id, _)| **id != self.cluster.me);
-            let answers: FuturesUnordered<_> = others.map(|(id, _)| ask(*id)).collect();
+            let responses: FuturesUnordered<_> = others.map(|(id, _)| call(*id)).collect();
             let needed = majority::of(membership.voter_ids().count()) - 1;
-            let agreed = answers.filter(|agrees| ready(*agrees)).take(needed).count().await;
+            let agreed = responses.filter(|agrees| ready(*agrees)).take(needed).count().await;
             return (agreed == needed).then_some(mine.leader_id);
         }
         self.quorum
-            .agrees(self.cluster.me, membership.get_joint_config(), ask)
+            .agrees(self.cluster.me, membership.get_joint_config(), call)
             .await
             .then_some(mine.leader_id)
     }
 
-    async fn ask(&self, member: NodeId, vote: peer::Vote) -> Result<peer::ConfirmResponse, Status> {
-        let stranger = || Status::not_found("not a member");
-        let peer = self.cluster.peer(member).ok_or_else(stranger)?;
+    async fn call(
+        &self,
+        member: NodeId,
+        vote: peer::Vote,
+    ) -> Result<peer::ConfirmResponse, Status> {
+        let not_a_member = || Status::not_found("not a member");
+        let peer = self.cluster.peer(member).ok_or_else(not_a_member)?;
         let route = Some(self.cluster.route(self.group, member));
-        let question = peer::ConfirmRequest { route, vote: Some(vote) };
-        let mut questions = self.questions.lock().remove(&member);
-        let open = async |asked| CampaignClient::new(peer.control.clone()).confirm(asked).await;
-        let answer = Exchange::ask(&mut questions, question, open).await;
-        self.questions.lock().extend(questions.map(|questions| (member, questions)));
-        answer
+        let request = peer::ConfirmRequest { route, vote: Some(vote) };
+        let mut stream = self.streams.lock().remove(&member);
+        let open =
+            async |outgoing| CampaignClient::new(peer.control.clone()).confirm(outgoing).await;
+        let response = Exchange::call(&mut stream, request, open).await;
+        self.streams.lock().extend(stream.map(|stream| (member, stream)));
+        response
     }
 }
 
@@ -96,7 +102,7 @@ mod tests {
     use crate::group::follows;
 
     #[test]
-    fn r3_only_who_voted_for_nobody_else_since_confirms_a_leader() {
+    fn r3_only_a_member_whose_last_vote_is_for_the_leader_confirms_it() {
         let leader = Vote::new_committed(3, NodeId(1));
         for last in [Vote::new(3, NodeId(1)), Vote::new_committed(3, NodeId(1))] {
             assert!(follows(Some(&last), &leader));

@@ -35,33 +35,33 @@ pub struct Place {
 #[must_use]
 pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
     let Position { mut value, key } = Position::of(range, last);
-    let mut form = BytesMut::new();
-    form.put_u8(VERSION);
-    form.put_u64(scan_hash(collection, range));
+    let mut encoded = BytesMut::new();
+    encoded.put_u8(VERSION);
+    encoded.put_u64(scan_hash(collection, range));
     if value.len() > VALUE_BYTES_MAX {
         value.truncate(VALUE_BYTES_MAX);
-        form.put_u8(CUT);
-        form.put_u64(last.version);
+        encoded.put_u8(CUT);
+        encoded.put_u64(last.version);
     } else {
-        form.put_u8(WHOLE);
+        encoded.put_u8(WHOLE);
     }
-    put_bytes(&mut form, &value);
-    put_bytes(&mut form, &key);
-    hex::encode(form)
+    put_bytes(&mut encoded, &value);
+    put_bytes(&mut encoded, &key);
+    hex::encode(encoded)
 }
 
 /// Decodes a cursor. Returns `None` if it is not a cursor of this scan.
 #[must_use]
 pub fn read(text: &str, collection: CollectionId, range: &Range) -> Option<Place> {
-    let form = Bytes::from(hex::decode(text).ok()?);
-    let place = parse(form, scan_hash(collection, range)).ok()?;
+    let encoded = Bytes::from(hex::decode(text).ok()?);
+    let place = parse(encoded, scan_hash(collection, range)).ok()?;
     // Clients can forge cursors, and one with a version causes its row to be read whatever the
     // range is. So a version is accepted only in scans by value.
     (range.is_by_value() || place.version.is_none()).then_some(place)
 }
 
-fn parse(form: Bytes, expected: u64) -> Result<Place, Malformed> {
-    let mut reader = Reader::new(form);
+fn parse(encoded: Bytes, expected: u64) -> Result<Place, Malformed> {
+    let mut reader = Reader::new(encoded);
     let unknown = |field, tag| Err(Malformed::UnknownTag { field, tag });
     let version = reader.u8("cursor version")?;
     if version != VERSION {
@@ -82,24 +82,24 @@ fn parse(form: Bytes, expected: u64) -> Result<Place, Malformed> {
 }
 
 fn scan_hash(collection: CollectionId, range: &Range) -> u64 {
-    let mut form = BytesMut::new();
-    form.put_u32(collection.0);
-    let bounds = |form: &mut BytesMut, kind, bounds: &Bounds| {
-        form.put_u8(kind);
-        put_bytes(form, &bounds.start);
-        form.put_u8(u8::from(bounds.end.is_some()));
-        put_bytes(form, bounds.end.as_deref().unwrap_or_default());
-        put_bytes(form, &bounds.prefix);
+    let mut encoded = BytesMut::new();
+    encoded.put_u32(collection.0);
+    let bounds = |encoded: &mut BytesMut, kind, bounds: &Bounds| {
+        encoded.put_u8(kind);
+        put_bytes(encoded, &bounds.start);
+        encoded.put_u8(u8::from(bounds.end.is_some()));
+        put_bytes(encoded, bounds.end.as_deref().unwrap_or_default());
+        put_bytes(encoded, &bounds.prefix);
     };
     match range {
-        Range::Values(values) => bounds(&mut form, 0, values),
-        Range::Keys(keys) => bounds(&mut form, 1, keys),
+        Range::Values(values) => bounds(&mut encoded, 0, values),
+        Range::Keys(keys) => bounds(&mut encoded, 1, keys),
         Range::Value(value) => {
-            form.put_u8(2);
-            put_bytes(&mut form, value);
+            encoded.put_u8(2);
+            put_bytes(&mut encoded, value);
         }
     }
-    api::shard::hash(&form)
+    api::shard::hash(&encoded)
 }
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
 
     /// Both cursors use the encoding of an older release.
     #[test]
-    fn a_cursor_with_the_key_of_a_long_row_alone_is_refused_and_others_still_work() {
+    fn a_cursor_with_only_the_key_of_a_long_row_is_rejected_and_others_still_work() {
         let hash = hex::encode(scan_hash(CID, &by_value("a")).to_be_bytes());
         let key = "000000016b";
         let of_long = format!("01{hash}01{key}");

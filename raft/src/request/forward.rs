@@ -50,12 +50,14 @@ pub async fn propose(
     let call = client.propose(request);
     let response = attempt(group, leader, leadership, timeout, call).await?;
     match response.result {
-        Some(peer::propose_response::Result::Answers(form)) => match CommandResults::decode(form) {
-            Ok(answers) => Ok(answers.0),
-            Err(_) => Err(Unavailable::Unknown { group, waited: timeout }),
-        },
+        Some(peer::propose_response::Result::Answers(encoded)) => {
+            match CommandResults::decode(encoded) {
+                Ok(results) => Ok(results.0),
+                Err(_) => Err(Unavailable::Unknown { group, waited: timeout }),
+            }
+        }
         Some(peer::propose_response::Result::Refused(refused)) => {
-            Err(refused_there(group, refused.into()))
+            Err(translate_error(group, refused.into()))
         }
         None => Err(Unavailable::Unknown { group, waited: timeout }),
     }
@@ -85,10 +87,10 @@ pub async fn read_index(
             Ok(entry.map_or(ReadIndex { index, leader: None }, Into::into))
         }
         Some(peer::read_index_response::Result::Refused(refused)) => {
-            Err(match refused_there(group, refused.into()) {
+            Err(match translate_error(group, refused.into()) {
                 // The leader's round timed out; the reader here may have time left.
                 Unavailable::Unknown { .. } | Unavailable::Expired { .. } => no_leader,
-                refusal => refusal,
+                error => error,
             })
         }
         None => Err(no_leader),
@@ -110,13 +112,13 @@ pub(super) async fn read(
     let call = client.read(query.encode(cluster.route(group, replica), millis(timeout)));
     let response = tokio::time::timeout(timeout, call).await.ok().and_then(Result::ok);
     let reply = response.and_then(|response| query::decode_reply(response.into_inner()));
-    reply.ok_or_else(no_leader)?.map_err(|refusal| refused_there(group, refusal))
+    reply.ok_or_else(no_leader)?.map_err(|error| translate_error(group, error))
 }
 
 /// Translates an error from the leader. That the *leader* is stopping or not ready is no reason to
 /// fail this node's client, because another node will take over.
-fn refused_there(group: GroupId, refusal: Unavailable) -> Unavailable {
-    match refusal {
+fn translate_error(group: GroupId, error: Unavailable) -> Unavailable {
+    match error {
         Unavailable::Stopping | Unavailable::NotReady { .. } => Unavailable::NoLeader { group },
         other => other,
     }
@@ -134,7 +136,7 @@ async fn attempt<T>(
     let deposed = leadership.wait_for(|now| now.leader.is_some_and(|other| other != leader));
     tokio::select! {
         biased;
-        answer = call => match answer {
+        result = call => match result {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if was_not_sent(&status) => Err(Unavailable::NoLeader { group }),
             Err(status) => {
@@ -174,8 +176,8 @@ mod tests {
     #[test]
     fn a_leader_that_stops_is_one_that_is_not_there() {
         let group = GroupId(3);
-        assert_eq!(refused_there(group, Unavailable::Stopping), Unavailable::NoLeader { group });
+        assert_eq!(translate_error(group, Unavailable::Stopping), Unavailable::NoLeader { group });
         let busy = Unavailable::Busy { group };
-        assert_eq!(refused_there(group, busy.clone()), busy);
+        assert_eq!(translate_error(group, busy.clone()), busy);
     }
 }

@@ -62,8 +62,8 @@ impl request_server::Request for RequestService {
         admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
         let timeout = timeout(message.timeout_ms);
         let result = match group.writer.write(message.commands, Origin::Peer, timeout).await {
-            Ok(answers) => Outcome::Answers(CommandResults(answers).encode()),
-            Err(refusal) => Outcome::Refused((&refusal).into()),
+            Ok(results) => Outcome::Answers(CommandResults(results).encode()),
+            Err(error) => Outcome::Refused((&error).into()),
         };
         Ok(Response::new(peer::ProposeResponse { result: Some(result) }))
     }
@@ -77,7 +77,7 @@ impl request_server::Request for RequestService {
         let timeout = timeout(request.into_inner().timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
             Ok(read) => (Outcome::Index(read.index), read.entry()),
-            Err(refusal) => (Outcome::Refused((&refusal).into()), None),
+            Err(error) => (Outcome::Refused((&error).into()), None),
         };
         let entry = entry.as_ref().map(encode_log_id);
         Ok(Response::new(peer::ReadIndexResponse { result: Some(result), entry }))
@@ -105,7 +105,7 @@ impl request_server::Request for RequestService {
         request: Request<peer::Route>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let group = self.0.groups.group(&request, |route| Some(route))?;
-        Ok(Response::new(remote::news(Arc::clone(&self.0), &group).map(Ok).boxed()))
+        Ok(Response::new(remote::updates(Arc::clone(&self.0), &group).map(Ok).boxed()))
     }
 }
 

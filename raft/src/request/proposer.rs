@@ -68,14 +68,14 @@ impl Propose for Proposer {
     ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
         let group = self.group.gid;
         match self.target(may_forward) {
-            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Err(error) => Box::pin(async { Err(error) }),
             Ok(Target::Here) => {
-                let refused = self.group.outbound.filter(&mut commands);
+                let rejected = self.group.outbound.filter(&mut commands);
                 if commands.is_empty() {
-                    return Box::pin(async { Ok(refused.among(Vec::new())) });
+                    return Box::pin(async { Ok(rejected.merge(Vec::new())) });
                 }
-                if let Err(refusal) = self.admit(&commands) {
-                    return Box::pin(async { Err(refusal) });
+                if let Err(error) = self.admit(&commands) {
+                    return Box::pin(async { Err(error) });
                 }
                 let content = Content::Commands(commands);
                 let payload = Payload::encode(self.group.stamp_ms(0), &content);
@@ -84,7 +84,7 @@ impl Propose for Proposer {
                 let proposals = Arc::clone(&self.group.proposals);
                 Box::pin(async move {
                     let _under_way = proposals.read().await;
-                    Ok(refused.among(handle.propose(group, payload, commits).await?.0))
+                    Ok(rejected.merge(handle.propose(group, payload, commits).await?.0))
                 })
             }
             Ok(Target::There(leader)) => {
@@ -117,7 +117,7 @@ impl Confirm for Proposer {
     fn confirm(&self, may_forward: bool) -> BoxFuture<'static, Result<ReadIndex, Unavailable>> {
         let group = self.group.gid;
         match self.target(may_forward) {
-            Err(refusal) => Box::pin(async { Err(refusal) }),
+            Err(error) => Box::pin(async { Err(error) }),
             Ok(Target::Here) => {
                 let (handle, confirmations) =
                     (self.group.handle.clone(), Arc::clone(&self.confirmations));
@@ -137,7 +137,7 @@ impl Confirm for Proposer {
                     };
                     let named = handle.read_index(group, !may_forward);
                     let (named, confirmed) = tokio::try_join!(named, confirmed)?;
-                    ReadIndex::vouched(named, confirmed).ok_or_else(no_leader)
+                    ReadIndex::if_confirmed(named, confirmed).ok_or_else(no_leader)
                 })
             }
             Ok(Target::There(leader)) => Box::pin(forward::read_index(

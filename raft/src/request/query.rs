@@ -158,7 +158,7 @@ pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadRespo
         Ok(Err(ReadError::NotOwner { epoch })) => Outcome::NotOwnerSince(epoch.0),
         Ok(Err(ReadError::Dropping)) => Outcome::Dropping(peer::Blank {}),
         Ok(Err(ReadError::Unindexed)) => Outcome::Unindexed(peer::Blank {}),
-        Err(refusal) => Outcome::Refused((&refusal).into()),
+        Err(error) => Outcome::Refused((&error).into()),
     };
     peer::ReadResponse { result: Some(result) }
 }

@@ -43,13 +43,13 @@ impl Quorum {
         &self,
         leader: NodeId,
         voters: &Voters,
-        ask: impl Fn(NodeId) -> F,
+        query: impl Fn(NodeId) -> F,
     ) -> bool
     where
         F: Future<Output = bool>,
     {
-        let ask = |follower| {
-            let agrees = ask(follower);
+        let query = |follower| {
+            let agrees = query(follower);
             async move { (follower, agrees.await) }
         };
         let enough =
@@ -57,13 +57,13 @@ impl Quorum {
         let mut followers = majority::ids(voters);
         followers.remove(&leader);
         let (first, mut others) = self.0.lock().choose(followers, enough);
-        let mut answers: FuturesUnordered<_> = first.into_iter().map(&ask).collect();
+        let mut responses: FuturesUnordered<_> = first.into_iter().map(&query).collect();
         let mut agreed = Vec::new();
         let mut late = pin!(sleep(LATE));
         while !enough(&agreed) {
             let hurry = tokio::select! {
                 biased;
-                Some((follower, agrees)) = answers.next() => {
+                Some((follower, agrees)) = responses.next() => {
                     if agrees {
                         agreed.push(follower);
                     }
@@ -73,7 +73,7 @@ impl Quorum {
                 else => return false,
             };
             if hurry {
-                answers.extend(others.drain(..).map(&ask));
+                responses.extend(others.drain(..).map(&query));
             }
         }
         if others.is_empty() {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r3_both_halves_of_a_joint_membership_count_and_nobody_else() {
+    async fn r3_both_halves_of_a_joint_membership_count_and_no_other_node() {
         let quorum = Quorum::default();
         let agrees = async |voters: &Voters, yes: &[u64]| {
             quorum.agrees(LEADER, voters, |id| ready(yes.contains(&id.0))).await
@@ -141,17 +141,17 @@ mod tests {
     /// Runs a round in which only the `quick` followers respond, and agree. Returns the followers
     /// that were queried and the round's duration.
     async fn round(quorum: &Quorum, quick: [u64; 2]) -> (Vec<u64>, Duration) {
-        let (asked, start) = (Mutex::default(), Instant::now());
-        let ask = |NodeId(follower)| {
-            Vec::push(&mut asked.lock(), follower);
+        let (queried, start) = (Mutex::default(), Instant::now());
+        let query = |NodeId(follower)| {
+            Vec::push(&mut queried.lock(), follower);
             async move { if quick.contains(&follower) { true } else { pending().await } }
         };
-        assert!(quorum.agrees(LEADER, &*FIVE, ask).await);
-        (asked.into_inner(), start.elapsed())
+        assert!(quorum.agrees(LEADER, &*FIVE, query).await);
+        (queried.into_inner(), start.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_quickest_are_asked_until_one_is_late_or_a_second_has_passed() {
+    async fn the_quickest_are_queried_until_one_is_late_or_a_second_has_passed() {
         let quorum = Quorum::default();
         assert_eq!(round(&quorum, [3, 5]).await, (vec![2, 3, 4, 5], Duration::ZERO));
         assert_eq!(round(&quorum, [3, 5]).await, (vec![3, 5], Duration::ZERO));

@@ -31,14 +31,14 @@ use crate::request::query::{Query, Reply};
 use crate::transport::BoxFuture;
 
 /// How often a voter sends an update, with the group's time, while the leader does not change.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause before reconnecting to a voter whose stream failed or ended.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a stale read waits for one voter before it tries the next, plus the round trips of
 /// connecting and reading.
-const STALE_PATIENCE: Duration = Duration::from_secs(2);
+const STALE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the group's [`Remote`] in the view until the group ends, and updates it while no local
 /// replica serves requests.
@@ -61,14 +61,14 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     };
     let mut views = cluster.subscribe();
     while !cluster.topology().has_ended(gid) {
-        let heard = sources(&cluster.view());
+        let voters = sources(&cluster.view());
         let listen = async {
-            join_all(heard.iter().map(|voter| remote.listen(&cluster, *voter, &leaders))).await;
+            join_all(voters.iter().map(|voter| remote.listen(&cluster, *voter, &leaders))).await;
             std::future::pending().await
         };
         tokio::select! {
             biased;
-            _ = views.wait_for(|view| sources(view) != heard || view.topology.has_ended(gid)) => {}
+            _ = views.wait_for(|view| sources(view) != voters || view.topology.has_ended(gid)) => {}
             () = listen => {}
         }
     }
@@ -77,17 +77,20 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
 }
 
 /// Streams a replica's updates to a node that has no replica, until the replica closes.
-pub(super) fn news(node: Arc<Node>, group: &Group) -> impl Stream<Item = peer::GroupNews> + use<> {
+pub(super) fn updates(
+    node: Arc<Node>,
+    group: &Group,
+) -> impl Stream<Item = peer::GroupNews> + use<> {
     let (gid, mut leadership) = (group.gid, group.leadership.clone());
     leadership.mark_changed();
     stream::unfold((node, leadership), move |(node, mut leadership)| async move {
-        timeout(TELL_EVERY, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
+        timeout(UPDATE_INTERVAL, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
         let Leadership { term, leader } = *leadership.borrow_and_update();
         let group = node.groups.cluster()?.group(gid).ok()?;
         let time_ms = group.applied.borrow().group_time_ms;
         let state_bytes = node.sizes.lock().states.get(&gid).copied().unwrap_or(0);
-        let news = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
-        Some((news, (node, leadership)))
+        let update = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
+        Some((update, (node, leadership)))
     })
 }
 
@@ -96,15 +99,16 @@ impl Remote {
         while let Some(peer) = cluster.peer(voter) {
             let mut client = RequestClient::new(peer.control.clone());
             if let Ok(mut stream) = client.watch(cluster.route(self.gid, voter)).await {
-                while let Ok(Some(news)) = stream.get_mut().message().await {
-                    self.time.applied(news.time_ms);
-                    self.state_bytes.store(news.state_bytes, Ordering::Relaxed);
-                    let told = Leadership { term: news.term, leader: news.leader.map(NodeId) };
-                    leaders.send_if_modified(|known| hear(known, voter, told));
+                while let Ok(Some(update)) = stream.get_mut().message().await {
+                    self.time.applied(update.time_ms);
+                    self.state_bytes.store(update.state_bytes, Ordering::Relaxed);
+                    let reported =
+                        Leadership { term: update.term, leader: update.leader.map(NodeId) };
+                    leaders.send_if_modified(|known| merge_report(known, voter, reported));
                 }
             }
-            leaders.send_if_modified(|known| hear(known, voter, Leadership::default()));
-            sleep(ASK_EVERY).await;
+            leaders.send_if_modified(|known| merge_report(known, voter, Leadership::default()));
+            sleep(RECONNECT_INTERVAL).await;
         }
     }
 
@@ -117,7 +121,7 @@ impl Remote {
     ) -> Result<Option<Reply>, RequestError> {
         match self.read(cluster, query, attempts.deadline).await {
             Ok(reply) => Ok(Some(reply)),
-            Err(refusal) => attempts.refused(self.gid, refusal).map(|()| None),
+            Err(error) => attempts.handle_error(self.gid, error).map(|()| None),
         }
     }
 
@@ -133,7 +137,7 @@ impl Remote {
         if query.stale {
             let mut voters = Vec::from_iter(cluster.view().holders(group));
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
-            let limit = STALE_PATIENCE + 3 * cluster.round_trip();
+            let limit = STALE_READ_TIMEOUT + 3 * cluster.round_trip();
             for voter in voters {
                 let read = forward::read(cluster, group, voter, query, left().min(limit));
                 if let Ok(reply) = read.await {
@@ -157,11 +161,13 @@ impl Remote {
 ///
 /// A node counts as the leader only if it says so itself, and until it retracts that or another
 /// node claims a later term.
-fn hear(known: &mut Leadership, voter: NodeId, told: Leadership) -> bool {
+fn merge_report(known: &mut Leadership, voter: NodeId, reported: Leadership) -> bool {
     let before = *known;
-    if told.leader == Some(voter) && (told.term, told.leader) > (known.term, known.leader) {
-        *known = told;
-    } else if told.leader != Some(voter) && known.leader == Some(voter) {
+    if reported.leader == Some(voter)
+        && (reported.term, reported.leader) > (known.term, known.leader)
+    {
+        *known = reported;
+    } else if reported.leader != Some(voter) && known.leader == Some(voter) {
         known.leader = None;
     }
     *known != before

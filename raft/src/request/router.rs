@@ -118,11 +118,11 @@ impl Router {
         while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
                 Ok(read) => match group.wait_applied(read, attempts.deadline).await {
-                    Err(refusal) if !group.is_closed() => return Err(refusal.into()),
+                    Err(error) if !group.is_closed() => return Err(error.into()),
                     _ => break,
                 },
                 Err(_) if group.is_closed() => break,
-                Err(refusal) => attempts.refused(group.gid, refusal)?,
+                Err(error) => attempts.handle_error(group.gid, error)?,
             }
             attempts.pause(access).await?;
         }
@@ -177,7 +177,7 @@ impl Router {
             }
             match map.owner(shard).map(|owner| cluster.access(owner)) {
                 Some(Ok(group)) => return Ok(Some(Owner { group, shard })),
-                Some(Err(refusal)) => attempts.refused(GroupId::META, refusal)?,
+                Some(Err(error)) => attempts.handle_error(GroupId::META, error)?,
                 // The cluster is still bootstrapping.
                 None if map.cluster().is_none() => {}
                 None => return Ok(None),

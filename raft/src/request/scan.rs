@@ -56,9 +56,9 @@ impl Router {
             // A shard without a group has no rows.
             missing = missing.iter().filter(|shard| map.owner(*shard).is_some()).collect();
             let owners = map.owners().into_iter().filter(|(_, owned)| owned.overlaps(missing));
-            let asked = Vec::from_iter(owners.map(|(gid, owned)| (gid, query(owned & missing))));
+            let queries = Vec::from_iter(owners.map(|(gid, owned)| (gid, query(owned & missing))));
             let Some(read) =
-                self.parts(cluster, &asked, scan.range.is_by_value(), attempts).await?
+                self.parts(cluster, &queries, scan.range.is_by_value(), attempts).await?
             else {
                 return Ok(None);
             };
@@ -108,24 +108,24 @@ impl Router {
     async fn parts(
         &self,
         cluster: &Cluster,
-        asked: &[(GroupId, Query)],
+        queries: &[(GroupId, Query)],
         by_value: bool,
         attempts: &mut Attempts,
     ) -> Result<Option<Vec<ScanPart>>, RequestError> {
-        let mut met_unindexed = false;
+        let mut saw_unindexed = false;
         loop {
             let groups =
-                asked.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
+                queries.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
             let Ok::<Vec<_>, Unavailable>(groups) = groups else { return Ok(None) };
             let is_indexed = || is_indexed(&groups).map_err(|it| self.node.fault(&it));
             // Avoid read rounds until the local index is complete, because indexing yields to them.
-            let read = match met_unindexed && !is_indexed()? {
+            let read = match saw_unindexed && !is_indexed()? {
                 true => Ok(vec![Err(ReadError::Unindexed)]),
                 false => self.read_all(cluster, &groups, attempts).await,
             };
             match read.map(Result::from_iter) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
-                Ok(Err(ReadError::Unindexed)) => met_unindexed = true,
+                Ok(Err(ReadError::Unindexed)) => saw_unindexed = true,
                 Ok(Err(ReadError::NotOwner { .. } | ReadError::Dropping)) => {
                     return Ok(None);
                 }
@@ -134,9 +134,9 @@ impl Router {
                     Unavailable::Expired { .. } | Unavailable::NoLeader { .. },
                 )) if by_value
                     && groups.iter().all(|(group, _)| group.leader().is_some())
-                    && (met_unindexed || !is_indexed()?) => {}
-                Err(RequestError::Unavailable(refusal)) => {
-                    return attempts.refused(GroupId::META, refusal).map(|()| None);
+                    && (saw_unindexed || !is_indexed()?) => {}
+                Err(RequestError::Unavailable(error)) => {
+                    return attempts.handle_error(GroupId::META, error).map(|()| None);
                 }
                 Err(failure) => return Err(failure),
             }
@@ -202,7 +202,7 @@ struct Begin {
     after: Option<Position>,
     /// A truncated value whose remainder is lost. Longer values with this prefix may belong before
     /// or after the cursor.
-    doubtful: Option<Bytes>,
+    ambiguous: Option<Bytes>,
 }
 
 impl Begin {
@@ -210,21 +210,21 @@ impl Begin {
     fn behind(place: Place, now: Option<Row>) -> Self {
         let Place { position, version } = place;
         let Some(version) = version else {
-            return Self { after: Some(position), doubtful: None };
+            return Self { after: Some(position), ambiguous: None };
         };
         if let Some(same) = now.filter(|row| row.version == version) {
             let after = Position { value: same.value, key: same.key };
-            return Self { after: Some(after), doubtful: None };
+            return Self { after: Some(after), ambiguous: None };
         }
         // Any ambiguous rows come first after this position.
         let past_every_key = vec![0xff; KEY_BYTES_MAX + 1].into();
         let after = Position { value: position.value.clone(), key: past_every_key };
-        Self { after: Some(after), doubtful: Some(position.value) }
+        Self { after: Some(after), ambiguous: Some(position.value) }
     }
 
     /// Whether the page certainly repeats no row and skips none.
     fn is_certain(&self, page: &Page) -> bool {
-        let Some(beginning) = &self.doubtful else { return true };
+        let Some(beginning) = &self.ambiguous else { return true };
         page.rows.first().is_none_or(|row| !row.value.starts_with(beginning))
     }
 }

@@ -31,7 +31,7 @@ use crate::host::storage::SnapshotTrigger;
 use crate::node::snapshot_requests::SnapshotRequests;
 
 /// How often each group is checked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long one snapshot may take before the next group gets its turn.
 const BUILD_MAX: Duration = Duration::from_secs(600);
@@ -40,7 +40,7 @@ const BUILD_MAX: Duration = Duration::from_secs(600);
 const BUILD_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a group waits before the next attempt after its snapshot did not fit on the disk.
-const REST: Duration = Duration::from_secs(30);
+const BACKOFF: Duration = Duration::from_secs(30);
 
 /// Divides the snapshot threshold when disk space is tight.
 const TIGHT_DIVISOR: u64 = 8;
@@ -58,8 +58,8 @@ pub struct Housekeeper {
     cluster: Arc<Cluster>,
     space: Arc<Space>,
     trigger: SnapshotTrigger,
-    asked: Arc<SnapshotRequests>,
-    resting: Resting,
+    requests: Arc<SnapshotRequests>,
+    backoffs: Backoffs,
 }
 
 impl Housekeeper {
@@ -69,40 +69,40 @@ impl Housekeeper {
         cluster: Arc<Cluster>,
         space: Arc<Space>,
         trigger: SnapshotTrigger,
-        asked: Arc<SnapshotRequests>,
+        requests: Arc<SnapshotRequests>,
     ) -> Self {
-        Self { cluster, space, trigger, asked, resting: Resting::default() }
+        Self { cluster, space, trigger, requests, backoffs: Backoffs::default() }
     }
 
     /// Takes snapshots when they are due or requested.
     pub async fn run(mut self) {
-        let asked = Arc::clone(&self.asked);
-        let mut look = Instant::now() + LOOK_EVERY;
+        let requests = Arc::clone(&self.requests);
+        let mut poll_at = Instant::now() + POLL_INTERVAL;
         loop {
             tokio::select! {
                 biased;
                 // This branch comes first, or frequent snapshot requests would starve it.
-                () = sleep_until(look) => {
+                () = sleep_until(poll_at) => {
                     self.take_due().await;
-                    look = Instant::now() + LOOK_EVERY;
+                    poll_at = Instant::now() + POLL_INTERVAL;
                 }
-                () = asked.news() => self.take_asked().await,
+                () = requests.marked() => self.take_requested().await,
             }
         }
     }
 
     /// Builds the requested snapshots. Visits each group once, so that frequent requests for one
     /// group cannot starve the others.
-    async fn take_asked(&mut self) {
+    async fn take_requested(&mut self) {
         for gid in self.cluster.gids() {
-            let Some(goal) = self.asked.goal(gid) else { continue };
+            let Some(goal) = self.requests.goal(gid) else { continue };
             let Ok(group) = &self.cluster.group(gid) else { continue };
             if step(goal, &Indexes::of(group)) == Step::Build {
                 self.build(group).await;
             }
             let kept = Indexes::of(group).kept;
             if let Some(kept) = kept {
-                self.asked.reached(group.gid, kept);
+                self.requests.reached(group.gid, kept);
             }
         }
     }
@@ -111,14 +111,14 @@ impl Housekeeper {
         let longest = self.longest_log();
         for gid in self.cluster.gids() {
             let Ok(group) = &self.cluster.group(gid) else { continue };
-            self.take_asked().await;
+            self.take_requested().await;
             // Measuring touches the disk, which may stall.
-            let (looked_at, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
+            let (measured, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
             let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
-            let look = move || is_due(&looked_at, free_bytes, trigger, turn);
+            let check = move || is_due(&measured, free_bytes, trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
-            let is_due = may_be_due && disk::blocking::run(look).await.unwrap_or(false);
-            if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_news() {
+            let is_due = may_be_due && disk::blocking::run(check).await.unwrap_or(false);
+            if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_new_entries() {
                 self.build(group).await;
             }
             self.purge(group).await;
@@ -129,7 +129,7 @@ impl Housekeeper {
     /// Purges entries that a snapshot covers and that exceed the group's share of the log. Does
     /// nothing while a snapshot is being received, because that one replaces the log.
     async fn purge(&self, group: &Group) {
-        let Ok(_alone) = group.arrival.try_acquire() else { return };
+        let Ok(_permit) = group.arrival.try_acquire() else { return };
         let upto = group.log.beyond(self.log_bytes_kept()).min(Indexes::of(group).covered());
         if let Some(upto) = upto.filter(|_| upto > group.log.purged_index()) {
             // This fails only if the group has stopped.
@@ -160,7 +160,7 @@ impl Housekeeper {
             return None;
         }
         let view = self.cluster.view();
-        let groups = view.groups.values().filter(|group| !self.resting.holds(group.gid));
+        let groups = view.groups.values().filter(|group| !self.backoffs.holds(group.gid));
         let behind = groups.map(|group| {
             let next = Indexes::of(group).covered().map_or(0, |index| index + 1);
             (group.log.bytes_from(next), group.gid)
@@ -170,19 +170,19 @@ impl Housekeeper {
     }
 
     async fn build(&mut self, group: &Group) {
-        if !self.resting.holds(group.gid) && build(group).await == Built::Deferred {
-            self.resting.begin(group.gid);
+        if !self.backoffs.holds(group.gid) && build(group).await == Built::Deferred {
+            self.backoffs.begin(group.gid);
         }
     }
 }
 
 /// The groups whose last snapshot did not fit on the disk, and when each may try again.
 #[derive(Default)]
-struct Resting(BTreeMap<GroupId, Instant>);
+struct Backoffs(BTreeMap<GroupId, Instant>);
 
-impl Resting {
+impl Backoffs {
     fn begin(&mut self, group: GroupId) {
-        self.0.insert(group, Instant::now() + REST);
+        self.0.insert(group, Instant::now() + BACKOFF);
     }
 
     fn holds(&self, group: GroupId) -> bool {
@@ -217,7 +217,7 @@ impl Indexes {
 
     /// Whether a snapshot taken now would be newer than the one that openraft knows. Otherwise the
     /// end of its build could not be observed.
-    fn has_news(&self) -> bool {
+    fn has_new_entries(&self) -> bool {
         self.applied > self.known
     }
 }
@@ -235,7 +235,7 @@ enum Step {
 fn step(goal: u64, indexes: &Indexes) -> Step {
     if indexes.kept >= Some(goal) {
         Step::Nothing
-    } else if indexes.has_news() {
+    } else if indexes.has_new_entries() {
         Step::Build
     } else {
         Step::Wait
@@ -305,7 +305,7 @@ enum Built {
 
 /// The values that are polled to detect the end of a build. Either result changes one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ends {
+struct Progress {
     /// The newest snapshot that openraft knows.
     snapshot: Option<u64>,
     /// The number of builds that were deferred so far.
@@ -314,17 +314,17 @@ struct Ends {
 
 /// Builds a snapshot of a group that has applied new entries, and waits for it.
 async fn build(group: &Group) -> Built {
-    let ends = || Ends {
+    let progress = || Progress {
         snapshot: group.handle.metrics().snapshot.map(|at| at.index),
         deferred: group.store.builds_deferred(),
     };
-    let (before, appended_bytes) = (ends(), group.appended_bytes());
+    let (before, appended_bytes) = (progress(), group.appended_bytes());
     if group.handle.build_snapshot().await.is_err() {
         return Built::Begun; // The group has stopped.
     }
     let built = tokio::select! {
         biased;
-        built = end_of_build(before, ends) => built,
+        built = end_of_build(before, progress) => built,
         () = group.stopped() => return Built::Begun,
     };
     match built {
@@ -337,10 +337,10 @@ async fn build(group: &Group) -> Built {
 }
 
 /// Waits until the polled values differ from `before`. Returns `None` on timeout.
-async fn end_of_build(before: Ends, ends: impl Fn() -> Ends) -> Option<Built> {
+async fn end_of_build(before: Progress, progress: impl Fn() -> Progress) -> Option<Built> {
     let ended = async {
         loop {
-            let now = ends();
+            let now = progress();
             if now.snapshot != before.snapshot {
                 return Built::Begun;
             }
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn an_asked_group_builds_only_what_is_new() {
+    fn a_requested_snapshot_is_built_only_if_it_would_be_new() {
         let step = |goal, kept, known, applied| step(goal, &Indexes { kept, known, applied });
         assert_eq!(step(9, None, None, Some(9)), Step::Build);
         assert_eq!(step(9, Some(8), Some(8), Some(12)), Step::Build);
@@ -409,23 +409,24 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_build_ends_with_a_snapshot_or_for_want_of_room() {
-        let before = Ends { snapshot: Some(3), deferred: 1 };
+    async fn a_build_ends_with_a_snapshot_or_for_lack_of_space() {
+        let before = Progress { snapshot: Some(3), deferred: 1 };
         let first_seen = Instant::now();
-        let later = |after: Ends| move || if first_seen.elapsed() < REST { before } else { after };
-        let built = Ends { snapshot: Some(9), deferred: 1 };
+        let later =
+            |after: Progress| move || if first_seen.elapsed() < BACKOFF { before } else { after };
+        let built = Progress { snapshot: Some(9), deferred: 1 };
         assert_eq!(end_of_build(before, later(built)).await, Some(Built::Begun));
-        let deferred = Ends { snapshot: Some(3), deferred: 2 };
+        let deferred = Progress { snapshot: Some(3), deferred: 2 };
         assert_eq!(end_of_build(before, later(deferred)).await, Some(Built::Deferred));
         assert_eq!(end_of_build(before, || before).await, None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_without_room_rests_and_holds_up_no_other() {
-        let mut resting = Resting::default();
-        resting.begin(GroupId(1));
-        assert!(resting.holds(GroupId(1)) && !resting.holds(GroupId(2)));
-        tokio::time::advance(REST).await;
-        assert!(!resting.holds(GroupId(1)));
+    async fn a_group_without_space_backs_off_and_blocks_no_other() {
+        let mut backoffs = Backoffs::default();
+        backoffs.begin(GroupId(1));
+        assert!(backoffs.holds(GroupId(1)) && !backoffs.holds(GroupId(2)));
+        tokio::time::advance(BACKOFF).await;
+        assert!(!backoffs.holds(GroupId(1)));
     }
 }

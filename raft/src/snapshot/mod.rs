@@ -42,7 +42,7 @@ use crate::consensus::message;
 use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::group::Group;
 use crate::group::link::Link;
-use crate::group::registry::{GroupRegistry, peer_name, refuse};
+use crate::group::registry::{GroupRegistry, peer_name, reject};
 
 /// The most file bytes in one message.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -146,7 +146,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         request: Request<peer::SnapshotOfferRequest>,
     ) -> Result<Response<peer::SnapshotOfferResponse>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
-        let _alone = alone(&group)?;
+        let _permit = lock_incoming(&group)?;
         let offer = request.into_inner();
         let path = group.store.incoming(&offer.file).map_err(invalid)?;
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
@@ -164,9 +164,9 @@ impl snapshot_server::Snapshot for SnapshotService {
         let first = messages.message().await?.and_then(|message| message.header);
         let header = first.ok_or(Status::invalid_argument("transfer has no header"))?;
         let group = self.0.group_of(header.route.as_ref(), &name)?;
-        let vote = message::read_vote(header.vote).map_err(|bad| refuse(&bad))?;
-        let alone = alone(&group)?;
-        let arrived = to_its_end(alone, async move {
+        let vote = message::read_vote(header.vote).map_err(|bad| reject(&bad))?;
+        let permit = lock_incoming(&group)?;
+        let arrived = run_detached(permit, async move {
             arrive(&group, vote, header, messages).await.inspect_err(|status| {
                 let reason = status.message();
                 group.arrivals_failed.add();
@@ -202,19 +202,19 @@ impl snapshot_server::Snapshot for SnapshotService {
 }
 
 /// Takes the permit for exclusive access to the group's incoming snapshot files.
-fn alone(group: &Group) -> Result<OwnedSemaphorePermit, Status> {
+fn lock_incoming(group: &Group) -> Result<OwnedSemaphorePermit, Status> {
     let busy = |_| Status::unavailable("another snapshot of this group is being received");
     Arc::clone(&group.arrival).try_acquire_owned().map_err(busy)
 }
 
 /// Runs `work` in its own task, which holds the permit until it ends. A received snapshot is then
 /// installed even if its sender disconnects, and no other transfer can touch it meanwhile.
-async fn to_its_end<T: Send + 'static>(
-    alone: OwnedSemaphorePermit,
+async fn run_detached<T: Send + 'static>(
+    permit: OwnedSemaphorePermit,
     work: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {
     let working = tokio::spawn(async move {
-        let _alone = alone;
+        let _permit = permit;
         work.await
     });
     working.await.unwrap_or_else(|error| Err(Status::unavailable(error.to_string())))
@@ -268,12 +268,12 @@ pub async fn receive(
     bytes: u64,
     mut messages: impl Stream<Item = Result<peer::SnapshotChunk, Status>> + Unpin,
 ) -> Result<(), Status> {
-    let refused = |error: io::Error| Status::unavailable(format!("cannot receive: {error}"));
+    let io_error = |error: io::Error| Status::unavailable(format!("cannot receive: {error}"));
     let file = File::options().create(true).write(true).truncate(false).open(path);
-    let file = Arc::new(file.map_err(refused)?);
-    let mut have = file.metadata().map_err(refused)?.len();
+    let file = Arc::new(file.map_err(io_error)?);
+    let mut have = file.metadata().map_err(io_error)?.len();
     if have > bytes {
-        file.set_len(0).map_err(refused)?;
+        file.set_len(0).map_err(io_error)?;
         have = 0;
     }
     let mut pieces = Pieces::default();
@@ -283,8 +283,8 @@ pub async fn receive(
         let chunk = next.ok_or(Status::aborted("transfer ended early"))??;
         let end = chunk.offset.checked_add(chunk.data.len() as u64);
         let end = end.filter(|end| *end <= bytes && chunk.offset <= have && !chunk.data.is_empty());
-        let astray = || Status::invalid_argument("chunk does not continue the transfer");
-        let end = end.ok_or_else(astray)?;
+        let misplaced = || Status::invalid_argument("chunk does not continue the transfer");
+        let end = end.ok_or_else(misplaced)?;
         // A retry may overlap the bytes that are already here. They should be identical, and the
         // hash check fails if they are not.
         let (is_piece, path) = (pieces.add(chunk.data.len()), path.to_owned());
@@ -294,12 +294,12 @@ pub async fn receive(
             if is_piece { Ok(sync_or_remove(file, &path)?) } else { Ok(()) }
         })
         .await
-        .map_err(refused)?;
+        .map_err(io_error)?;
         CrashPoint::ChunkReceived.reached();
         have = have.max(end);
     }
     let path = path.to_owned();
-    on_disk(&file, move |file| Ok(sync_or_remove(file, &path)?)).await.map_err(refused)?;
+    on_disk(&file, move |file| Ok(sync_or_remove(file, &path)?)).await.map_err(io_error)?;
     CrashPoint::SnapshotReceived.reached();
     Ok(())
 }

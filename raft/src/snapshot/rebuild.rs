@@ -49,13 +49,13 @@ pub enum RebuildError {
     /// snapshot.
     #[error(
         "no peer provided a snapshot of group {group}: {}; start other nodes, or have the running \
-         ones take one with `rdbctl snapshot`, and try again", answers.join("; ")
+         ones take one with `rdbctl snapshot`, and try again", errors.join("; ")
     )]
     NoSnapshot {
         /// The group.
         group: GroupId,
         /// Each peer's error.
-        answers: Vec<String>,
+        errors: Vec<String>,
     },
     /// The snapshot that a peer sent cannot be used.
     #[error(transparent)]
@@ -94,7 +94,7 @@ pub async fn rebuild(
     let peers = Peers::new(transport, &options.name, options.seeds.clone());
     let cluster = Cluster::new(&adopted, Arc::new(peers));
     let folder = options.data.join(STATE_FOLDER).join(group.to_string());
-    let mut answers = Vec::new();
+    let mut errors = Vec::new();
     let view = cluster.view();
     for (id, peer) in view.peers.iter().filter(|(id, _)| view.holders(group).contains(id)) {
         let mut client =
@@ -107,10 +107,10 @@ pub async fn rebuild(
                 tracing::info!(%group, from = peer.name, snapshot = name, "state rebuilt");
                 return Ok(name);
             }
-            Err(status) => answers.push(format!("{}: {}", peer.name, status.message())),
+            Err(status) => errors.push(format!("{}: {}", peer.name, status.message())),
         }
     }
-    Err(RebuildError::NoSnapshot { group, answers })
+    Err(RebuildError::NoSnapshot { group, errors })
 }
 
 /// Returns the index up to which the group's log is purged. The snapshot must cover it.
@@ -127,7 +127,7 @@ async fn fetch(
     request: peer::SnapshotFetchRequest,
     folder: &Path,
 ) -> Result<(Received, String), Status> {
-    let refused = |error: std::io::Error| Status::unavailable(error.to_string());
+    let io_error = |error: std::io::Error| Status::unavailable(error.to_string());
     let at_least = request.at_least;
     let mut messages = client.fetch(request).await?.into_inner();
     let first = messages.message().await?.and_then(|message| message.header);
@@ -136,7 +136,7 @@ async fn fetch(
         return Err(Status::invalid_argument("the snapshot's name is a path"));
     }
     let incoming = folder.join("incoming");
-    std::fs::create_dir_all(&incoming).map_err(refused)?;
+    std::fs::create_dir_all(&incoming).map_err(io_error)?;
     let path = incoming.join(&header.file);
     disk::file::remove_if_present(&path)
         .map_err(|fault: Fault| Status::unavailable(fault.to_string()))?;

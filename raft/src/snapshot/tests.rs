@@ -12,7 +12,7 @@ use crate::consensus::Timers;
 use crate::group::view::Cluster;
 use crate::host::clock::{SystemClock, SystemEntropy};
 use crate::host::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::identity::{Adopted, Founder, Identity};
+use crate::identity::{Adopted, Identity, InitialMember};
 use crate::transport::PeerName;
 use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
 use crate::{Claim, Node, Options, World};
@@ -39,7 +39,7 @@ async fn chunks_add_up_and_may_overlap() {
 }
 
 #[tokio::test]
-async fn chunks_that_lead_elsewhere_are_refused() {
+async fn chunks_that_do_not_continue_the_transfer_are_rejected() {
     let wrong: [&[(u64, &[u8])]; 6] = [
         &[],
         &[(1, b"a")],
@@ -67,14 +67,14 @@ impl Transport for Nowhere {
 }
 
 /// One node with open groups, and the service that handles its peer's calls.
-struct Stand {
+struct Fixture {
     group: Arc<Group>,
     transferring: SnapshotService,
     node: Arc<Node>,
     _data: TempDir,
 }
 
-impl Stand {
+impl Fixture {
     async fn open() -> Self {
         let data = tempfile::tempdir().unwrap();
         let mut identity =
@@ -85,12 +85,14 @@ impl Stand {
             (node_id, Member { peer: format!("{name}:1"), name, incarnation })
         };
         let members = BTreeMap::from([ME, PEER].map(member));
-        let founders = members.clone().into_iter();
+        let initial_members = members.clone().into_iter();
         let adopted = Adopted {
             cluster_id: CLUSTER,
             node_id: ME,
             groups: 1,
-            members: founders.map(|(node_id, member)| Founder { node_id, member }).collect(),
+            members: initial_members
+                .map(|(node_id, member)| InitialMember { node_id, member })
+                .collect(),
             started: false,
             founded: false,
             topology: None,
@@ -161,27 +163,27 @@ fn from_peer<T>(message: T) -> Request<T> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offer_touches_nothing_while_another_snapshot_arrives() {
-    let stand = Stand::open().await;
+    let fixture = Fixture::open().await;
     let [one, other] = ["ab", "cd"].map(|digits| format!("state_{}.gz", digits.repeat(32)));
-    let arriving = stand.group.store.incoming(&one).unwrap();
+    let arriving = fixture.group.store.incoming(&one).unwrap();
     std::fs::write(&arriving, b"half").unwrap();
-    assert_eq!(stand.offer(&one).await.unwrap(), 4);
+    assert_eq!(fixture.offer(&one).await.unwrap(), 4);
 
-    let alone = Arc::clone(&stand.group.arrival).try_acquire_owned().unwrap();
-    assert_eq!(stand.offer(&other).await.unwrap_err().code(), Code::Unavailable);
+    let permit = Arc::clone(&fixture.group.arrival).try_acquire_owned().unwrap();
+    assert_eq!(fixture.offer(&other).await.unwrap_err().code(), Code::Unavailable);
     assert!(arriving.exists());
-    drop(alone);
-    assert_eq!(stand.offer(&other).await.unwrap(), 0);
+    drop(permit);
+    assert_eq!(fixture.offer(&other).await.unwrap(), 0);
     assert!(!arriving.exists(), "one transfer at a time");
-    stand.close().await;
+    fixture.close().await;
 }
 
 #[tokio::test]
 async fn what_arrived_is_installed_though_its_sender_went_away() {
     let arrival = Arc::new(tokio::sync::Semaphore::new(1));
-    let alone = Arc::clone(&arrival).try_acquire_owned().unwrap();
+    let permit = Arc::clone(&arrival).try_acquire_owned().unwrap();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
-    let mut arriving = Box::pin(to_its_end(alone, async { ended.await.map_err(failed_to_end) }));
+    let mut arriving = Box::pin(run_detached(permit, async { ended.await.map_err(failed_to_end) }));
     assert!(futures::poll!(&mut arriving).is_pending());
     drop(arriving);
     tokio::task::yield_now().await;
@@ -196,14 +198,14 @@ fn failed_to_end(_: tokio::sync::oneshot::error::RecvError) -> Status {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_without_a_snapshot_takes_one_for_who_lost_its_state() {
-    let stand = Stand::open().await;
-    assert!(stand.group.store.newest_snapshot().unwrap().is_none());
+    let fixture = Fixture::open().await;
+    assert!(fixture.group.store.newest_snapshot().unwrap().is_none());
     let request = peer::SnapshotFetchRequest { route: route(), at_least: 0 };
-    let mut chunks = stand.transferring.fetch(from_peer(request)).await.unwrap().into_inner();
+    let mut chunks = fixture.transferring.fetch(from_peer(request)).await.unwrap().into_inner();
     let header = chunks.next().await.unwrap().unwrap().header.unwrap();
-    assert_eq!(header.file, stand.group.store.newest_snapshot().unwrap().unwrap().name());
+    assert_eq!(header.file, fixture.group.store.newest_snapshot().unwrap().unwrap().name());
     drop(chunks);
-    stand.close().await;
+    fixture.close().await;
 }
 
 /// openraft panics if it purges entries that wait to be applied (its issue 2116). That requires a
@@ -215,14 +217,14 @@ async fn snapshots_that_overtake_commits_are_installed() {
 
     use crate::consensus::{Entry, EntryContent};
 
-    let (ahead, behind) = (Stand::open().await, Stand::open().await);
+    let (ahead, behind) = (Fixture::open().await, Fixture::open().await);
     let vote = Vote::new_committed(1, PEER);
     let id = |index| state::membership::log_id(1, PEER, index);
-    let commit = async |stand: &Stand, first: u64, last: u64| {
+    let commit = async |node: &Fixture, first: u64, last: u64| {
         let entries = (first..=last).map(|at| Entry::new(id(at), EntryContent::Blank)).collect();
         let (prev_log_id, leader_commit) = (first.checked_sub(1).map(id), Some(id(last)));
         let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
-        stand.group.handle.append(stream::iter([request])).next().await.unwrap().unwrap().unwrap();
+        node.group.handle.append(stream::iter([request])).next().await.unwrap().unwrap().unwrap();
     };
     for first in (0..1_000).step_by(50) {
         commit(&ahead, first, first + 49).await;

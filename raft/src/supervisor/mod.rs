@@ -31,7 +31,7 @@ use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
 
 /// How often free space is measured.
-const SPACE_EVERY: Duration = Duration::from_secs(1);
+const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Starts the node's tasks, which run until [`Node::stop`].
@@ -56,7 +56,7 @@ impl Node {
     pub async fn retire(&self) {
         self.draining.store(true, Ordering::Relaxed);
         if let Some(cluster) = self.groups.cluster() {
-            transfer::hand_over(&cluster, &self.space).await;
+            transfer::transfer_all(&cluster, &self.space).await;
         }
     }
 
@@ -113,7 +113,7 @@ impl Node {
         let adopted = self.registry.adopted().await;
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
         let _once = self.member.set(Arc::clone(&cluster));
-        let (tell, mut known) = watch::channel(false);
+        let (may_start, mut known) = watch::channel(false);
         let serve = async {
             known.wait_for(|known| *known).await.expect("the sender outlives this future");
             self.reason.send_replace("opening its data".to_owned());
@@ -126,7 +126,7 @@ impl Node {
             on_open(&cluster, adopted.clone());
             std::future::pending().await
         };
-        let greet = gossip::run(&self, &cluster, &adopted, &tell);
+        let greet = gossip::run(&self, &cluster, &adopted, &may_start);
         (self.world.on_fatal)(tokio::select! {
             biased;
             _ = self.removed() => return,
@@ -148,13 +148,15 @@ impl Node {
         });
         let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
         self.spawn(node().follow(cluster(), meta.clone()));
-        self.spawn(node().note_founded(meta));
-        self.spawn(transfer::make_way(node(), cluster()));
+        self.spawn(node().record_bootstrapped(meta));
+        self.spawn(transfer::watch_disk(node(), cluster()));
         self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
-        let (space, asked) = (Arc::clone(&self.space), Arc::clone(&self.asked));
-        self.spawn(Housekeeper::new(cluster(), space, self.options.storage.snapshot, asked).run());
+        let (space, requests) = (Arc::clone(&self.space), Arc::clone(&self.snapshot_requests));
+        self.spawn(
+            Housekeeper::new(cluster(), space, self.options.storage.snapshot, requests).run(),
+        );
     }
 
     /// Keeps a route to every data group, for use while this node has no replica of it.
@@ -172,17 +174,17 @@ impl Node {
         meta.mark_changed();
         while meta.changed().await.is_ok() {
             let state = Arc::clone(&meta.borrow());
-            let _not_founded_yet = self.learn_from(&cluster, &state).await;
+            let _not_bootstrapped_yet = self.learn_from(&cluster, &state).await;
         }
     }
 
     /// Waits until the bootstrap is complete, and records that in the identity file.
-    async fn note_founded(self: Arc<Self>, mut meta: watch::Receiver<MetaView>) {
+    async fn record_bootstrapped(self: Arc<Self>, mut meta: watch::Receiver<MetaView>) {
         if meta.wait_for(|meta| meta.cluster().is_some()).await.is_err() {
             return;
         }
-        let note = move || self.registry.note(|adopted| adopted.founded = true);
-        if let Ok(Err(error)) = disk::blocking::run(note).await {
+        let update = move || self.registry.update(|adopted| adopted.founded = true);
+        if let Ok(Err(error)) = disk::blocking::run(update).await {
             tracing::error!(error, "cannot record that the cluster is bootstrapped");
         }
     }
@@ -197,7 +199,7 @@ impl Node {
                 Ok(Err(fault)) => drop(self.fault(&fault)),
                 Err(_) => return,
             }
-            sleep(SPACE_EVERY).await;
+            sleep(SPACE_INTERVAL).await;
         }
     }
 }

@@ -76,7 +76,7 @@ impl NetVote<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        campaign::ask_vote(self, &request, false, option.hard_ttl()).await
+        campaign::request_vote(self, &request, false, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -91,7 +91,7 @@ impl NetVote<Types> for Link {
             ttl /= 2;
             tokio::time::sleep(ttl).await;
         }
-        campaign::ask_vote(self, &request, true, ttl).await
+        campaign::request_vote(self, &request, true, ttl).await
     }
 }
 
@@ -101,7 +101,7 @@ impl NetTransferLeader<Types> for Link {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        campaign::tell_transfer(self, &request, option.hard_ttl()).await
+        campaign::send_transfer(self, &request, option.hard_ttl()).await
     }
 }
 

@@ -130,8 +130,8 @@ impl Node {
         self.world.disk.log_opened(&wal);
         let registry = Arc::clone(&self.registry);
         // From here on a missing log means that it was lost (I3).
-        let noted = blocking(move || registry.note(|adopted| adopted.started = true)).await;
-        noted.map_err(|what| Fault::corrupt("record that Raft has started", data, what))?;
+        let recorded = blocking(move || registry.update(|adopted| adopted.started = true)).await;
+        recorded.map_err(|what| Fault::corrupt("record that Raft has started", data, what))?;
         CrashPoint::RaftNoted.reached();
         Ok(wal)
     }
@@ -300,7 +300,7 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
 pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
     let topology = cluster.topology();
     let Some(placement) = topology.groups.get(&group.gid) else { return };
-    let is_first_stay = placement.replicas.get(&cluster.me).is_some_and(|it| it.id == 0);
+    let is_initial_replica = placement.replicas.get(&cluster.me).is_some_and(|it| it.id == 0);
     let (members, first) =
         if placement.state == GroupState::Forming && placement.voters.contains(&cluster.me) {
             // Give the others time to open the group. The meta leader ranks first, if it is a
@@ -308,8 +308,8 @@ pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopt
             tokio::time::sleep(OPENED_AFTER + cluster.round_trip()).await;
             let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
             (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))
-        } else if !adopted.founded && is_first_stay {
-            (adopted.founders(), None)
+        } else if !adopted.founded && is_initial_replica {
+            (adopted.initial_members(), None)
         } else {
             return;
         };
@@ -338,8 +338,8 @@ struct Watermark {
 }
 
 impl state::LogWatermark for Watermark {
-    fn wait_until(&self, index: u64, patience: Duration) -> bool {
-        self.flushed.wait_until(index, patience) == wal::Waited::Flushed
+    fn wait_until(&self, index: u64, timeout: Duration) -> bool {
+        self.flushed.wait_until(index, timeout) == wal::Waited::Flushed
     }
 
     fn purged(&self) -> Option<u64> {

@@ -19,14 +19,14 @@ use crate::transport::latency::{Latency, Samples};
 pub struct Contact {
     /// When tracking began. A peer that was never seen counts as silent since then.
     since: Instant,
-    heard: Mutex<Heard>,
+    history: Mutex<History>,
 }
 
 #[derive(Default)]
-struct Heard {
-    answer: Option<Arc<HelloResponse>>,
+struct History {
+    response: Option<Arc<HelloResponse>>,
     last_answer: Option<Arc<HelloResponse>>,
-    answered: BTreeMap<Incarnation, Instant>,
+    responded: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
     samples: Samples,
@@ -34,63 +34,63 @@ struct Heard {
 
 impl Contact {
     pub(super) fn new() -> Self {
-        Self { since: Instant::now(), heard: Mutex::default() }
+        Self { since: Instant::now(), history: Mutex::default() }
     }
 
     /// Records the peer's response to a hello, or `None` if it did not respond.
-    pub(crate) fn answered(&self, answer: Option<&HelloResponse>) {
-        let mut heard = self.heard.lock();
-        heard.answer = answer.cloned().map(Arc::new);
-        let Some(hello) = answer else { return };
-        heard.last_answer = heard.answer.clone();
+    pub(crate) fn responded(&self, response: Option<&HelloResponse>) {
+        let mut history = self.history.lock();
+        history.response = response.cloned().map(Arc::new);
+        let Some(hello) = response else { return };
+        history.last_answer = history.response.clone();
         let incarnation = Incarnation::try_from(&*hello.incarnation);
-        heard.answered.extend(incarnation.map(|it| (it, Instant::now())));
+        history.responded.extend(incarnation.map(|it| (it, Instant::now())));
         if hello.state() == State::Empty {
-            heard.version = None;
+            history.version = None;
         }
     }
 
     /// Records the timing of a hello that the peer responded to.
     pub(crate) fn measured(&self, sample: Latency) {
-        self.heard.lock().samples.record(sample);
+        self.history.lock().samples.record(sample);
     }
 
     /// Returns the latency estimate from the peer's latest responses, however old they are.
     pub(crate) fn latency(&self) -> Option<Latency> {
-        self.heard.lock().samples.estimate()
+        self.history.lock().samples.estimate()
     }
 
     /// Records a hello from the peer, sent as a cluster member with this topology version.
     pub(crate) fn called(&self, incarnation: Incarnation, version: u64) {
-        let mut heard = self.heard.lock();
-        heard.called.insert(incarnation, Instant::now());
-        heard.version = Some(version);
+        let mut history = self.history.lock();
+        history.called.insert(incarnation, Instant::now());
+        history.version = Some(version);
     }
 
     /// Returns the topology version in the peer's last hello, unless it has since responded as an
     /// empty node.
     pub(crate) fn version(&self) -> Option<u64> {
-        self.heard.lock().version
+        self.history.lock().version
     }
 
     /// Returns the peer's response to the most recent hello, or `None` if that hello failed.
-    pub(crate) fn answer(&self) -> Option<Arc<HelloResponse>> {
-        self.heard.lock().answer.clone()
+    pub(crate) fn response(&self) -> Option<Arc<HelloResponse>> {
+        self.history.lock().response.clone()
     }
 
     /// Returns the last response received from the peer, however old it is.
     pub fn last_answer(&self) -> Option<Arc<HelloResponse>> {
-        self.heard.lock().last_answer.clone()
+        self.history.lock().last_answer.clone()
     }
 
     /// Returns the time since this incarnation last responded to a hello.
     pub fn silence(&self, of: Incarnation) -> Duration {
-        self.heard.lock().answered.get(&of).unwrap_or(&self.since).elapsed()
+        self.history.lock().responded.get(&of).unwrap_or(&self.since).elapsed()
     }
 
     /// Returns the time since this incarnation last sent a hello or responded to one.
     pub(crate) fn absence(&self, of: Incarnation) -> Duration {
-        let called = self.heard.lock().called.get(&of).unwrap_or(&self.since).elapsed();
+        let called = self.history.lock().called.get(&of).unwrap_or(&self.since).elapsed();
         called.min(self.silence(of))
     }
 }

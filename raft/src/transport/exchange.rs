@@ -13,38 +13,38 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
 /// An open stream to one peer, with no request in flight.
-pub struct Exchange<Q, A> {
-    questions: mpsc::Sender<Q>,
-    answers: Streaming<A>,
+pub struct Exchange<Req, Resp> {
+    requests: mpsc::Sender<Req>,
+    responses: Streaming<Resp>,
 }
 
-impl<Q, A> Exchange<Q, A> {
+impl<Req, Resp> Exchange<Req, Resp> {
     /// Sends a request and waits for its response. Reuses the stream in `last` if there is one, and
     /// otherwise calls `open`.
-    pub async fn ask(
+    pub async fn call(
         last: &mut Option<Self>,
-        question: Q,
-        open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
-    ) -> Result<A, Status> {
+        request: Req,
+        open: impl AsyncFnOnce(ReceiverStream<Req>) -> Result<Response<Streaming<Resp>>, Status>,
+    ) -> Result<Resp, Status> {
         let ended = || Status::unavailable("the peer closed the stream");
         // Take the stream out of `last`: cancellation then drops it, so a late response cannot
         // match the next request (R4).
-        let mut exchange = match last.take().filter(|exchange| !exchange.questions.is_closed()) {
+        let mut exchange = match last.take().filter(|exchange| !exchange.requests.is_closed()) {
             Some(exchange) => {
-                exchange.questions.send(question).await.map_err(|_| ended())?;
+                exchange.requests.send(request).await.map_err(|_| ended())?;
                 exchange
             }
             None => {
                 // Queued before the stream opens, which saves a round trip.
-                let (questions, asked) = mpsc::channel(1);
-                questions.try_send(question).map_err(|_| ended())?;
-                let answers = open(ReceiverStream::new(asked)).await?.into_inner();
-                Self { questions, answers }
+                let (requests, outgoing) = mpsc::channel(1);
+                requests.try_send(request).map_err(|_| ended())?;
+                let responses = open(ReceiverStream::new(outgoing)).await?.into_inner();
+                Self { requests, responses }
             }
         };
-        let answer = exchange.answers.message().await?.ok_or_else(ended)?;
+        let response = exchange.responses.message().await?.ok_or_else(ended)?;
         *last = Some(exchange);
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -72,24 +72,24 @@ mod tests {
     /// Echoes each request's index, and delays the first response by a second.
     struct Slow;
 
-    type Answers = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
+    type Responses = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
 
     #[tonic::async_trait]
     impl Replication for Slow {
-        type AppendStream = Answers;
-        type HeartbeatStream = Answers;
+        type AppendStream = Responses;
+        type HeartbeatStream = Responses;
 
         async fn append(
             &self,
             _: Request<Streaming<peer::AppendRequest>>,
-        ) -> Result<Response<Answers>, Status> {
+        ) -> Result<Response<Responses>, Status> {
             Err(Status::unimplemented("entries"))
         }
 
         async fn heartbeat(
             &self,
             requests: Request<Streaming<peer::AppendRequest>>,
-        ) -> Result<Response<Answers>, Status> {
+        ) -> Result<Response<Responses>, Status> {
             Ok(Response::new(Box::pin(requests.into_inner().then(async |request| {
                 let log_id = request?.committed;
                 if log_id == Some(id(1)) {
@@ -120,23 +120,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r4_an_answer_that_came_too_late_is_not_the_next_ones() {
+    async fn r4_a_late_response_is_not_matched_with_the_next_request() {
         let (wires, accepted) = mpsc::channel(2);
         let service = ReplicationServer::new(Slow);
         let incoming = ReceiverStream::new(accepted);
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         let transport: Arc<dyn Transport> = Arc::new(Wires(wires));
-        let peer = Peers::new(transport, "me", [].into()).stranger("n2", "there");
+        let peer = Peers::new(transport, "me", [].into()).unregistered("n2", "there");
         let open =
-            async |asked| ReplicationClient::new(peer.control.clone()).heartbeat(asked).await;
-        let question =
+            async |outgoing| ReplicationClient::new(peer.control.clone()).heartbeat(outgoing).await;
+        let request =
             |index| peer::AppendRequest { committed: Some(id(index)), ..Default::default() };
         let mut exchange = None;
-        let late = Exchange::ask(&mut exchange, question(1), open);
+        let late = Exchange::call(&mut exchange, request(1), open);
         assert!(tokio::time::timeout(SECOND / 2, late).await.is_err());
         for index in 2..4 {
-            let answer = Exchange::ask(&mut exchange, question(index), open).await.unwrap();
-            assert_eq!(answer.log_id, Some(id(index)));
+            let response = Exchange::call(&mut exchange, request(index), open).await.unwrap();
+            assert_eq!(response.log_id, Some(id(index)));
             assert!(exchange.is_some(), "the stream is kept for the next request");
         }
     }

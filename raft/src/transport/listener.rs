@@ -34,11 +34,11 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Large enough for an append message to fit in one frame, and so in one write.
 const FRAME_BYTES: u32 = 1 << 20;
 
-const PING_EVERY: Duration = Duration::from_secs(2);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a stopping node waits for its peers' calls to finish.
-const CLOSE_PATIENCE: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Serves the other nodes until `stop`.
 pub async fn serve(
@@ -54,7 +54,7 @@ pub async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
-        .http2_keepalive_interval(Some(PING_EVERY))
+        .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .add_routes(services)
         .serve_with_incoming_shutdown(
@@ -65,7 +65,7 @@ pub async fn serve(
     // timeout might never finish.
     let overdue = async {
         stop.cancelled().await;
-        tokio::time::sleep(CLOSE_PATIENCE).await;
+        tokio::time::sleep(CLOSE_TIMEOUT).await;
     };
     tokio::select! {
         biased;
@@ -138,7 +138,7 @@ struct PeerStream {
 impl Drop for PeerStream {
     fn drop(&mut self) {
         if let Some(peer) = self.peers.named(&self.name.0) {
-            peer.note_hung_up();
+            peer.notify_hung_up();
         }
     }
 }

@@ -62,7 +62,7 @@ pub struct Accepted {
 }
 
 /// Whether the error comes from TLS or from the certificate's subject, and not from the network.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+pub(crate) fn is_rejection(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
 }
 

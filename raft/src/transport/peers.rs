@@ -19,7 +19,7 @@ use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
 
 use crate::transport::contact::Contact;
 use crate::transport::upgrade::Upgrade;
-use crate::transport::{BoxStream, Transport, is_refusal, latency};
+use crate::transport::{BoxStream, Transport, is_rejection, latency};
 
 /// The largest message that a node accepts from a peer: a full append message whose last entry has
 /// the maximum size.
@@ -38,7 +38,7 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
 /// A connection whose peer ignores pings is closed after the interval plus the timeout.
-const PING_EVERY: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long cancelled calls are remembered, and how many, so that a late response is not an error.
@@ -104,7 +104,7 @@ impl Peer {
     }
 
     /// Reports that a connection from the peer to this node has closed.
-    pub(crate) fn note_hung_up(&self) {
+    pub(crate) fn notify_hung_up(&self) {
         self.hung_up.notify_one();
     }
 
@@ -115,9 +115,9 @@ impl Peer {
 
     /// Whether the peer's process is gone: a new connection fails or times out. A TLS rejection
     /// shows that the process is still there.
-    pub(crate) async fn is_gone(&self, patience: Duration) -> bool {
-        match tokio::time::timeout(patience, self.dialer.dial()).await {
-            Ok(dialled) => dialled.is_err_and(|error| !is_refusal(&error)),
+    pub(crate) async fn is_gone(&self, timeout: Duration) -> bool {
+        match tokio::time::timeout(timeout, self.dialer.dial()).await {
+            Ok(dialled) => dialled.is_err_and(|error| !is_rejection(&error)),
             // A container's address vanishes with it, so the dial hangs.
             Err(_) => true,
         }
@@ -160,7 +160,7 @@ impl Dialer {
         let endpoint = Endpoint::from_static("http://peer.invalid")
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(PING_EVERY)
+            .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .http2_reset_stream_duration(GIVEN_UP_KEPT)
@@ -228,7 +228,7 @@ impl Peers {
     pub(crate) fn update_round_trips(&self, greeted: &[Arc<Peer>]) {
         let mut longest = RoundTrips::default();
         for peer in greeted {
-            let Some(hello) = peer.contact.answer() else { continue };
+            let Some(hello) = peer.contact.response() else { continue };
             let reported = latency::allowance(Duration::from_millis(hello.round_trip_ms.into()));
             longest.own = longest.own.max(peer.round_trip());
             longest.cluster = longest.cluster.max(longest.own).max(reported);
@@ -253,7 +253,7 @@ impl Peers {
     }
 
     /// Returns a temporary peer with this name and address, without registering it.
-    pub(crate) fn stranger(&self, name: &str, address: &str) -> Peer {
+    pub(crate) fn unregistered(&self, name: &str, address: &str) -> Peer {
         let peer = Peer::new(&self.transport, name);
         peer.set_address(address);
         peer

@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::transport::{Accepted, BoxFuture, BoxStream, Incoming, Transport, is_refusal};
+use crate::transport::{Accepted, BoxFuture, BoxStream, Incoming, Transport, is_rejection};
 
 /// How long connecting, or one side of a handshake, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,42 +63,42 @@ pub struct TlsTransport {
     listener: TcpListener,
     tls: Arc<Reloading<PeerTls>>,
     /// The last rejection reason per node name, so that each reason is logged once.
-    refused: Mutex<BTreeMap<String, String>>,
+    rejections: Mutex<BTreeMap<String, String>>,
 }
 
 impl TlsTransport {
     /// Creates a transport on a bound listener.
     #[must_use]
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
-        Self { listener, tls, refused: Mutex::default() }
+        Self { listener, tls, rejections: Mutex::default() }
     }
 
     /// Performs the client handshake, and verifies that the peer is the node called `name`.
-    async fn meet(&self, tcp: TcpStream, name: &str) -> io::Result<BoxStream> {
+    async fn client_handshake(&self, tcp: TcpStream, name: &str) -> io::Result<BoxStream> {
         let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.tls.get().dial));
         let stream = connector.connect(server, tcp).await?;
         let (_, session) = stream.get_ref();
-        let shown = node_name(session.peer_certificates())?;
-        if shown != name {
-            let text = format!("it is {shown}: are addresses in peer.seeds mixed up?");
-            return Err(refusal(text));
+        let actual = node_name(session.peer_certificates())?;
+        if actual != name {
+            let text = format!("it is {actual}: are addresses in peer.seeds mixed up?");
+            return Err(rejection(text));
         }
         Ok(Box::new(stream))
     }
 
     /// Logs a TLS failure once per node and reason. Network errors are not logged.
-    fn note(&self, name: &str, address: &str, met: &io::Result<BoxStream>) {
-        let mut refused = self.refused.lock();
-        match met.as_ref().err() {
+    fn log_failure(&self, name: &str, address: &str, result: &io::Result<BoxStream>) {
+        let mut rejections = self.rejections.lock();
+        match result.as_ref().err() {
             None => {
-                refused.remove(name);
+                rejections.remove(name);
             }
-            Some(error) if is_refusal(error) => {
+            Some(error) if is_rejection(error) => {
                 let reason = error.to_string();
-                if refused.get(name) != Some(&reason) {
+                if rejections.get(name) != Some(&reason) {
                     tracing::warn!(node = name, address, reason, "cannot connect to a node");
-                    refused.insert(name.to_owned(), reason);
+                    rejections.insert(name.to_owned(), reason);
                 }
             }
             Some(_) => {}
@@ -112,10 +112,10 @@ impl Transport for TlsTransport {
             let deadline = Instant::now() + CONNECT_TIMEOUT;
             let tcp = timeout_at(deadline, TcpStream::connect(address)).await??;
             tcp.set_nodelay(true)?;
-            let met = timeout_at(deadline, self.meet(tcp, name)).await;
-            let met = met.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(in_words);
-            self.note(name, address, &met);
-            met
+            let result = timeout_at(deadline, self.client_handshake(tcp, name)).await;
+            let result = result.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(with_reason);
+            self.log_failure(name, address, &result);
+            result
         })
     }
 
@@ -146,8 +146,8 @@ struct TlsIncoming {
 impl Incoming for TlsIncoming {
     fn handshake(self: Box<Self>) -> BoxFuture<'static, io::Result<Accepted>> {
         Box::pin(async move {
-            let met = timeout(CONNECT_TIMEOUT, identify(self.tcp, self.tls)).await;
-            met.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(in_words)
+            let result = timeout(CONNECT_TIMEOUT, identify(self.tcp, self.tls)).await;
+            result.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(with_reason)
         })
     }
 
@@ -164,7 +164,7 @@ async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> 
     if is_plain_http(&opening) {
         // Closing a socket with unread bytes would reset the connection.
         let _count = tcp.read(&mut [0; PLAIN_BYTES]).await?;
-        return Err(refusal(PLAIN_HTTP.to_owned()));
+        return Err(rejection(PLAIN_HTTP.to_owned()));
     }
     let stream = tls.accept(tcp).await?;
     let (_, session) = stream.get_ref();
@@ -176,12 +176,12 @@ async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> 
 fn node_name(chain: Option<&[CertificateDer<'_>]>) -> io::Result<String> {
     let leaf = chain
         .and_then(<[_]>::first)
-        .ok_or_else(|| refusal("the peer presented no certificate".to_owned()))?;
+        .ok_or_else(|| rejection("the peer presented no certificate".to_owned()))?;
     let subject = subject(leaf).map_err(|error| {
-        refusal(format!("its {error}: a node certificate needs the node name as CN, and OU=node"))
+        rejection(format!("its {error}: a node certificate needs the node name as CN, and OU=node"))
     })?;
     if subject.role != ROLE_NODE {
-        return Err(refusal(format!(
+        return Err(rejection(format!(
             "the certificate of {} has role {}, not node: clients must use the https port, and \
              nodes need OU=node",
             subject.name, subject.role
@@ -190,10 +190,10 @@ fn node_name(chain: Option<&[CertificateDer<'_>]>) -> io::Result<String> {
     Ok(subject.name)
 }
 
-fn refusal(text: String) -> io::Error {
+fn rejection(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }
 
-fn in_words(error: io::Error) -> io::Error {
+fn with_reason(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), handshake::reason(&error, TRUSTED))
 }

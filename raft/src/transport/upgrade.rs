@@ -22,26 +22,26 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct Upgrade {
     /// When this process started. Its predecessor may have run release 0.1.0.
     started: Instant,
-    heard: Mutex<Option<Instant>>,
+    last_seen: Mutex<Option<Instant>>,
 }
 
 impl Upgrade {
     pub(crate) fn new() -> Self {
-        Self { started: Instant::now(), heard: Mutex::default() }
+        Self { started: Instant::now(), last_seen: Mutex::default() }
     }
 
     /// Records that a node of release 0.1.0 has responded to a hello.
-    pub(crate) fn heard(&self) {
-        *self.heard.lock() = Some(Instant::now());
+    pub(crate) fn record(&self) {
+        *self.last_seen.lock() = Some(Instant::now());
     }
 
     /// Returns the id to run the request under, and an alias to look up first.
     pub(crate) fn ids(&self, id: RequestId, verbatim: RequestId) -> (RequestId, Option<RequestId>) {
-        let heard = *self.heard.lock();
-        if heard.is_some_and(|at| at.elapsed() <= SILENCE_MAX) {
+        let last_seen = *self.last_seen.lock();
+        if last_seen.is_some_and(|at| at.elapsed() <= SILENCE_MAX) {
             return (verbatim, Some(id));
         }
-        let since = heard.unwrap_or(self.started).elapsed();
+        let since = last_seen.unwrap_or(self.started).elapsed();
         (id, (since <= CLIENT_ID_TTL + CLIENT_ID_SKEW).then_some(verbatim))
     }
 }

@@ -16,28 +16,28 @@ fn command(shard: u16) -> Bytes {
         shard: ShardId(shard),
         collection: CollectionId(1),
     };
-    let mut form = BytesMut::new();
-    header.encode(&mut form);
-    form.freeze()
+    let mut encoded = BytesMut::new();
+    header.encode(&mut encoded);
+    encoded.freeze()
 }
 
 #[tokio::test(start_paused = true)]
-async fn commands_for_frozen_shards_are_not_proposed_and_answers_keep_their_places() {
+async fn commands_for_frozen_shards_are_not_proposed_and_results_keep_their_positions() {
     let outbound = Outbound::default();
     outbound.set_frozen("0".parse().unwrap());
-    let answer = |tag: u64| CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(tag) });
-    for (answered, known) in [(3, 7), (1, 4), (0, 1)] {
+    let result = |tag: u64| CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(tag) });
+    for (returned, known) in [(3, 7), (1, 4), (0, 1)] {
         let mut batch = Vec::from([0, 1, 0, 0, 2, 0].map(command));
         batch.insert(5, "malformed".into());
-        let refused = outbound.filter(&mut batch);
+        let rejected = outbound.filter(&mut batch);
         assert_eq!(batch, [command(1), command(2), "malformed".into()]);
-        let answers = refused.among((1..=answered).map(answer).collect());
-        assert_eq!(answers, [0, 1, 0, 0, 2, 3, 0].map(answer)[..known]);
+        let results = rejected.merge((1..=returned).map(result).collect());
+        assert_eq!(results, [0, 1, 0, 0, 2, 3, 0].map(result)[..known]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_ends_by_itself_and_throttled_writers_get_a_fifth_of_the_time() {
+async fn a_rejection_expires_and_throttled_writers_get_a_fifth_of_the_time() {
     let outbound = Outbound::default();
     let proposed = || {
         let mut batch = vec![command(0)];

@@ -81,7 +81,7 @@ async fn readers_that_go_away_leave_the_gate_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_round_without_an_answer_ends_and_the_next_one_runs() {
+async fn a_round_without_a_response_ends_and_the_next_one_runs() {
     let leader = Leader::new(0);
     let reader = Reader::new(GroupId(1), leader.clone());
     assert!(matches!(reader.read_index(false, SECOND).await, Err(Unavailable::Expired { .. })));
@@ -91,7 +91,7 @@ async fn a_round_without_an_answer_ends_and_the_next_one_runs() {
 
 /// The first reader starts the round, and may have the shortest timeout of all.
 #[tokio::test(start_paused = true)]
-async fn a_reader_in_a_hurry_ends_nobody_elses_wait() {
+async fn one_readers_timeout_does_not_end_the_round_for_others() {
     let leader = Leader::new(0);
     let reader = Reader::new(GroupId(1), leader.clone());
     let hasty = reader.read_index(false, SECOND / 1000);
@@ -99,11 +99,11 @@ async fn a_reader_in_a_hurry_ends_nobody_elses_wait() {
         until(|| leader.rounds.load(Ordering::SeqCst) == 1).await;
         reader.read_index(false, 5 * SECOND).await
     };
-    let answers = async {
+    let release = async {
         tokio::time::sleep(SECOND).await;
         leader.gate.add_permits(2);
     };
-    let (hasty, patient, ()) = tokio::join!(hasty, patient, answers);
+    let (hasty, patient, ()) = tokio::join!(hasty, patient, release);
     assert!(matches!(hasty, Err(Unavailable::Expired { .. })));
     assert_eq!(patient, Ok(in_round(2)));
 }

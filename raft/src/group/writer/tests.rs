@@ -9,7 +9,7 @@ use super::*;
 use crate::group::batching::LINGER_MIN;
 
 /// Commands of at least this length count as growing the state.
-const GREEDY_BYTES: usize = 100;
+const GROWING_BYTES: usize = 100;
 
 /// A fake log that waits for a permit, and then returns each command's length as its version.
 struct Log {
@@ -40,19 +40,19 @@ impl Propose for Log {
         _: Instant,
     ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
         if self.disk_full.load(Ordering::SeqCst) && self.grows_state(&commands) {
-            let refusal = Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 };
-            return Box::pin(async { Err(refusal) });
+            let error = Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 };
+            return Box::pin(async { Err(error) });
         }
         self.batches.lock().push((commands.len(), may_forward));
         self.submitted.fetch_add(commands.len(), Ordering::SeqCst);
         let gate = Arc::clone(&self.gate);
         Box::pin(async move {
             gate.acquire().await.unwrap().forget();
-            let answer = |command: &Bytes| CommandResult::Executed {
+            let result = |command: &Bytes| CommandResult::Executed {
                 outcome: Outcome::bare(Verdict::Done, command.len() as u64),
                 replay: false,
             };
-            Ok(commands.iter().map(answer).collect())
+            Ok(commands.iter().map(result).collect())
         })
     }
 
@@ -61,7 +61,7 @@ impl Propose for Log {
     }
 
     fn grows_state(&self, commands: &[Bytes]) -> bool {
-        commands.iter().any(|command| command.len() >= GREEDY_BYTES)
+        commands.iter().any(|command| command.len() >= GROWING_BYTES)
     }
 }
 
@@ -75,8 +75,8 @@ fn command(bytes: usize) -> Vec<Bytes> {
     vec![Bytes::from(vec![0; bytes])]
 }
 
-fn version(answers: &[CommandResult]) -> u64 {
-    match answers {
+fn version(results: &[CommandResult]) -> u64 {
+    match results {
         [CommandResult::Executed { outcome, .. }] => outcome.number,
         other => panic!("{other:?}"),
     }
@@ -89,7 +89,7 @@ async fn until(what: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn each_caller_gets_its_own_answer() {
+async fn each_caller_gets_its_own_result() {
     let log = Log::new(1000);
     let writer = writer(&log);
     let calls = (1..=100).map(|bytes| {
@@ -99,8 +99,8 @@ async fn each_caller_gets_its_own_answer() {
         })
     });
     for call in futures::future::join_all(calls).await {
-        let (bytes, answers) = call.unwrap();
-        assert_eq!(version(&answers), bytes as u64);
+        let (bytes, results) = call.unwrap();
+        assert_eq!(version(&results), bytes as u64);
     }
 }
 
@@ -167,12 +167,12 @@ async fn callers_that_go_away_leave_the_slot_free() {
         call.abort();
     }
     log.gate.add_permits(1000);
-    let answers = writer.write(command(3), Origin::Here, SECOND).await.unwrap();
-    assert_eq!(version(&answers), 3);
+    let results = writer.write(command(3), Origin::Here, SECOND).await.unwrap();
+    assert_eq!(version(&results), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_without_an_answer_does_not_hold_the_next_one_for_ever() {
+async fn a_batch_without_a_result_does_not_block_the_next_one_forever() {
     let log = Log::new(0);
     let writer = writer(&log);
     let stuck = {
@@ -206,8 +206,8 @@ async fn a_full_queue_is_busy_and_proposes_nothing_of_it() {
         until(|| log.submitted.load(Ordering::SeqCst) == 1).await;
     }
     until(|| writer.queue.lock().waiting.len() == 2).await;
-    let refused = writer.write(command(big), Origin::Here, SECOND).await;
-    assert!(matches!(refused, Err(Unavailable::Busy { .. })), "{refused:?}");
+    let rejected = writer.write(command(big), Origin::Here, SECOND).await;
+    assert!(matches!(rejected, Err(Unavailable::Busy { .. })), "{rejected:?}");
     log.gate.add_permits(1000);
     for call in calls {
         call.await.unwrap().unwrap();
@@ -216,19 +216,19 @@ async fn a_full_queue_is_busy_and_proposes_nothing_of_it() {
 }
 
 #[tokio::test]
-async fn forwarded_commands_are_refused_by_a_node_that_does_not_lead() {
+async fn forwarded_commands_are_rejected_by_a_node_that_does_not_lead() {
     let log = Log::new(1000);
     log.leads.store(false, Ordering::SeqCst);
     let writer = writer(&log);
-    let refused = writer.write(command(1), Origin::Peer, SECOND).await;
-    assert!(matches!(refused, Err(Unavailable::NotLeader { .. })), "{refused:?}");
+    let rejected = writer.write(command(1), Origin::Peer, SECOND).await;
+    assert!(matches!(rejected, Err(Unavailable::NotLeader { .. })), "{rejected:?}");
     assert_eq!(log.submitted.load(Ordering::SeqCst), 0);
     writer.write(command(1), Origin::Here, SECOND).await.unwrap();
     assert_eq!(*log.batches.lock(), [(1, true)]);
 }
 
 #[tokio::test]
-async fn what_takes_no_room_is_not_refused_with_what_does() {
+async fn deletes_are_not_rejected_together_with_growing_writes() {
     let log = Log::new(0);
     let writer = writer(&log);
     let write = |bytes| {
@@ -237,13 +237,13 @@ async fn what_takes_no_room_is_not_refused_with_what_does() {
     };
     let first = write(1);
     until(|| log.submitted.load(Ordering::SeqCst) == 1).await;
-    let (greedy, frugal) = (write(GREEDY_BYTES), write(2));
+    let (growing, deletes) = (write(GROWING_BYTES), write(2));
     until(|| writer.pending() == 2).await;
     log.disk_full.store(true, Ordering::SeqCst);
     log.gate.add_permits(1000);
     first.await.unwrap().unwrap();
-    let refused = greedy.await.unwrap();
-    assert!(matches!(refused, Err(Unavailable::DiskFull { .. })), "{refused:?}");
-    assert_eq!(version(&frugal.await.unwrap().unwrap()), 2);
+    let rejected = growing.await.unwrap();
+    assert!(matches!(rejected, Err(Unavailable::DiskFull { .. })), "{rejected:?}");
+    assert_eq!(version(&deletes.await.unwrap().unwrap()), 2);
     assert_eq!(*log.batches.lock(), [(1, true), (1, true)]);
 }

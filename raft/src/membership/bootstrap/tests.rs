@@ -5,7 +5,7 @@ use crate::identity::generations::Generations;
 use std::sync::Arc;
 
 use crate::identity::registry::Registry;
-use crate::membership::gossip::{doubt, outvoted};
+use crate::membership::gossip::{reason_to_wait, wrong_cluster_error};
 use crate::membership::hello::hello_of;
 
 const NAMES: [&str; 3] = ["n0", "n1", "n2"];
@@ -30,7 +30,7 @@ fn empty(name: &str) -> (String, Option<peer::HelloResponse>) {
 
 fn member_of_cluster(name: &str, state: State) -> (String, Option<peer::HelloResponse>) {
     let mut identity = identity(name);
-    let member = |(node_id, name): (u64, &str)| Founder {
+    let member = |(node_id, name): (u64, &str)| InitialMember {
         node_id: NodeId(node_id),
         member: Member {
             name: name.to_owned(),
@@ -58,44 +58,47 @@ fn wait_of(next: Next) -> String {
 }
 
 #[test]
-fn the_first_by_name_founds_when_all_are_empty() {
-    let heard = [empty("n1"), empty("n2")].into();
-    let Next::Found(members) = decide(&identity("n0"), &addresses(), &heard) else { panic!() };
+fn the_first_by_name_bootstraps_when_all_are_empty() {
+    let responses = [empty("n1"), empty("n2")].into();
+    let Next::Bootstrap(members) = decide(&identity("n0"), &addresses(), &responses) else {
+        panic!()
+    };
     let names: Vec<_> = members.iter().map(|(id, m)| (id.0, m.name.as_str())).collect();
     assert_eq!(names, [(1, "n0"), (2, "n1"), (3, "n2")]);
     assert!(members.iter().all(|(_, m)| m.incarnation == incarnation_of(&m.name)));
 }
 
 #[test]
-fn the_others_leave_founding_to_the_first() {
-    let heard = [empty("n0"), empty("n2")].into();
-    assert!(wait_of(decide(&identity("n1"), &addresses(), &heard)).contains("n0 bootstraps"));
+fn the_others_leave_the_bootstrap_to_the_first() {
+    let responses = [empty("n0"), empty("n2")].into();
+    assert!(wait_of(decide(&identity("n1"), &addresses(), &responses)).contains("n0 bootstraps"));
 }
 
 #[test]
-fn nobody_founds_while_one_is_silent() {
-    let heard = [empty("n1"), ("n2".to_owned(), None)].into();
+fn no_node_bootstraps_while_one_is_silent() {
+    let responses = [empty("n1"), ("n2".to_owned(), None)].into();
     assert!(
-        wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("no response yet from n2")
+        wait_of(decide(&identity("n0"), &addresses(), &responses))
+            .contains("no response yet from n2")
     );
 }
 
 #[test]
-fn nobody_founds_beside_a_node_that_has_a_cluster() {
-    let heard = [empty("n1"), member_of_cluster("n2", State::Adopted)].into();
-    assert!(wait_of(decide(&identity("n0"), &addresses(), &heard)).contains("waiting for n2"));
-    let heard = [empty("n1"), member_of_cluster("n2", State::Founded)].into();
-    assert!(matches!(decide(&identity("n0"), &addresses(), &heard), Next::Join(_)));
+fn no_node_bootstraps_beside_a_node_that_has_a_cluster() {
+    let responses = [empty("n1"), member_of_cluster("n2", State::Adopted)].into();
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &responses)).contains("waiting for n2"));
+    let responses = [empty("n1"), member_of_cluster("n2", State::Founded)].into();
+    assert!(matches!(decide(&identity("n0"), &addresses(), &responses), Next::Join(_)));
 }
 
 #[test]
-fn nobody_founds_after_a_member_beyond_the_seeds_has_called() {
+fn no_node_bootstraps_after_a_member_beyond_the_seeds_has_called() {
     let called = [empty("n1"), empty("n2"), ("n3".to_owned(), None)].into();
     assert!(wait_of(decide(&identity("n0"), &addresses(), &called)).starts_with("n3 belongs"));
     let mut other = empty("n2");
     other.1.as_mut().unwrap().knows_member = true;
-    let heard = [empty("n1"), other].into();
-    assert!(wait_of(decide(&identity("n0"), &addresses(), &heard)).starts_with("n2 belongs"));
+    let responses = [empty("n1"), other].into();
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &responses)).starts_with("n2 belongs"));
 }
 
 #[test]
@@ -104,21 +107,21 @@ fn a_wiped_node_joins_the_cluster_that_most_members_have() {
     wiped.incarnation = Incarnation([200; 16]);
     let mut stray = member_of_cluster("n1", State::Founded);
     stray.1.as_mut().unwrap().cluster = vec![7; 16].into();
-    let mut heard: Answers = [stray, member_of_cluster("n2", State::Founded)].into();
-    assert!(wait_of(decide(&wiped, &addresses(), &heard)).contains("different clusters"));
-    heard.extend([member_of_cluster("n3", State::Founded)]);
-    let Next::Join(members) = decide(&wiped, &addresses(), &heard) else { panic!() };
+    let mut responses: HelloResponses = [stray, member_of_cluster("n2", State::Founded)].into();
+    assert!(wait_of(decide(&wiped, &addresses(), &responses)).contains("different clusters"));
+    responses.extend([member_of_cluster("n3", State::Founded)]);
+    let Next::Join(members) = decide(&wiped, &addresses(), &responses) else { panic!() };
     assert!(members.iter().map(|hello| &hello.name).eq(["n2", "n3"]));
 }
 
 #[test]
 fn a_directory_that_is_a_majority_alone_first_listens_for_a_grown_cluster() {
     let (alone, me) = (invitation(1, incarnation_of("n1")).topology(), NodeId(2));
-    assert!(doubt(&alone, me, &Answers::new(), false).is_some());
-    assert_eq!(doubt(&alone, me, &Answers::new(), true), None);
-    assert_eq!(doubt(&alone, me, &[empty("n2")].into(), true), None);
+    assert!(reason_to_wait(&alone, me, &HelloResponses::new(), false).is_some());
+    assert_eq!(reason_to_wait(&alone, me, &HelloResponses::new(), true), None);
+    assert_eq!(reason_to_wait(&alone, me, &[empty("n2")].into(), true), None);
     let silent = [("n2".to_owned(), None)].into();
-    assert!(doubt(&alone, me, &silent, true).unwrap().contains("Start n2"));
+    assert!(reason_to_wait(&alone, me, &silent, true).unwrap().contains("Start n2"));
 }
 
 fn registry(name: &str) -> (tempfile::TempDir, Arc<Registry>) {
@@ -136,7 +139,7 @@ fn invitation(cluster: u8, incarnation: Incarnation) -> Adopted {
         cluster_id: ClusterId([cluster; 16]),
         node_id: NodeId(2),
         groups: 2,
-        members: vec![Founder { node_id: NodeId(2), member }],
+        members: vec![InitialMember { node_id: NodeId(2), member }],
         started: false,
         founded: false,
         topology: None,
@@ -154,20 +157,20 @@ fn a_node_adopts_one_cluster_once_and_durably() {
 }
 
 #[test]
-fn an_invitation_for_another_life_is_refused() {
+fn an_invitation_for_another_incarnation_is_rejected() {
     let (_data, registry) = registry("n1");
     assert!(registry.adopt(invitation(1, Incarnation([77; 16]))).is_err());
     assert_eq!(registry.identity().adopted, None);
 }
 
 #[test]
-fn a_stray_directory_is_outvoted_and_a_lone_stranger_outvotes_nobody() {
+fn a_directory_is_stray_only_if_a_majority_belongs_to_another_cluster() {
     let own = ClusterId([1; 16]);
     let stranger = |name| member_of_cluster(name, State::Founded);
-    let most: Answers = [stranger("n1"), stranger("n2")].into();
-    let why = outvoted(own, 3, &most).unwrap();
+    let most: HelloResponses = [stranger("n1"), stranger("n2")].into();
+    let why = wrong_cluster_error(own, 3, &most).unwrap();
     assert!(why.contains("n1, n2") && why.contains(&own.to_string()), "{why}");
-    let one: Answers = [stranger("n1"), empty("n2")].into();
-    assert_eq!(outvoted(own, 3, &one), None);
-    assert_eq!(outvoted(ClusterId([9; 16]), 3, &most), None);
+    let one: HelloResponses = [stranger("n1"), empty("n2")].into();
+    assert_eq!(wrong_cluster_error(own, 3, &one), None);
+    assert_eq!(wrong_cluster_error(ClusterId([9; 16]), 3, &most), None);
 }
